@@ -184,6 +184,55 @@ fn a_log_stays_within_twice_its_live_data_and_a_few_segments() {
     }
 }
 
+/// No more than one of these values fits into a segment, so half of the log is free wherever they are.
+#[test]
+fn values_that_leave_ends_of_segments_free_are_not_moved_for_ever() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let size = SMALL.segment_bytes as usize / 2 + 100;
+    (1..60).for_each(|counter| put_sized(&mut store, &(counter % 20).to_string(), counter, size));
+    for _ in 0..3 {
+        let mut steps = 0;
+        while store.is_compacting() {
+            steps += 1;
+            assert!(steps < 2000, "the compaction does not end");
+            if store.compacts() {
+                store.compact(Counters::default).expect("all values can be read");
+            }
+            store.release();
+            settle(&mut store);
+            make_ahead(&mut store);
+        }
+        drop(store);
+        store = open(&disk).0;
+    }
+    assert!(!store.is_compacting(), "a start begins it anew");
+}
+
+/// The oldest segments go first, so keys that never change are the costly case.
+#[test]
+fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
+    const KEYS: u64 = 600;
+    for changing in [KEYS, KEYS / 5, 3] {
+        let disk = MemoryDisk::new(0);
+        let options = Options { segment_bytes: 32 << 10, ..SMALL };
+        let (mut store, _) = Store::open(disk.clone(), options).expect("it is empty");
+        let mut rng = ChaCha8Rng::seed_from_u64(changing);
+        let size = 1900;
+        (0..KEYS).for_each(|key| put_sized(&mut store, &key.to_string(), key + 1, size));
+        let (loaded, mut most) = (store.written_bytes().0, 0);
+        for counter in KEYS + 1..KEYS * 9 {
+            put_sized(&mut store, &rng.random_range(0..changing).to_string(), counter, size);
+            compact_as(&mut store, &Counters::default());
+            most = most.max(disk.used());
+        }
+        let (all, moved) = store.written_bytes();
+        let writes = (all - loaded) as f64 / (all - loaded - moved) as f64;
+        let space = most as f64 / loaded as f64;
+        assert!(writes < 2.5 && space < 2.0, "{changing} keys: {writes} written, {space} kept");
+    }
+}
+
 /// Replaces a key's value by one of 900 bytes.
 fn put(store: &mut Store<MemoryDisk>, key: &str, counter: u64) {
     put_for(store, key, counter, None);
@@ -191,10 +240,17 @@ fn put(store: &mut Store<MemoryDisk>, key: &str, counter: u64) {
 
 /// The same with a lifetime.
 fn put_for(store: &mut Store<MemoryDisk>, key: &str, counter: u64, ttl_ms: Option<u64>) {
+    put_value(store, key, counter, Meta { ttl_ms, ..Meta::default() }, 900);
+}
+
+fn put_sized(store: &mut Store<MemoryDisk>, key: &str, counter: u64, size: usize) {
+    put_value(store, key, counter, Meta::default(), size);
+}
+
+fn put_value(store: &mut Store<MemoryDisk>, key: &str, counter: u64, meta: Meta, size: usize) {
     let key = Key::new("default", key.as_bytes()).expect("a key");
     let (slot, dot) = (Token::of(&key).slot(), Dot::new(Actor::new(1, 77), counter));
-    let meta = Meta { ttl_ms, ..Meta::default() };
-    let value = Value { bytes: vec![b'x'; 900].into(), meta };
+    let value = Value { bytes: vec![b'x'; size].into(), meta };
     let entry = Entry::from_parts(vec![(dot, Body::New(value))], DotSet::EMPTY);
     store.stage_entry(slot, &key, &[dot], &[], entry);
     settle(store);

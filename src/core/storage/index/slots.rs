@@ -18,6 +18,9 @@ use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::{HintHead, HintId, Place, Position};
 
+/// At most this part of a segment counts as dead because its end stays free.
+const END_SHARE: u32 = 8;
+
 /// A delete in the delete log.
 pub(super) struct Logged {
     /// The segment of its record.
@@ -148,9 +151,10 @@ impl Index {
         self.worth.waste(segment, count * HEADER_BYTES as u64);
     }
 
-    /// Nothing more will be written to a segment although this many bytes are free.
-    pub(in crate::storage) fn leave(&mut self, segment: u32, free: u32) {
-        self.worth.waste(segment, free.into());
+    /// Nothing more will be written to a segment of `len` bytes although so many are free. Large values leave long ends wherever
+    /// they are moved, so these count only in part: otherwise a compaction would never end.
+    pub(in crate::storage) fn leave(&mut self, segment: u32, free: u32, len: u32) {
+        self.worth.waste(segment, free.min(len / END_SHARE).into());
     }
 
     /// The segments up to this one are gone.

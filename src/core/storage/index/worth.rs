@@ -43,6 +43,12 @@ impl Worth {
         self.all_dead
     }
 
+    /// The dead bytes of one segment.
+    pub(in crate::storage) fn dead_in(&self, segment: u32) -> u64 {
+        let place = segment.checked_sub(self.first);
+        place.and_then(|place| self.dead.get(place as usize)).copied().unwrap_or(0)
+    }
+
     /// Bytes were written that count.
     pub(in crate::storage) fn add(&mut self, bytes: u64) {
         self.live += bytes;

@@ -96,7 +96,8 @@ pub(in crate::storage) fn recover<D: Disk>(
     };
     let Replay { mut index, minted } = reading.replay;
     for (segment, free) in reading.free.range(..segment) {
-        index.leave(*segment, *free);
+        let len = segments.get(*segment).map_or(0, |file| file.len);
+        index.leave(*segment, *free, len);
     }
     // Records of values that were moved since name places in segments that are gone.
     index.removed(start.first - 1);

@@ -7,7 +7,14 @@ use crate::storage::{Disk, Store};
 
 /// The dead bytes that a log may have, besides one segment: this many tenths of the live ones.
 const DEAD_TENTHS: u64 = 4;
-/// The same when the disk has no room for another segment.
+/// The same while the oldest segment frees little. Data that never change are moved once for so many new ones, so a written
+/// byte costs less than 2.5 on the disk.
+const DEAD_TENTHS_BEHIND_LIVE: u64 = 7;
+/// A segment frees little if less than this percentage of it is dead.
+const FREES_LITTLE: u64 = 42;
+/// A segment costs little to empty if at least this percentage of it is dead.
+const COSTS_LITTLE: u64 = 75;
+/// The tenths when the disk has no room for another segment.
 const DEAD_TENTHS_WHEN_FULL: u64 = 1;
 /// The share of the log that must be dead when not even deletes have room.
 const SHARE_WHEN_STUCK: u64 = 64;
@@ -19,13 +26,17 @@ const AT_ONCE: u64 = 256 << 20;
 const AT_ONCE_LEAST: u64 = 4;
 /// With so many more dead bytes than there may be, as a part of the longest segment, the next pass cannot wait.
 const HURRY: u64 = 2;
+/// A small log may collect so many longest segments of dead data between two passes. Under heavy overwrites its old segments
+/// are then dead as a whole, and nearly nothing is moved.
+const HURRY_LEAST: u64 = 2;
 /// The least work of a step, in bytes.
 const STEP_LEAST: u64 = 256;
 
 impl<D: Disk> Store<D> {
     /// Whether the next pass over the log has not begun, and may wait for a moment.
     pub fn may_wait(&self) -> bool {
-        let most = self.spare() + u64::from(self.segment_bytes) / HURRY;
+        let segment = u64::from(self.segment_bytes);
+        let most = (self.spare() + segment / HURRY).max(segment * HURRY_LEAST);
         self.begins_pass() && !self.lacks_space() && self.index.worth().dead() <= most
     }
 
@@ -52,7 +63,8 @@ impl<D: Disk> Store<D> {
         let (mut through, mut bytes) = (first, 0);
         for segment in first..written {
             bytes += self.segments.get(segment).map_or(0, |file| u64::from(file.len));
-            if bytes > at_once {
+            let costs_little = bytes <= most && self.is_dead(segment, COSTS_LITTLE);
+            if bytes > at_once && !costs_little {
                 break;
             }
             through = segment;
@@ -62,8 +74,20 @@ impl<D: Disk> Store<D> {
 
     /// The dead bytes that a log may have besides a segment.
     fn spare(&self) -> u64 {
-        let full = self.lacks_space();
-        self.index.worth().live() / 10 * if full { DEAD_TENTHS_WHEN_FULL } else { DEAD_TENTHS }
+        let tenths = if self.lacks_space() {
+            DEAD_TENTHS_WHEN_FULL
+        } else if self.begins_pass() && !self.is_dead(self.segments.first(), FREES_LITTLE) {
+            DEAD_TENTHS_BEHIND_LIVE
+        } else {
+            DEAD_TENTHS
+        };
+        self.index.worth().live() / 10 * tenths
+    }
+
+    /// Whether at least this percentage of a segment is dead.
+    fn is_dead(&self, segment: u32, percent: u64) -> bool {
+        let len = self.segments.get(segment).map_or(0, |file| u64::from(file.len));
+        self.index.worth().dead_in(segment) * 100 >= len * percent
     }
 
     /// How much should be done at a time, in bytes: the more dead data there are, the more.
