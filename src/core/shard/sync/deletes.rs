@@ -20,7 +20,7 @@ use crate::storage::Disk;
 /// The dots that other replicas are believed to have, for slots with deletes in the log.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Deletes {
-    heard: BTreeMap<(Slot, MemberNumber), DotSet>,
+    heard: BTreeMap<Slot, Vec<(MemberNumber, DotSet)>>,
 }
 
 impl Sync {
@@ -33,13 +33,15 @@ impl Sync {
         clock: &DotSet,
     ) {
         if core.store.has_deletes(slot) {
-            self.deletes.heard.insert((slot, from), clock.clone());
+            let heard = self.deletes.heard.entry(slot).or_default();
+            heard.retain(|(member, _)| *member != from);
+            heard.push((from, clock.clone()));
         }
     }
 
     /// The slot starts over: other replicas must report their clocks of it again.
     pub(in crate::shard) fn forget_heard(&mut self, slot: Slot) {
-        self.deletes.heard.retain(|(other, _), _| *other != slot);
+        self.deletes.heard.remove(&slot);
     }
 
     /// A peer's clock of a slot equals the own one.
@@ -49,10 +51,7 @@ impl Sync {
         from: MemberNumber,
         slot: Slot,
     ) {
-        if core.store.has_deletes(slot) {
-            let clock = core.store.clock(slot).clone();
-            self.heard(core, from, slot, &clock);
-        }
+        self.heard(core, from, slot, core.store.clock(slot));
     }
 
     /// A peer's clocks of all slots of a partition and class equal the own ones.
@@ -65,10 +64,9 @@ impl Sync {
         class: u16,
         classes: u16,
     ) {
-        let logged = core.store.slots_with_deletes();
-        let meant =
-            |slot: &Slot| slot.shard(classes) == class && ring.partition_index(*slot) == index;
-        for slot in logged.filter(meant).collect::<Vec<_>>() {
+        let logged = core.store.slots_with_deletes_from(ring.partitions[index].first);
+        let within = logged.take_while(|slot| ring.partition_index(*slot) == index);
+        for slot in within.filter(|slot| slot.shard(classes) == class) {
             self.equal(core, from, slot);
         }
     }
@@ -93,9 +91,10 @@ impl Sync {
     fn low_water<D: Disk>(&self, core: &Core<D>, slot: Slot) -> DotSet {
         let mut low = core.store.clock(slot).clone();
         let Some(view) = &core.view else { return DotSet::EMPTY };
+        let heard = self.deletes.heard.get(&slot).map_or(&[][..], Vec::as_slice);
         for owner in view.ring.row(slot).iter().filter(|owner| **owner != view.me) {
-            match self.deletes.heard.get(&(slot, *owner)) {
-                Some(theirs) => low = low.meet(theirs),
+            match heard.iter().find(|(member, _)| member == owner) {
+                Some((_, theirs)) => low = low.meet(theirs),
                 None => return DotSet::EMPTY,
             }
         }

@@ -3,6 +3,8 @@
 //! Invariant: a record changes the index in the same way whether it was staged a moment ago or read back at the start.
 //! Not here: what is asked of the index (`slots`).
 
+use std::collections::BTreeMap;
+
 use super::held::{Held, weigh};
 use super::ordered::Spot;
 use super::packed::PackedKey;
@@ -48,16 +50,16 @@ impl Index {
     }
 
     fn log_deletes(&mut self, slot: Slot, key: &[u8], deletes: &[Dot]) {
-        let (number, recorded) = (slot, self.recording);
+        let recorded = self.recording;
         for dot in deletes {
             let logged = Logged { recorded, key: PackedKey::new(key) };
             self.worth.add(logged.bytes());
-            if let Some(before) = self.slot_mut(slot).deletes.insert(*dot, logged) {
-                self.worth.drop(before.recorded, before.bytes());
+            match self.slot_mut(slot).deletes.insert(*dot, logged) {
+                Some(before) => self.worth.drop(before.recorded, before.bytes()),
+                None => self.delete_count += 1,
             }
         }
-        let logged = self.slot_mut(slot).deletes.len() as u64;
-        self.delete_counts.insert(number, logged);
+        self.with_deletes.insert(slot);
     }
 
     fn hold(&mut self, slot: Slot, token: Token, key: &[u8], dots: &[Dot], now: Option<Held>) {
@@ -130,10 +132,12 @@ impl Index {
             dropped.extend(marked.then(|| (logged.recorded, logged.bytes())));
             !marked
         });
-        match deletes.len() as u64 {
-            0 => self.delete_counts.remove(&number),
-            left => self.delete_counts.insert(number, left),
-        };
+        if deletes.is_empty() {
+            // An emptied tree keeps its last node.
+            *deletes = BTreeMap::new();
+            self.with_deletes.remove(&number);
+        }
+        self.delete_count -= dropped.len() as u64;
         dropped.into_iter().for_each(|(segment, bytes)| self.worth.drop(segment, bytes));
         self.worth.waste(self.recording, set_bytes(mark));
     }

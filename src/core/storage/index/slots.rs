@@ -75,8 +75,10 @@ pub(in crate::storage) struct Index {
     /// The segment of the record that is applied next.
     pub(super) recording: u32,
     pub(super) worth: Worth,
-    /// Slots with a delete log, and its length.
-    pub(super) delete_counts: BTreeMap<Slot, u64>,
+    /// Slots with a delete log, ...
+    pub(super) with_deletes: BTreeSet<Slot>,
+    /// ... and the length of all these logs.
+    pub(super) delete_count: u64,
     /// Whether synced data went missing, and the copy has not caught up since.
     pub(super) recovering: bool,
     /// The ring's list of retired actors, as far as this store knows it.
@@ -102,7 +104,8 @@ impl Index {
             memory: 0,
             recording: 1,
             worth: Worth::default(),
-            delete_counts: BTreeMap::new(),
+            with_deletes: BTreeSet::new(),
+            delete_count: 0,
             recovering: false,
             dead: Dead::NONE,
             refused: BTreeSet::new(),
@@ -175,7 +178,8 @@ impl Index {
         let held = before.keys.walk(None).filter(|(_, _, held)| held.has_values());
         self.key_count -= held.count() as u64;
         self.memory -= before.keys.needs() as u64;
-        self.delete_counts.remove(&slot);
+        self.with_deletes.remove(&slot);
+        self.delete_count -= before.deletes.len() as u64;
     }
 
     pub(super) fn slot(&self, slot: Slot) -> Option<&SlotIndex> {
@@ -265,7 +269,7 @@ impl Index {
     }
 
     pub(in crate::storage) fn has_deletes(&self, slot: Slot) -> bool {
-        self.slot(slot).is_some_and(|slot| !slot.deletes.is_empty())
+        self.with_deletes.contains(&slot)
     }
 
     pub(in crate::storage) fn mark(&self, slot: Slot) -> &DotSet {
@@ -273,11 +277,14 @@ impl Index {
     }
 
     pub(in crate::storage) fn delete_count(&self) -> u64 {
-        self.delete_counts.values().sum()
+        self.delete_count
     }
 
-    pub(in crate::storage) fn slots_with_deletes(&self) -> impl Iterator<Item = Slot> + '_ {
-        self.delete_counts.keys().copied()
+    pub(in crate::storage) fn slots_with_deletes(
+        &self,
+        first: Slot,
+    ) -> impl Iterator<Item = Slot> + '_ {
+        self.with_deletes.range(first..).copied()
     }
 
     pub(in crate::storage) fn recovering(&self) -> bool {

@@ -70,7 +70,12 @@ impl<D: Disk> Store<D> {
 
     /// The slots with deletes in the log, ascending.
     pub fn slots_with_deletes(&self) -> Box<dyn Iterator<Item = Slot> + '_> {
-        Box::new(self.index.slots_with_deletes())
+        Box::new(self.slots_with_deletes_from(Slot::FIRST))
+    }
+
+    /// The same from a slot on.
+    pub fn slots_with_deletes_from(&self, first: Slot) -> impl Iterator<Item = Slot> + '_ {
+        self.index.slots_with_deletes(first)
     }
 
     /// Whether synced data went missing from this log, and its copy has not caught up since.
