@@ -4,6 +4,7 @@
 //! others, and the search for values that have rotted, read the disk. Not here: data that are not written yet (`staging`).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use crate::storage::Place;
 
@@ -13,8 +14,9 @@ pub(in crate::storage) struct Tail {
     ring: Vec<u8>,
     /// Where the next one goes.
     next: usize,
-    /// Where each batch is in the log and in the ring, oldest first.
-    batches: VecDeque<Kept>,
+    /// The runs of bytes that follow each other in the log and in the ring, oldest first. There are a few, however small the
+    /// batches are.
+    runs: VecDeque<Kept>,
     /// The most bytes that it keeps. None, unless the store is told otherwise.
     most: usize,
 }
@@ -25,6 +27,13 @@ struct Kept {
     offset: u32,
     at: usize,
     len: usize,
+}
+
+impl Kept {
+    /// The place of the byte behind it: segment, offset, and place in the ring.
+    fn end(&self) -> (u32, u32, usize) {
+        (self.segment, self.offset + self.len as u32, self.at + self.len)
+    }
 }
 
 impl Tail {
@@ -40,27 +49,39 @@ impl Tail {
             return;
         }
         if self.next + len > self.most {
-            // Behind the last batch of a round there may be older ones, which come first in the list.
+            self.forget(self.next..self.most);
             self.next = 0;
         }
         let (from, to) = (self.next, self.next + len);
-        let meets = |kept: &Kept| kept.at < to && from < kept.at + kept.len;
-        while let Some(last) = self.batches.iter().position(meets) {
-            self.batches.drain(..=last);
-        }
-        if self.ring.len() < to {
-            self.ring.resize(to, 0);
-        }
-        self.ring[from..to].copy_from_slice(batch);
+        self.forget(from..to);
+        let (over, beyond) = batch.split_at(self.ring.len().min(to) - from);
+        self.ring[from..from + over.len()].copy_from_slice(over);
+        self.ring.extend_from_slice(beyond);
         self.next = to;
-        self.batches.push_back(Kept { segment, offset, at: from, len });
+        match self.runs.back_mut() {
+            Some(last) if last.end() == (segment, offset, from) => last.len += len,
+            _ => self.runs.push_back(Kept { segment, offset, at: from, len }),
+        }
+    }
+
+    /// Forgets the bytes in this part of the ring, which are the oldest.
+    fn forget(&mut self, part: Range<usize>) {
+        while let Some(oldest) = self.runs.front_mut().filter(|run| part.contains(&run.at)) {
+            let gone = part.end - oldest.at;
+            if gone >= oldest.len {
+                self.runs.pop_front();
+            } else {
+                oldest.offset += gone as u32;
+                (oldest.at, oldest.len) = (part.end, oldest.len - gone);
+            }
+        }
     }
 
     /// The bytes at a place, if it is near enough to the end.
     pub(in crate::storage) fn bytes_at(&self, place: Place) -> Option<&[u8]> {
         let before = |kept: &Kept| (kept.segment, kept.offset) <= (place.segment, place.offset);
-        let after = self.batches.partition_point(before);
-        let kept = self.batches.get(after.checked_sub(1)?);
+        let after = self.runs.partition_point(before);
+        let kept = self.runs.get(after.checked_sub(1)?);
         let kept = kept.filter(|kept| kept.segment == place.segment)?;
         let (from, len) = ((place.offset - kept.offset) as usize, place.len as usize);
         self.ring[kept.at..kept.at + kept.len].get(from..from + len)
@@ -89,7 +110,9 @@ mod tests {
                 assert!(found.is_none_or(|found| found == &log[offset as usize..][..1]));
                 assert_eq!(tail.bytes_at(Place { segment: 2, ..place }), None);
             }
-            assert!(tail.ring.len() <= 1000);
+            let early = Place { segment: 1, offset: log.len().saturating_sub(700) as u32, len: 1 };
+            assert!(tail.bytes_at(early).is_some(), "less than one batch of the ring is unused");
+            assert!(tail.ring.len() <= 1000 && tail.runs.len() <= 2);
         }
         tail.push(1, log.len() as u32, &[7; 1001]);
         assert_eq!(tail.bytes_at(Place { segment: 1, offset: log.len() as u32, len: 1 }), None);
