@@ -73,9 +73,6 @@ pub(super) fn store_usual<D: Disk>(
     let replaces = |found: &Found| found.value.is_none_or(|(old, _)| seen.names(old));
     let Some(found) = found.filter(replaces) else { return false };
     core.store.stage_value((slot, token, key), found, dot, value);
-    if found.value.is_none() {
-        core.counts.added(slot);
-    }
     core.staged();
     core.when_synced(Due::Voted(from, head));
     true

@@ -1,5 +1,5 @@
-//! What the shard knows of its entries without walking them: how many keys there are, which have siblings, and which
-//! have a residual context.
+//! What the shard knows of its entries without walking them: which keys have siblings, and which have a
+//! residual context.
 //!
 //! Invariant: it equals the result of a walk of the whole store. A walk fills it at the start, and every change after
 //! that updates it.
@@ -14,7 +14,6 @@ use crate::storage::{Disk, Store};
 /// Counts and lists of entries, by slot.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct EntryCounts {
-    keys: BTreeMap<Slot, u64>,
     siblings: BTreeMap<Slot, BTreeMap<Key, u16>>,
     residues: BTreeMap<Slot, BTreeSet<Key>>,
 }
@@ -24,7 +23,7 @@ impl EntryCounts {
     pub(in crate::shard) fn of<D: Disk>(store: &Store<D>) -> Self {
         let mut counts = EntryCounts::default();
         for slot in store.occupied() {
-            for ((_, key), entry) in store.walk(slot, None) {
+            for (key, entry) in store.unusual_entries(slot) {
                 counts.changed(slot, &key, 0, &entry);
             }
         }
@@ -40,8 +39,6 @@ impl EntryCounts {
         entry: &Entry<V>,
     ) {
         let after = entry.values().len();
-        let keys = self.keys.entry(slot).or_default();
-        *keys = *keys + u64::from(after > 0) - u64::from(before > 0);
         if after > 1 {
             let count = u16::try_from(after).unwrap_or(u16::MAX);
             self.siblings.entry(slot).or_default().insert(key.clone(), count);
@@ -63,26 +60,10 @@ impl EntryCounts {
         }
     }
 
-    /// A key that had no value has one.
-    pub(in crate::shard) fn added(&mut self, slot: Slot) {
-        *self.keys.entry(slot).or_default() += 1;
-    }
-
     /// Forgets a slot whose data are all gone.
     pub(in crate::shard) fn forget(&mut self, slot: Slot) {
-        self.keys.remove(&slot);
         self.siblings.remove(&slot);
         self.residues.remove(&slot);
-    }
-
-    /// How many keys of a slot have a value.
-    pub(in crate::shard) fn keys(&self, slot: Slot) -> u64 {
-        self.keys.get(&slot).copied().unwrap_or(0)
-    }
-
-    /// The slots with at least one value, ascending.
-    pub(in crate::shard) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
-        self.keys.iter().filter(|(_, keys)| **keys > 0).map(|(slot, _)| *slot)
     }
 
     /// How many keys of a slot have siblings.

@@ -82,10 +82,10 @@ pub(in crate::shard) fn counted<D: Disk>(
     let missed = core.recovery.waits_for(view, class, classes).into_iter().collect();
     let behind = sync.behind(class, classes);
     let mut counted = Counted { hints, recovering, missed, behind, ..Counted::default() };
-    for slot in core.counts.slots().filter(|slot| slot.shard(classes) == class) {
+    for slot in core.store.occupied().filter(|slot| slot.shard(classes) == class) {
         let first_live = view.ring.row(slot).iter().find(|owner| view.is_up(**owner));
         if first_live == Some(&view.me) {
-            counted.keys += core.counts.keys(slot);
+            counted.keys += core.store.key_count_in(slot);
             counted.bytes += core.store.bytes(slot);
             counted.conflicts += core.counts.conflicts(slot);
         }

@@ -112,9 +112,6 @@ fn store<D: Disk>(
     let frame = frame.expect("a small value fits into a frame");
     let value = UsualValue::written(&core.posts.bytes(&frame)[value_at - frame.start..]);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
-    if found.value.is_none() {
-        core.counts.added(slot);
-    }
     core.staged();
     frame
 }

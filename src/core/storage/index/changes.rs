@@ -105,6 +105,7 @@ impl Index {
         };
         let (keys_before, bytes_before) = before.as_ref().map_or((0, 0), size);
         slot.bytes = slot.bytes + bytes_now - bytes_before;
+        slot.key_count = slot.key_count + keys_now - keys_before;
         let grown = slot.keys.needs() as u64;
         self.memory = self.memory + grown - memory;
         self.key_count = self.key_count + keys_now - keys_before;

@@ -36,6 +36,12 @@ impl Fingerprints {
         self.stale[group].set(self.stale[group].get() | bit);
     }
 
+    /// Whether a slot's clock is known not to be empty, without a look at it.
+    pub(in crate::storage) fn shows_dots(&self, slot: Slot) -> bool {
+        let (group, bit) = place(slot);
+        self.stale[group].get() & bit == 0 && self.known[usize::from(slot.number())].get() != 0
+    }
+
     /// The fingerprint of a slot, which is computed if the clock has changed.
     pub(in crate::storage) fn of(&self, slot: Slot, compute: impl FnOnce() -> u64) -> u64 {
         let ((group, bit), known) = (place(slot), &self.known[usize::from(slot.number())]);

@@ -38,6 +38,8 @@ impl Logged {
 pub(super) struct SlotIndex {
     pub(super) clock: DotSet,
     pub(super) keys: Ordered<Held>,
+    /// How many of them have a value.
+    pub(super) key_count: u64,
     /// The size of all values as stored.
     pub(super) bytes: u64,
     /// The delete log: deletes of which peers that lack the dot must be told.
@@ -51,6 +53,7 @@ impl SlotIndex {
         Box::new(SlotIndex {
             clock: DotSet::EMPTY,
             keys: Ordered::new(slot),
+            key_count: 0,
             bytes: 0,
             deletes: BTreeMap::new(),
             mark: DotSet::EMPTY,
@@ -175,8 +178,7 @@ impl Index {
         before.deletes.values().for_each(|one| self.worth.drop(one.recorded, one.bytes()));
         self.touched.remove(&slot);
         self.fingerprints.changed(slot);
-        let held = before.keys.walk(None).filter(|(_, _, held)| held.has_values());
-        self.key_count -= held.count() as u64;
+        self.key_count -= before.key_count;
         self.memory -= before.keys.needs() as u64;
         self.with_deletes.remove(&slot);
         self.delete_count -= before.deletes.len() as u64;
@@ -254,7 +256,9 @@ impl Index {
 
     /// The slots that have a clock, ascending.
     pub(in crate::storage) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
-        self.touched.iter().copied().filter(|slot| !self.clock(*slot).is_empty())
+        let has_clock =
+            |slot: &Slot| self.fingerprints.shows_dots(*slot) || !self.clock(*slot).is_empty();
+        self.touched.iter().copied().filter(has_clock)
     }
 
     /// The slots that have a clock or a key, ascending.
@@ -297,6 +301,10 @@ impl Index {
 
     pub(in crate::storage) fn key_count(&self) -> u64 {
         self.key_count
+    }
+
+    pub(in crate::storage) fn key_count_in(&self, slot: Slot) -> u64 {
+        self.slot(slot).map_or(0, |slot| slot.key_count)
     }
 
     /// The memory that all keys need with what is kept for them.

@@ -9,7 +9,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::index::held::Held;
 use crate::storage::index::packed::PackedKey;
-use crate::storage::{Disk, Store};
+use crate::storage::{Disk, Place, Store};
 
 /// A key in the index.
 pub struct Indexed<'a> {
@@ -37,6 +37,12 @@ impl Indexed<'_> {
 }
 
 impl<D: Disk> Store<D> {
+    /// The entries of a slot that have several values or a residual context.
+    pub fn unusual_entries(&self, slot: Slot) -> impl Iterator<Item = (Key, Entry<Place>)> + '_ {
+        let unusual = self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, Held::Other(_)));
+        unusual.map(|it| (it.key(), it.held.entry()))
+    }
+
     /// The keys of a slot in (token, key) order, from a token on.
     pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = Indexed<'_>> {
         // No key is as short as this one, so it comes before all others of its token.

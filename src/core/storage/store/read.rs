@@ -88,6 +88,11 @@ impl<D: Disk> Store<D> {
         self.index.key_count()
     }
 
+    /// The same in one slot.
+    pub fn key_count_in(&self, slot: Slot) -> u64 {
+        self.index.key_count_in(slot)
+    }
+
     /// The memory that all keys take, in bytes.
     pub fn memory(&self) -> u64 {
         self.index.memory()
