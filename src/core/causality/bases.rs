@@ -6,12 +6,10 @@
 //! Invariant: bytes that are read here are a whole [`DotSet`] or [`Value`](super::Value), in its one encoding. Not here:
 //! sets with gaps, which are read as [`DotSet`]s.
 
-use super::{Actor, Dead, Dot, DotSet, Resolve};
-use crate::fields::{Reader, WriteFields};
+use super::{Actor, Dead, Dot, DotSet, Resolve, lifetime};
+use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
-/// The operation ID and the stamp of a value.
-const VALUE_HEAD: usize = 16 + 8;
 
 /// The bytes of a set of dots without gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,27 +134,38 @@ impl DotSet {
     }
 }
 
-/// The bytes of a value that does not expire, and whose writer had seen a set without gaps.
+/// The bytes of a value whose writer had seen a set without gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct UsualValue<'a>(&'a [u8]);
+pub struct UsualValue<'a> {
+    bytes: &'a [u8],
+    expires_at: Option<u64>,
+}
 
 impl<'a> UsualValue<'a> {
     /// All of `bytes`, if they are such a value, whose writer had seen this.
     pub fn read(bytes: &'a [u8], seen: Bases<'_>) -> Option<Self> {
-        let mut reader = Reader::new(after_writer(bytes)?);
+        let mut reader = Reader::new(bytes);
+        let expires_at = expiry(&mut reader).ok()?;
         let context = reader.take(seen.bytes.len()).ok()?;
         reader.run().ok()?;
-        (context == seen.bytes && reader.rest().is_empty()).then_some(UsualValue(bytes))
+        (context == seen.bytes && reader.rest().is_empty())
+            .then_some(UsualValue { bytes, expires_at })
     }
 
     /// The bytes that [`UsualValue::put`] appended.
     pub fn written(bytes: &'a [u8]) -> Self {
-        UsualValue(bytes)
+        let expires_at = expiry(&mut Reader::new(bytes)).expect("it was written as a value");
+        UsualValue { bytes, expires_at }
+    }
+
+    /// The same as [`Meta::expires_at`](super::Meta::expires_at).
+    pub fn expires_at(&self) -> Option<u64> {
+        self.expires_at
     }
 
     /// The output of [`Value::encode`](super::Value::encode).
     pub fn as_bytes(&self) -> &'a [u8] {
-        self.0
+        self.bytes
     }
 
     /// Appends a value of these parts.
@@ -175,18 +184,19 @@ impl<'a> UsualValue<'a> {
     }
 }
 
-/// The rest of a value's bytes behind its writer's name. `None` if the name holds a lifetime, or they are no value.
-fn after_writer(bytes: &[u8]) -> Option<&[u8]> {
-    let mut reader = Reader::new(bytes);
-    let format = reader.byte().ok()?;
-    reader.take(VALUE_HEAD).ok()?;
-    let writer = reader.text().ok()?;
-    (format == VALUE_FORMAT && !writer.as_bytes().contains(&0)).then_some(reader.rest())
+/// Reads a value up to its context. Returns when it expires, if it does.
+fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
+    if reader.byte()? != VALUE_FORMAT {
+        return Err(Malformed("a value of a later format"));
+    }
+    let (_operation, stamp) = (reader.u128_le()?, reader.u64_le()?);
+    let (_, ttl_ms) = lifetime::split(reader.text()?);
+    Ok(ttl_ms.map(|ms| stamp.saturating_add(ms)))
 }
 
-/// Whether the value in these stored bytes has no lifetime.
-pub fn stays(bytes: &[u8]) -> bool {
-    after_writer(bytes).is_some()
+/// Whether these stored bytes are a value that has not expired at this time.
+pub fn is_live(bytes: &[u8], now_ms: u64) -> bool {
+    expiry(&mut Reader::new(bytes)).is_ok_and(|at| at.is_none_or(|at| at > now_ms))
 }
 
 #[cfg(test)]
@@ -245,13 +255,14 @@ mod tests {
             let value = Value { meta, bytes: "tea".into() };
             let mut bytes = Vec::new();
             value.encode(&mut bytes);
-            prop_assert_eq!(stays(&bytes), ttl.is_none());
+            prop_assert_eq!(is_live(&bytes, 10), ttl.is_none_or(|ttl| ttl > 4));
             let context = encoded(&seen);
             let Some(seen) = Bases::read(&mut Reader::new(&context)) else { return Ok(()) };
-            prop_assert_eq!(UsualValue::read(&bytes, seen).is_some(), ttl.is_none());
+            let expires_at = UsualValue::read(&bytes, seen).map(|read| read.expires_at());
+            prop_assert_eq!(expires_at, Some(value.meta.expires_at()));
             let mut again = Vec::new();
-            UsualValue::put(&mut again, (5, 6, &value.meta.writer), &context, b"tea");
-            prop_assert!(ttl.is_some() || again == bytes);
+            UsualValue::put(&mut again, (5, 6, &lifetime::join(&value.meta.writer, ttl)), &context, b"tea");
+            prop_assert_eq!(&again, &bytes);
             for len in 0..bytes.len() {
                 prop_assert_eq!(UsualValue::read(&bytes[..len], seen), None);
             }

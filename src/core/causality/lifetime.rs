@@ -26,16 +26,16 @@ pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
 
 /// The writer's name in a text, and the lifetime in milliseconds if there is one.
 pub fn split(text: &str) -> (&str, Option<u64>) {
-    let parts = text.rsplit_once(MARK);
-    let lifetime = parts.and_then(|(name, digits)| Some((name, milliseconds(digits)?)));
+    let digits = text.bytes().rev().take_while(u8::is_ascii_digit).count();
+    let (front, digits) = text.split_at(text.len() - digits);
+    let lifetime = front.strip_suffix(MARK).and_then(|name| Some((name, milliseconds(digits)?)));
     lifetime.map_or((text, None), |(name, ms)| (name, Some(ms)))
 }
 
-/// A number as [`join`] writes it: digits, and no zeros before them.
+/// The number in these digits, if [`join`] would write it so: without leading zeros.
 fn milliseconds(digits: &str) -> Option<u64> {
     let leads = digits.len() > 1 && digits.starts_with('0');
-    let plain = digits.bytes().all(|byte| byte.is_ascii_digit()) && !leads;
-    digits.parse().ok().filter(|_| plain)
+    digits.parse().ok().filter(|_| !leads)
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use bases::{Bases, UsualValue, stays};
+pub use bases::{Bases, UsualValue, is_live};
 pub use context::{ContextError, Secret, open_context, open_usual, put_token, seal_context};
 pub use dead::{Dead, ListedTwice, Resolve, Unresolved};
 pub use dot::{Actor, Dot};

@@ -12,9 +12,9 @@
 //! | usual | otherwise |
 //! |---|---|
 //! | the partition has settled, this node is a replica, enough others are up | a replica changes, or a write leaves a hint |
-//! | a write of up to 16 KiB that replaces what is there, without a lifetime, not a retry | any other write |
+//! | a write of up to 16 KiB that replaces what is there, not a retry | any other write |
 //! | a read at level one or quorum of three, without a floor | any other read |
-//! | the key has one value or none, and no clock involved has a gap | siblings; a write was missed, or overtook another |
+//! | the key has one value or none, and no clock involved has a gap | siblings; a read of an expired value; a write was missed, or overtook another |
 //! | there is room on the disk and in memory | the general path says why not |
 //!
 //! Invariant: a usual request has exactly the effects that it would have as a message, in the same order. A test runs the

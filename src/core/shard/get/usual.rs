@@ -209,7 +209,7 @@ impl Gets {
     }
 }
 
-/// Answers a read with the own value, and with the context that `put_seen` appends. `false` if the value expires or cannot
+/// Answers a read with the own value, and with the context that `put_seen` appends. `false` if the value has expired or cannot
 /// be read at once: then nothing was sent.
 fn answer<D: Disk>(
     core: &mut Core<D>,
@@ -229,7 +229,7 @@ fn answer<D: Disk>(
         let Some((dot, place)) = read.value else { return whole.then_some(()) };
         out.put_u64_le(dot.actor.bits());
         out.put_u64_le(dot.counter);
-        (whole && core.store.copy_value(place, out)).then_some(())
+        (whole && core.store.copy_value(place, core.now.wall_ms, out)).then_some(())
     });
     core.scratch = context;
     let Some(frame) = frame else { return false };

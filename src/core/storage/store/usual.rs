@@ -3,7 +3,7 @@
 //! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here: whether a write is usual,
 //! apart from the state of its key.
 
-use crate::causality::{Dot, UsualValue, stays};
+use crate::causality::{Dot, UsualValue, is_live};
 use crate::ring::{Slot, Token};
 use crate::storage::index::held::Held;
 use crate::storage::index::ordered::Spot;
@@ -51,6 +51,7 @@ impl<D: Disk> Store<D> {
         let held = Held::One(dot, places[0]);
         self.index.record_in(self.staging.end().0);
         self.index.hold_at(found.spot, (slot, token, key), &[dot], Some(held));
+        self.index.expire(token, value.expires_at().map(|at| (dot, at)));
     }
 
     /// Keeps so many bytes of the log's end in memory, for [`Store::copy_value`].
@@ -58,9 +59,9 @@ impl<D: Disk> Store<D> {
         self.staging.tail.keep(bytes);
     }
 
-    /// Appends the value at a place to `out`, as [`UsualValue`] has it. `false` if it expires, or cannot be had at once:
+    /// Appends the value at a place to `out`, as [`UsualValue`] has it. `false` if it has expired, or cannot be had at once:
     /// [`Store::read`] tells why.
-    pub fn copy_value(&mut self, place: Place, out: &mut Vec<u8>) -> bool {
+    pub fn copy_value(&mut self, place: Place, now_ms: u64, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let bytes = self.staging.bytes_at(place).or_else(|| self.staging.tail.bytes_at(place));
         if let Some(bytes) = bytes {
@@ -74,7 +75,7 @@ impl<D: Disk> Store<D> {
             }
         }
         let bytes = &out[start..];
-        if !record::is_intact(bytes) || !stays(&bytes[record::VALUE_CRC_BYTES..]) {
+        if !record::is_intact(bytes) || !is_live(&bytes[record::VALUE_CRC_BYTES..], now_ms) {
             return false;
         }
         out.drain(start..start + record::VALUE_CRC_BYTES);

@@ -7,7 +7,7 @@
 //! read here says the same there. Not here: the formats (`body`), and what a replica does with the messages (`shard`).
 
 use super::{Kind, Level, NAME_BYTES_MAX};
-use crate::causality::{Bases, Dot, UsualValue};
+use crate::causality::{Bases, Dot, UsualValue, lifetime};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::Token;
@@ -29,7 +29,7 @@ pub struct UsualPut<'a> {
     pub timeout_ms: u32,
     /// The client's ID for the request.
     pub operation: u128,
-    /// The client's name for itself.
+    /// The client's name for itself, and the value's lifetime if it has one.
     pub writer: &'a str,
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
@@ -171,8 +171,8 @@ impl<'a> UsualPut<'a> {
             REPLACES => Some(reader.run().ok()?),
             _ => return None,
         };
-        // A zero may begin a lifetime.
-        let usual = !writer.as_bytes().contains(&0);
+        // The general path refuses a value that would never live.
+        let usual = lifetime::split(writer).1 != Some(0);
         let (strict, value) = (options & STRICT != 0, reader.rest());
         let put = UsualPut { level, strict, timeout_ms, operation, writer, key, context, value };
         usual.then_some(put)

@@ -89,8 +89,12 @@ impl<'a> Scribe<'a> {
         self.out.put_u16_le(slot.number());
         self.out.put_u64_le(token.0);
         self.out.put_run(key);
-        self.out.put_varint(0);
+        self.out.put_varint(value.expires_at().map_or(0, |_| EXPIRIES));
         put_dots(self.out, &[dot]);
+        if let Some(at) = value.expires_at() {
+            self.out.put_varint(1);
+            self.out.put_varint(at);
+        }
         DotSet::EMPTY.encode(self.out);
         self.out.put_varint(1);
         put_dot(self.out, dot);
