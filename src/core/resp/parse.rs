@@ -15,6 +15,8 @@ use crate::key::VALUE_BYTES_MAX;
 pub const COMMAND_BYTES_MAX: usize = 64 << 20;
 /// The most strings in a command.
 const ARGUMENTS_MAX: usize = 1 << 20;
+/// The most strings in a usual command.
+const ARGUMENTS_FEW: usize = 8;
 /// The longest line: a typed command, or a length.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The least bytes that a string takes: `$0\r\n\r\n`.
@@ -71,9 +73,12 @@ impl Parser {
             }
             return Ok(Parsed::Needs(needs));
         }
-        let Parser { at, found, .. } = std::mem::take(self);
+        let at = std::mem::take(&mut self.at);
         let whole = Bytes::copy_from_slice(&bytes[..at]);
-        Ok(Parsed::Command(found.into_iter().map(|range| whole.slice(range)).collect(), at))
+        let arguments = self.found.drain(..).map(|range| whole.slice(range)).collect();
+        self.found.shrink_to(ARGUMENTS_FEW);
+        self.left = None;
+        Ok(Parsed::Command(arguments, at))
     }
 
     fn count(&mut self, bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
@@ -118,6 +123,24 @@ impl Parser {
     }
 }
 
+/// The first argument of the command at the front of `bytes`, which is usually a key, and the command's length. `None` unless it is
+/// a whole command with a few arguments. Nothing is checked: it serves to prepare for the command.
+pub(super) fn first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
+    let length = |at: usize, mark: u8| {
+        let (digits, next) = line(bytes, at + 1).ok()?.filter(|_| bytes[at] == mark)?;
+        Some((usize::try_from(number(digits)?).ok()?, next))
+    };
+    let (count, mut at) = length(0, b'*').filter(|(count, _)| *count <= ARGUMENTS_FEW)?;
+    let mut first = None;
+    for place in 0..count {
+        let (len, start) = length(at, b'$')?;
+        let argument = bytes.get(start..)?.get(..len)?;
+        first = first.or((place == 1).then_some(argument));
+        at = start + len + 2;
+    }
+    first.filter(|_| at <= bytes.len()).map(|first| (first, at))
+}
+
 fn wrong(what: &str) -> ProtocolError {
     ProtocolError(format!("{what} is not as the protocol has it"))
 }
@@ -143,10 +166,11 @@ fn line(bytes: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, ProtocolErr
 }
 
 fn number(line: &[u8]) -> Option<i64> {
-    // Longer ones are no lengths, and `parse` would accept a plus sign.
+    // Longer ones are no lengths.
     let digits = line.strip_prefix(b"-").unwrap_or(line);
     let plain = !digits.is_empty() && digits.len() < 19 && digits.iter().all(u8::is_ascii_digit);
-    plain.then(|| std::str::from_utf8(line).ok()?.parse().ok()).flatten()
+    let sign = if digits.len() < line.len() { -1 } else { 1 };
+    plain.then(|| sign * digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')))
 }
 
 /// A command that a person typed: words with spaces between them, quoted where they have some.

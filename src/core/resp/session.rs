@@ -13,10 +13,12 @@ use std::vec::IntoIter;
 use super::figures::Figures;
 use super::group::Group;
 use super::login::Login;
-use super::parse::{Arguments, ProtocolError};
+use super::parse::{Arguments, ProtocolError, first_argument};
 use super::reply::{Reply, Version};
 use super::step::{Begun, Settings, Step, Then};
 use super::table::{begin, runs_alone};
+use crate::key::KEY_BYTES_MAX;
+use crate::ring::Token;
 use crate::wire::Message;
 
 /// The requests of one command that are under way at a time.
@@ -102,6 +104,20 @@ impl Session {
     /// The bytes of replies that cannot leave yet.
     pub fn held(&self) -> usize {
         self.held
+    }
+
+    /// Fills `tokens` with those of the keys that the next commands probably name. Returns the filled part, and the length of
+    /// these commands.
+    pub fn tokens_ahead<'a>(&self, bytes: &[u8], tokens: &'a mut [Token]) -> (&'a [Token], usize) {
+        let (mut count, mut end) = (0, 0);
+        while count < tokens.len()
+            && let Some((key, len)) = first_argument(&bytes[end..])
+            && key.len() <= KEY_BYTES_MAX
+        {
+            tokens[count] = Token::of_parts(&self.settings.bucket, key);
+            (count, end) = (count + 1, end + len);
+        }
+        (&tokens[..count], end)
     }
 
     /// Begins a command. Replies that can leave are appended to `out`, requests to `ask`.
@@ -228,5 +244,31 @@ impl std::fmt::Debug for Session {
             .field("settings", &self.settings)
             .field("commands", &under_way)
             .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key::Key;
+
+    #[test]
+    fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
+        let session = Session::new(Settings::new(1, 1));
+        let get = b"*2\r\n$3\r\nGET\r\n$3\r\nann\r\n";
+        let both = [get, &b"*3\r\n$3\r\nSET\r\n$3\r\nbob\r\n$1\r\nv\r\n"[..]].concat();
+        let all = [b"ann", b"bob"].map(|key| Token::of(&Key::new("default", key).expect("a key")));
+        let mut tokens = [Token(0); 4];
+        assert_eq!(session.tokens_ahead(&both, &mut tokens), (&all[..], both.len()));
+        for at in 0..both.len() {
+            let whole = usize::from(at >= get.len());
+            let expected = (&all[..whole], whole * get.len());
+            assert_eq!(session.tokens_ahead(&both[..at], &mut tokens), expected);
+            let mut other = both.clone();
+            for byte in 0..=u8::MAX {
+                other[at] = byte;
+                assert!(session.tokens_ahead(&other, &mut tokens).1 <= other.len());
+            }
+        }
     }
 }

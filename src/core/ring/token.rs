@@ -35,6 +35,15 @@ impl Token {
         Token(hasher.finish())
     }
 
+    /// The token of a key in a bucket, without a copy of both.
+    pub fn of_parts(bucket: &str, key: &[u8]) -> Self {
+        let mut hasher = SipHasher24::new_with_key(&HASH_KEY);
+        [&[bucket.len() as u8], bucket.as_bytes(), key]
+            .into_iter()
+            .for_each(|part| hasher.write(part));
+        Token(hasher.finish())
+    }
+
     /// The slot it falls into.
     pub fn slot(self) -> Slot {
         Slot((self.0 >> 50) as u16)

@@ -32,7 +32,7 @@ use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};
 use crate::rules;
 use crate::storage::Disk;
-use crate::wire::{self, FailureCode, Frame, Header, Message, Usual};
+use crate::wire::{self, FailureCode, Frame, Header, Kind, Message, Usual};
 
 /// The sender of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub enum Sender {
 
 /// Frames that are prepared for at a time: with more, the first would be forgotten again.
 const FRAMES_AHEAD: usize = 32;
+/// Most frames fit into so many bytes.
+const FRAME_BYTES: usize = 512;
 
 /// Whether usual requests are handled here at all. Always, but for tests: they break rules of the general path, or compare
 /// the two.
@@ -87,18 +89,25 @@ impl<D: Disk> Shard<D> {
 
     /// Prepares for the frames at the front of `bytes`, which will be handled next. Returns how many bytes they have.
     pub fn expect(&self, bytes: &[u8]) -> usize {
-        let (mut end, mut count) = (0, 0);
-        let mut tokens = [Token(0); FRAMES_AHEAD];
-        while count < FRAMES_AHEAD
-            && let Ok(Some(header)) = wire::peek(&bytes[end..])
-            && header.frame_bytes() <= bytes.len() - end
-        {
-            // The token of a client's frame may be wrong, and then this was of no use.
-            tokens[count] = header.token;
-            count += 1;
+        let (mut end, mut keys) = (0, 0);
+        let (mut tokens, mut places) = ([Token(0); FRAMES_AHEAD], [None; FRAMES_AHEAD]);
+        for place in &mut places {
+            let whole = |header: &Header| header.frame_bytes() <= bytes.len() - end;
+            let Some(header) = wire::peek(&bytes[end..]).ok().flatten().filter(whole) else {
+                break;
+            };
             end += header.frame_bytes();
+            match header.kind {
+                Kind::Stored => {}
+                Kind::Fetched => {
+                    *place = self.gets.usual.get(header.request).and_then(|get| get.place())
+                }
+                // The token of a client's frame may be wrong, and then this was of no use.
+                _ => (tokens[keys], keys) = (header.token, keys + 1),
+            }
         }
-        self.core.store.expect(&tokens[..count]);
+        self.core.store.expect(&tokens[..keys]);
+        places.into_iter().flatten().for_each(|place| self.core.store.expect_value(place));
         end
     }
 
@@ -204,7 +213,7 @@ impl<D: Disk> Shard<D> {
         if !frame.message.kind().may_be_usual() {
             return false;
         }
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(FRAME_BYTES);
         let header = wire::encode(frame, &mut bytes).and_then(|()| wire::peek(&bytes));
         let Ok(Some(header)) = header else { return false };
         self.take(now, from, &header, &bytes[wire::HEADER_BYTES..])

@@ -4,6 +4,8 @@
 //! Invariant: all that is checked of other frames is checked here, too. A frame that is not usual has no effect here, and
 //! goes the general way (`frames.rs`). Not here: which frames are usual (`shard`).
 
+use bytes::Bytes;
+
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::under_way::Begun;
@@ -180,6 +182,7 @@ impl<D: Disk> Driver<D> {
 
 /// For receivers that need a message: of an earlier release, of another protocol, or of another thread.
 fn as_message(frame: &[u8]) -> Frame {
-    let frame = wire::split(&mut frame.into()).expect("a shard writes valid frames");
-    frame.expect("it writes whole ones")
+    let header = wire::peek(frame).ok().flatten().expect("a shard writes whole frames");
+    let body = Bytes::copy_from_slice(&frame[wire::HEADER_BYTES..]);
+    wire::decode(header, body).expect("it writes valid ones")
 }

@@ -13,6 +13,7 @@ use super::connection::Connection;
 use super::driver::Driver;
 use super::under_way::Begun;
 use crate::resp::{Arguments, Change, Figures, Login, Parsed, ProtocolError, Settings};
+use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::channels::access::Access;
 use crate::server::channels::inbox::{NewClient, frame_of};
@@ -25,6 +26,8 @@ use crate::shard::event::Origin;
 use crate::storage::Disk;
 use crate::wire::{Failure, FailureCode, Message};
 
+/// Pipelined commands whose keys are fetched from memory together.
+const COMMANDS_AHEAD: usize = 16;
 /// The longest command of a client that has yet to log in.
 const STRANGER_BYTES: usize = 4 * 1024;
 
@@ -80,6 +83,8 @@ impl<D: Disk> Driver<D> {
 
     /// Takes the commands that are complete, as many as may be under way, and keeps the rest.
     pub(in crate::server) fn commands(&mut self, at: usize, mut bytes: &[u8]) {
+        // The first command needs no preparation: it may be the only one, or make the others wait.
+        let mut unprepared = bytes.len().saturating_sub(1);
         while !bytes.is_empty() {
             let (pressure, now_ms) = (self.sockets.pressure(), self.now.wall_ms);
             let id = self.sockets.connections.id(at);
@@ -93,6 +98,12 @@ impl<D: Disk> Driver<D> {
             }
             let most = if connection.access.is_unknown() { STRANGER_BYTES } else { usize::MAX };
             let Some((redis, out)) = connection.as_redis() else { return };
+            if bytes.len() <= unprepared {
+                let mut tokens = [Token(0); COMMANDS_AHEAD];
+                let (tokens, len) = redis.session.tokens_ahead(bytes, &mut tokens);
+                self.shard.store().expect(tokens);
+                unprepared = bytes.len() - len;
+            }
             let (arguments, len) = match redis.parser.parse(bytes) {
                 Ok(Parsed::Command(arguments, len)) => (arguments, len),
                 Ok(Parsed::Needs(needs)) if needs > most => {

@@ -66,6 +66,11 @@ impl<T> Window<T> {
     }
 
     /// A request.
+    pub(in crate::shard) fn get(&self, id: u64) -> Option<&T> {
+        self.places[self.place(id)?].as_ref().map(|place| &place.request)
+    }
+
+    /// The same, to be changed.
     pub(in crate::shard) fn get_mut(&mut self, id: u64) -> Option<&mut T> {
         let place = self.place(id)?;
         self.places[place].as_mut().map(|place| &mut place.request)

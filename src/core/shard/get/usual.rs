@@ -57,9 +57,14 @@ impl Usual {
         (key, Bases::read(&mut Reader::new(clock)).expect("it was written without gaps"))
     }
 
+    /// The place of the value that will be the answer.
+    pub(in crate::shard) fn place(&self) -> Option<Place> {
+        self.read.value.map(|(_, place)| place)
+    }
+
     /// Whether the value must be read from a segment up to this one.
     pub(in crate::shard) fn reads_from(&self, through: u32) -> bool {
-        self.read.value.is_some_and(|(_, place)| place.segment <= through)
+        self.place().is_some_and(|place| place.segment <= through)
     }
 }
 

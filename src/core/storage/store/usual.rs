@@ -10,6 +10,11 @@ use crate::storage::index::ordered::Spot;
 use crate::storage::log::record;
 use crate::storage::{Disk, Place, Store};
 
+/// The bytes that a processor fetches together, ...
+const CACHE_LINE: usize = 64;
+/// ... and how many of these it must be told of before it fetches the following ones by itself.
+const LINES_AHEAD: usize = 4;
+
 /// A key that has one value or none, until the store changes.
 #[derive(Debug, Clone, Copy)]
 pub struct Found {
@@ -23,6 +28,13 @@ impl<D: Disk> Store<D> {
     /// otherwise would for each.
     pub fn expect(&self, tokens: &[Token]) {
         std::hint::black_box(self.index.touch(tokens));
+    }
+
+    /// The same for a value that will be copied soon, if it is in memory.
+    pub fn expect_value(&self, place: Place) {
+        let bytes = self.staging.tail.bytes_at(place).unwrap_or_default();
+        let lines = bytes.iter().step_by(CACHE_LINE).take(LINES_AHEAD).chain(bytes.last());
+        std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
     }
 
     /// Finds a key. `None` if it has several values or a residual context, or if its slot was never written to.
