@@ -25,7 +25,7 @@ const SHARE: u64 = 16;
 /// The length of a segment, at most `max`, when the log has so many bytes.
 fn next_len(number: u32, log_bytes: u64, max: u32) -> u32 {
     let least = if number <= 2 { LEN_MIN } else { LEN_COMMON };
-    let share = (log_bytes / SHARE).next_power_of_two().min(max.into()) as u32;
+    let share = (log_bytes / SHARE / 2).next_power_of_two().min(max.into()) as u32;
     share.max(least).min(max)
 }
 
@@ -174,13 +174,14 @@ impl Segments {
         self.bytes += u64::from(len);
     }
 
-    /// The first segment before `open` that needs a key file, if it is synced.
+    /// The first segment behind `going` and before `open` that needs a key file, if it is synced.
     pub(in crate::storage) fn next_unkeyed(
         &mut self,
+        going: u32,
         open: u32,
         synced: Batch,
     ) -> Option<keys::Stretch> {
-        self.unkeyed = self.unkeyed.max(self.first);
+        self.unkeyed = self.unkeyed.max(self.first).max(going + 1);
         let done = |file: &SegmentFile| file.keyed || file.end.is_none();
         while self.unkeyed < open && self.get(self.unkeyed).is_some_and(done) {
             self.unkeyed += 1;

@@ -90,7 +90,7 @@ impl<D: Disk> Store<D> {
             return None;
         }
         let open = self.written.0.min(self.staging.first_unwritten());
-        let stretch = self.segments.next_unkeyed(open, self.synced)?;
+        let stretch = self.segments.next_unkeyed(self.going().unwrap_or(0), open, self.synced)?;
         let (from, to) = (file_name(stretch.segment), key_file(stretch.segment));
         self.making = true;
         let handle = self.disk.extract_handle(&from, &to, Arc::new(stretch));

@@ -73,6 +73,8 @@ pub struct Store<D: Disk> {
     pub(in crate::storage) unreadable: Unreadable,
     /// The bytes of the records that it has written again.
     pub(in crate::storage) moved_bytes: u64,
+    /// The bytes of all other records, when the compaction took its last step.
+    written_at_step: u64,
     /// The link of the last sealed batch.
     link: u32,
     /// The last batch that was appended, and where it ends: a segment and an offset.
@@ -116,6 +118,7 @@ impl<D: Disk> Store<D> {
             compaction: Compaction::Idle,
             unreadable: Unreadable::default(),
             moved_bytes: 0,
+            written_at_step: 0,
             link,
             appended: last,
             written: (segment, offset),

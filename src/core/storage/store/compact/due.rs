@@ -31,6 +31,8 @@ const HURRY: u64 = 2;
 const HURRY_LEAST: u64 = 2;
 /// The least work of a step, in bytes.
 const STEP_LEAST: u64 = 256;
+/// The most work for each byte that was written since the last step. It keeps up with the smallest values.
+const WORK_PER_BYTE: u64 = 24;
 
 impl<D: Disk> Store<D> {
     /// Whether the next pass over the log has not begun, and may wait for a moment.
@@ -54,7 +56,7 @@ impl<D: Disk> Store<D> {
         } else {
             self.spare() + open
         };
-        if written <= first || self.index.worth().dead() <= spare {
+        if written <= first || self.index.worth().dead() <= spare || self.is_too_early() {
             return None;
         }
         let most = if self.lacks_space() { at_once_when_full } else { AT_ONCE };
@@ -74,14 +76,17 @@ impl<D: Disk> Store<D> {
 
     /// The dead bytes that a log may have besides a segment.
     fn spare(&self) -> u64 {
-        let tenths = if self.lacks_space() {
-            DEAD_TENTHS_WHEN_FULL
-        } else if self.begins_pass() && !self.is_dead(self.segments.first(), FREES_LITTLE) {
-            DEAD_TENTHS_BEHIND_LIVE
-        } else {
-            DEAD_TENTHS
-        };
-        self.index.worth().live() / 10 * tenths
+        let full = self.lacks_space();
+        self.index.worth().live() / 10 * if full { DEAD_TENTHS_WHEN_FULL } else { DEAD_TENTHS }
+    }
+
+    /// Whether a pass would move much and free little, and can wait for more dead data.
+    fn is_too_early(&self) -> bool {
+        let worth = self.index.worth();
+        let frees_little = !self.is_dead(self.segments.first(), FREES_LITTLE);
+        frees_little
+            && !self.lacks_space()
+            && worth.dead() <= worth.live() / 10 * DEAD_TENTHS_BEHIND_LIVE
     }
 
     /// Whether at least this percentage of a segment is dead.
@@ -90,12 +95,16 @@ impl<D: Disk> Store<D> {
         self.index.worth().dead_in(segment) * 100 >= len * percent
     }
 
-    /// How much should be done at a time, in bytes: the more dead data there are, the more.
-    pub(super) fn work(&self) -> u64 {
+    /// How much should be done at a time, in bytes: the more dead data there are, the more, as long as writes add to them.
+    /// Requests wait for a step, and a log that does not grow is in no hurry.
+    pub(super) fn next_work(&mut self) -> u64 {
+        let written = self.staging.added - self.moved_bytes;
+        let new = written - std::mem::replace(&mut self.written_at_step, written);
         let step = (u64::from(self.segment_bytes) / 1024).max(STEP_LEAST);
         // Sixteen times as much when there are half as many again as there may be.
         let over = self.index.worth().dead().saturating_sub(self.spare());
         let much = (self.spare() / 2).max(u64::from(self.segment_bytes));
-        step * (1 + 15 * over.min(much) / much)
+        let work = step * (1 + 15 * over.min(much) / much);
+        if self.lacks_space() { work } else { work.min(step + new * WORK_PER_BYTE) }
     }
 }

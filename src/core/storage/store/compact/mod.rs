@@ -89,7 +89,16 @@ impl<D: Disk> Store<D> {
 
     /// Whether old segments are being emptied or removed, or should be.
     pub fn is_compacting(&self) -> bool {
-        !matches!(self.compaction, Compaction::Idle) || self.to_empty().is_some()
+        self.going().is_some()
+    }
+
+    /// The last of the segments that are being emptied, or will be in a moment.
+    pub(super) fn going(&self) -> Option<u32> {
+        match &self.compaction {
+            Compaction::Idle => self.to_empty(),
+            Compaction::Reading(through) | Compaction::Moving(through, _) => Some(*through),
+            Compaction::Moved { checkpoint, .. } => Some(checkpoint.first - 1),
+        }
     }
 
     /// Whether the next step begins a pass.

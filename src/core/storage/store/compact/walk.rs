@@ -50,7 +50,7 @@ impl<D: Disk> Store<D> {
         cursor: &mut Cursor,
         counters: impl FnOnce() -> Counters,
     ) -> Result<Compacted, Box<CannotMove>> {
-        let (mut left, mut moved) = (self.work(), Ok(Compacted::More));
+        let (mut left, mut moved) = (self.next_work(), Ok(Compacted::More));
         while left > 0 {
             match self.move_next(through, cursor) {
                 Ok(Some(done)) => left = left.saturating_sub(done),
