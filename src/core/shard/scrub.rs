@@ -111,7 +111,7 @@ impl Scrub {
         let dots: Vec<String> = heal.rotten.keys().map(Dot::to_string).collect();
         log::error!(
             "values {} of key {} cannot be read from this disk, and no reachable replica has them; the node \
-             will ask again later. Meanwhile other replicas cannot copy this key's slot from here. To give the values up, \
+             will ask again later. Meanwhile other replicas cannot catch up with this one. To give the values up, \
              write or delete the key",
             dots.join(" "),
             heal.key

@@ -14,7 +14,8 @@
 //! between.
 //!
 //! An entry whose missing values do not fit into a frame is not paged: its values are sent one by one, as they were
-//! written, and the exchange ends there. The next round has fewer left to send.
+//! written, and the exchange ends there. The next round has fewer left to send. The same goes for the values beside
+//! one that cannot be read.
 //!
 //! Invariant: a page counts only for the exchange, in the process, that asked for it, and once: values were left out of
 //! it because *that* requester had them. A page that leaves out others is dropped.
@@ -237,11 +238,13 @@ pub(in crate::shard) fn send_page<D: Disk>(
         return core.send(to, head, PeerMessage::Declined(Decline::OtherRing));
     }
     if !whole {
-        // A page without a value that the requester lacks would say that the value is gone.
+        // A page without a value that the requester lacks would say that the value is gone. The others must not wait for it.
         for (key, entry) in entries {
             if entry.dots().any(|dot| !values.contains_key(&dot)) {
                 core.rotten(head.slot, &key);
             }
+            let readable = entry.dots().filter_map(|dot| values.remove_entry(&dot)).collect();
+            push(core, Pushed { to, slot: head.slot, key }, readable);
         }
         return;
     }
@@ -251,7 +254,7 @@ pub(in crate::shard) fn send_page<D: Disk>(
     core.send(to, head, PeerMessage::Page(page));
 }
 
-/// The values of an entry that is too large for a page are loaded.
+/// Sends values that no page can carry, one by one.
 pub(in crate::shard) fn push<D: Disk>(core: &mut Core<D>, pushed: Pushed, values: Values) {
     let Pushed { to, slot, key } = pushed;
     let token = Token::of(&key);
