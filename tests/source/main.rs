@@ -1,4 +1,5 @@
 //! Rules for the source itself: which part may use which, and the words that people read.
 
 mod layers;
+mod links;
 mod words;

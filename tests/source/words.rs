@@ -66,7 +66,7 @@ const BANNED: [(&str, &str); 54] = [
 ];
 
 /// All files under a path.
-fn files(path: &Path) -> Vec<PathBuf> {
+pub fn files(path: &Path) -> Vec<PathBuf> {
     if path.is_file() {
         return vec![path.to_owned()];
     }
