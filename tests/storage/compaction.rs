@@ -233,6 +233,30 @@ fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
     }
 }
 
+#[test]
+fn steps_are_short_unless_writes_go_on() {
+    let steps = |writes: bool| {
+        let (mut store, _) = open(&MemoryDisk::new(0));
+        // Every other value of the oldest segments is replaced.
+        let keys = (0..400).chain((0..160).map(|key| key * 2));
+        keys.zip(1..)
+            .for_each(|(key, at): (u32, _)| put_sized(&mut store, &key.to_string(), at, 200));
+        let mut steps = 0;
+        while store.emptied().is_none() {
+            steps += 1;
+            assert!(store.is_compacting() && steps < 2000);
+            if writes {
+                put_sized(&mut store, "other", 1000 + steps, 200);
+            }
+            store.compact(Counters::default).expect("all values can be read");
+            make_ahead(&mut store);
+        }
+        steps
+    };
+    let (idle, busy) = (steps(false), steps(true));
+    assert!(idle > 4 * busy, "{idle} steps without writes, {busy} with them");
+}
+
 /// Replaces a key's value by one of 900 bytes.
 fn put(store: &mut Store<MemoryDisk>, key: &str, counter: u64) {
     put_for(store, key, counter, None);

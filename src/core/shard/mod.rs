@@ -247,11 +247,6 @@ impl<D: Disk> Shard<D> {
     pub fn store_mut(&mut self) -> &mut Store<D> {
         &mut self.core.store
     }
-
-    /// The store, when the shard's process ends. Everything in memory is lost.
-    pub fn into_store(self) -> Store<D> {
-        self.core.store
-    }
 }
 
 #[cfg(test)]

@@ -103,11 +103,6 @@ impl Register {
         Ok(())
     }
 
-    /// Whether an attempt is under way that is not beaten.
-    pub fn is_trying(&self) -> bool {
-        self.attempt.as_ref().is_some_and(|attempt| !attempt.beaten)
-    }
-
     pub(super) fn on_promise(
         &mut self,
         from: NodeId,

@@ -96,7 +96,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// How much should be done at a time, in bytes: the more dead data there are, the more, as long as writes add to them.
-    /// Requests wait for a step, and a log that does not grow is in no hurry.
+    /// Requests wait for a step, and a log that does not grow is in no hurry unless most of it is dead.
     pub(super) fn next_work(&mut self) -> u64 {
         let written = self.staging.added - self.moved_bytes;
         let new = written - std::mem::replace(&mut self.written_at_step, written);
@@ -105,6 +105,7 @@ impl<D: Disk> Store<D> {
         let over = self.index.worth().dead().saturating_sub(self.spare());
         let much = (self.spare() / 2).max(u64::from(self.segment_bytes));
         let work = step * (1 + 15 * over.min(much) / much);
-        if self.lacks_space() { work } else { work.min(step + new * WORK_PER_BYTE) }
+        let is_too_long = self.index.worth().dead() > self.index.worth().live();
+        if self.lacks_space() || is_too_long { work } else { work.min(step + new * WORK_PER_BYTE) }
     }
 }
