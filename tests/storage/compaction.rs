@@ -174,7 +174,12 @@ fn a_log_stays_within_twice_its_live_data_and_a_few_segments() {
             // What is dropped at once, as with a whole slot, takes a while to go.
             lately = (live + hints.sum::<u64>()).max(lately - lately / 50);
             let most = 2 * lately + 8 * segment;
-            assert!(disk.used() <= most, "{} of {most} bytes after {round}", disk.used());
+            assert!(
+                disk.used() <= most,
+                "seed {seed}: {} of {most} bytes after {round}, log {:?}",
+                disk.used(),
+                store.log_bytes()
+            );
         }
         compact(&mut store, &mut writer);
         assert_eq!(state(&mut store), writer.state);

@@ -82,11 +82,13 @@ impl<D: Disk> Store<D> {
 
     /// Whether a pass would move much and free little, and can wait for more dead data.
     fn is_too_early(&self) -> bool {
-        let worth = self.index.worth();
+        let (live, dead) = (self.index.worth().live(), self.index.worth().dead());
         let frees_little = !self.is_dead(self.segments.first(), FREES_LITTLE);
-        frees_little
-            && !self.lacks_space()
-            && worth.dead() <= worth.live() / 10 * DEAD_TENTHS_BEHIND_LIVE
+        // Free ends of full segments take space, too, although only a part of them counts as dead.
+        let open = (self.staging.first_unwritten()..).map_while(|at| self.segments.get(at));
+        let full = self.segments.bytes() - open.map(|file| u64::from(file.len)).sum::<u64>();
+        let unused = dead.max(full.saturating_sub(live));
+        frees_little && !self.lacks_space() && unused <= live / 10 * DEAD_TENTHS_BEHIND_LIVE
     }
 
     /// Whether at least this percentage of a segment is dead.
