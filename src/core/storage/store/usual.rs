@@ -94,3 +94,46 @@ impl<D: Disk> Store<D> {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Actor, DotSet, Entry, Meta, Value};
+    use crate::key::Key;
+    use crate::storage::{Body, MemoryDisk, Options};
+
+    #[test]
+    fn a_usual_write_leaves_the_same_log_and_the_same_expiries() {
+        let key = Key::new("default", b"ann").expect("a key");
+        let (token, slot) = (Token::of(&key), Token::of(&key).slot());
+        let written = |is_usual: bool| {
+            let disk = MemoryDisk::new(0);
+            let options = Options { segment_bytes: 1024, ..Options::default() };
+            let (mut store, _) = Store::open(disk.clone(), options).expect("it is empty");
+            let mut expiries = Vec::new();
+            for (counter, ttl_ms) in (1..).zip([None, Some(30), Some(u64::MAX), None]) {
+                let dot = Dot::new(Actor::new(1, 1), counter);
+                let meta = Meta { stamp: 70, ttl_ms, ..Meta::default() };
+                let value = Value { meta, bytes: "tea".into() };
+                if let Some(found) = store.find(slot, token, key.as_bytes()).filter(|_| is_usual) {
+                    let mut bytes = Vec::new();
+                    value.encode(&mut bytes);
+                    store.stage_value(
+                        (slot, token, key.as_bytes()),
+                        found,
+                        dot,
+                        UsualValue::written(&bytes),
+                    );
+                } else {
+                    let entry = Entry::from_parts(vec![(dot, Body::New(value))], DotSet::EMPTY);
+                    store.stage_entry(slot, &key, &[dot], &[], entry);
+                }
+                expiries.extend(store.expiring(None).map(|(at, ..)| at));
+            }
+            assert_eq!(expiries, [100, u64::MAX]);
+            store.make_durable().expect("there is room");
+            disk.contents()
+        };
+        assert_eq!(written(true), written(false));
+    }
+}
