@@ -26,6 +26,10 @@ pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
 
 /// The writer's name in a text, and the lifetime in milliseconds if there is one.
 pub fn split(text: &str) -> (&str, Option<u64>) {
+    // Each replica asks this of each value, and most have none.
+    if !matches!(text.as_bytes(), [.., b'0'..=b'9']) {
+        return (text, None);
+    }
     let digits = text.bytes().rev().take_while(u8::is_ascii_digit).count();
     let (front, digits) = text.split_at(text.len() - digits);
     let lifetime = front.strip_suffix(MARK).and_then(|name| Some((name, milliseconds(digits)?)));

@@ -63,7 +63,9 @@ impl<D: Disk> Store<D> {
         let held = Held::One(dot, places[0]);
         self.index.record_in(self.staging.end().0);
         self.index.hold_at(found.spot, (slot, token, key), &[dot], Some(held));
-        self.index.expire(token, value.expires_at().map(|at| (dot, at)));
+        if let Some(at) = value.expires_at() {
+            self.index.expire(token, [(dot, at)]);
+        }
     }
 
     /// Keeps so many bytes of the log's end in memory, for [`Store::copy_value`].

@@ -8,7 +8,7 @@ use crate::storage::{Disk, Store};
 /// The dead bytes that a log may have, besides one segment: this many tenths of the live ones.
 const DEAD_TENTHS: u64 = 4;
 /// The same while the oldest segment frees little. Data that never change are moved once for so many new ones, so a written
-/// byte costs less than 2.5 on the disk.
+/// byte costs about 2.5 on the disk.
 const DEAD_TENTHS_BEHIND_LIVE: u64 = 7;
 /// A segment frees little if less than this percentage of it is dead.
 const FREES_LITTLE: u64 = 42;
