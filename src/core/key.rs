@@ -15,6 +15,8 @@ pub const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const BUCKET_BYTES_MAX: usize = 64;
 /// The bucket if none is named.
 pub const DEFAULT_BUCKET: &str = "default";
+/// The front of the [`Key::as_bytes`] of all keys in it.
+pub(crate) const DEFAULT_FRONT: &[u8] = b"\x07default";
 
 /// Why a key is invalid. Nothing was read or written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

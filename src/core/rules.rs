@@ -104,6 +104,8 @@ pub enum Rule {
     RemoveDurably,
     /// Deletes that a replica may not know are moved out of them, too.
     MoveDeletes,
+    /// So are records that cancel those of older segments, as long as one of these stays.
+    MoveCancels,
     /// They stay while a read may need a value from them.
     ReadsFirst,
     /// A value that cannot be read is not taken for none.
@@ -198,7 +200,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of the list above.
-    pub const ALL: [Rule; 92] = [
+    pub const ALL: [Rule; 93] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -246,6 +248,7 @@ impl Rule {
         Rule::KeyedIsFull,
         Rule::RemoveDurably,
         Rule::MoveDeletes,
+        Rule::MoveCancels,
         Rule::ReadsFirst,
         Rule::DamageIsSaid,
         Rule::DamagedClock,

@@ -1,7 +1,6 @@
 //! A log whose old segments are emptied and removed: nothing is lost or comes back, and it stays short.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -9,13 +8,18 @@ use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
-    Body, Counters, DiskCall, MemoryDisk, Options, Place, RealDisk, Store, StoreError, dump,
-    salvage,
+    Body, Counters, DiskCall, MemoryDisk, Options, Place, Store, StoreError, salvage,
 };
 
-use crate::golden::golden;
+use crate::golden::fixture;
 use crate::oracle::{Writer, readable, state};
 use crate::{SMALL, histories, make_ahead, open, settle};
+
+/// The numbers of a log's segments.
+pub fn segments(disk: &MemoryDisk) -> Vec<u32> {
+    let names = disk.contents().into_keys();
+    names.filter_map(|name| name.strip_suffix(".seg")?.parse().ok()).collect()
+}
 
 /// One step of a compaction, if there is something to do.
 fn step(store: &mut Store<MemoryDisk>, writer: &mut Writer) {
@@ -30,13 +34,16 @@ fn step(store: &mut Store<MemoryDisk>, writer: &mut Writer) {
 
 #[test]
 fn a_log_that_is_compacted_has_the_same_contents() {
-    let (mut removed, mut crashes) = (0, 0);
+    let (mut removed, mut crashes, mut inner) = (0, 0, 0);
     for seed in histories::some_of(0..60) {
         let disk = MemoryDisk::new(seed);
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut writer = Writer::new(seed, if seed % 8 == 0 { 3000 } else { 200 });
         let (mut store, _) = open(&disk);
-        for _ in 0..1500 {
+        for round in 0..1500 {
+            if seed % 3 != 1 && round % 400 < 40 && round % 4 == 0 {
+                writer.put_for_good(&mut store);
+            }
             match rng.random_range(0..40) {
                 0..=19 => writer.change(&mut store),
                 20..=27 => settle(&mut store),
@@ -59,12 +66,14 @@ fn a_log_that_is_compacted_has_the_same_contents() {
                     writer.resume(batches);
                     assert_eq!(state(&mut store), writer.state, "seed {seed}");
                     crashes += 1;
+                    inner += u64::from(!segments(&disk).is_sorted_by(|a, b| a + 1 == *b));
                 }
             }
         }
         removed += u64::from(!disk.contents().contains_key("00000001.seg"));
     }
-    let enough = removed > 30 && crashes > 1000;
+    assert!(inner * 4 > crashes, "{inner} of {crashes} logs lacked inner segments");
+    let enough = removed > 20 && crashes > 1000;
     assert!(enough || !histories::all(), "{removed} logs lost a segment, in {crashes} crashes");
 }
 
@@ -214,30 +223,6 @@ fn values_that_leave_ends_of_segments_free_are_not_moved_for_ever() {
     assert!(!store.is_compacting(), "a start begins it anew");
 }
 
-/// The oldest segments go first, so keys that never change are the costly case.
-#[test]
-fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
-    const KEYS: u64 = 600;
-    for changing in [KEYS, KEYS / 5, 3] {
-        let disk = MemoryDisk::new(0);
-        let options = Options { segment_bytes: 32 << 10, ..SMALL };
-        let (mut store, _) = Store::open(disk.clone(), options).expect("it is empty");
-        let mut rng = ChaCha8Rng::seed_from_u64(changing);
-        let size = 1900;
-        (0..KEYS).for_each(|key| put_sized(&mut store, &key.to_string(), key + 1, size));
-        let (loaded, mut most) = (store.written_bytes().0, 0);
-        for counter in KEYS + 1..KEYS * 9 {
-            put_sized(&mut store, &rng.random_range(0..changing).to_string(), counter, size);
-            compact_as(&mut store, &Counters::default());
-            most = most.max(disk.used());
-        }
-        let (all, moved) = store.written_bytes();
-        let writes = (all - loaded) as f64 / (all - loaded - moved) as f64;
-        let space = most as f64 / loaded as f64;
-        assert!(writes < 2.5 && space < 2.0, "{changing} keys: {writes} written, {space} kept");
-    }
-}
-
 #[test]
 fn steps_are_short_unless_writes_go_on() {
     let steps = |writes: bool| {
@@ -263,16 +248,16 @@ fn steps_are_short_unless_writes_go_on() {
 }
 
 /// Replaces a key's value by one of 900 bytes.
-fn put(store: &mut Store<MemoryDisk>, key: &str, counter: u64) {
+pub fn put(store: &mut Store<MemoryDisk>, key: &str, counter: u64) {
     put_for(store, key, counter, None);
 }
 
 /// The same with a lifetime.
-fn put_for(store: &mut Store<MemoryDisk>, key: &str, counter: u64, ttl_ms: Option<u64>) {
+pub fn put_for(store: &mut Store<MemoryDisk>, key: &str, counter: u64, ttl_ms: Option<u64>) {
     put_value(store, key, counter, Meta { ttl_ms, ..Meta::default() }, 900);
 }
 
-fn put_sized(store: &mut Store<MemoryDisk>, key: &str, counter: u64, size: usize) {
+pub fn put_sized(store: &mut Store<MemoryDisk>, key: &str, counter: u64, size: usize) {
     put_value(store, key, counter, Meta::default(), size);
 }
 
@@ -286,14 +271,14 @@ fn put_value(store: &mut Store<MemoryDisk>, key: &str, counter: u64, meta: Meta,
     make_ahead(store);
 }
 
-fn place(store: &Store<MemoryDisk>, key: &str) -> Place {
+pub fn place(store: &Store<MemoryDisk>, key: &str) -> Place {
     let key = Key::new("default", key.as_bytes()).expect("a key");
     let entry = store.entry(Token::of(&key).slot(), &key).expect("it was put");
     entry.values()[0].1
 }
 
 /// Compacts as a process with these counters, until there is nothing to do.
-fn compact_as(store: &mut Store<MemoryDisk>, counters: &Counters) {
+pub fn compact_as(store: &mut Store<MemoryDisk>, counters: &Counters) {
     while store.is_compacting() {
         if store.compacts() {
             store.compact(|| counters.clone()).expect("all values can be read");
@@ -313,8 +298,10 @@ fn a_moved_value_is_as_old_as_it_was() {
     let (mut store, _) = open(&disk);
     put(&mut store, "new", 2);
     let before = [place(&store, "old"), place(&store, "new")];
-    (3..60).for_each(|counter| put(&mut store, "other", counter));
-    compact_as(&mut store, &Counters::default());
+    for counter in 3..400 {
+        put(&mut store, "other", counter);
+        compact_as(&mut store, &Counters::default());
+    }
     let after = [place(&store, "old"), place(&store, "new")];
     assert!(before.iter().zip(after).all(|(before, after)| before.segment < after.segment));
     assert_eq!(after.map(|place| store.is_new(place)), [false, true]);
@@ -350,23 +337,7 @@ fn a_directory_of_format_2_opens() {
         let ttl_ms = (counter % 7 == 2).then_some(90_000);
         put_for(&mut store, &format!("k{}", counter % 7), counter, ttl_ms);
     }
-    compact_as(&mut store, &Counters { life: 77, reached: BTreeMap::from([(Slot::FIRST, 3)]) });
-    let expected = state(&mut store);
-    let mut words = Vec::new();
-    // If these bytes differ, this release writes another format.
-    for (name, bytes) in disk.contents() {
-        golden(&format!("fixtures/storage-v2/{name}"), &bytes);
-        dump(&name, &bytes, &mut words).expect("memory takes it");
-    }
-    golden("fixtures/storage-v2.dump", &words);
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage-v2");
-    let dir = tempfile::tempdir().expect("a directory");
-    for file in std::fs::read_dir(kept).expect("the fixture") {
-        let file = file.expect("a file");
-        std::fs::copy(file.path(), dir.path().join(file.file_name())).expect("a copy");
-    }
-    let disk = RealDisk::open(dir.path()).expect("nobody else has it");
-    assert_eq!(state(&mut Store::open(disk, SMALL).expect("it opens").0), expected);
+    assert_eq!(fixture(2), state(&mut store));
 }
 
 #[test]

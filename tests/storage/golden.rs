@@ -1,5 +1,6 @@
 //! The format, held still: a segment in words, and a directory that every later release must open.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
@@ -91,7 +92,7 @@ fn all_records_in_words() {
     for (name, bytes) in disk.contents() {
         dump(&name, &bytes, &mut words).expect("memory has room");
     }
-    golden("fixtures/storage-v1.dump", &words);
+    golden("fixtures/storage-records.dump", &words);
 }
 
 #[test]
@@ -110,26 +111,28 @@ fn a_torn_segment_in_words() {
     assert!(words.contains(" batch 3 of segment 1"), "what follows is shown:\n{words}");
 }
 
-#[test]
-fn a_directory_of_format_1_opens() {
-    let (disk, expected) = written();
-    let mut files = disk.contents();
-    // If these bytes differ, this release writes another format.
-    for (name, bytes) in &files {
-        golden(&format!("fixtures/storage-v1/{name}"), bytes);
+/// The contents of the fixture of a version, whose files must be printed as they were then.
+pub fn fixture(version: u16) -> State {
+    let kept =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/storage-v{version}"));
+    let files = std::fs::read_dir(kept).expect("the fixture").map(|file| file.expect("a file"));
+    let files = BTreeMap::from_iter(files.map(|file| (file.file_name(), file.path())));
+    let (dir, mut words) = (tempfile::tempdir().expect("a directory"), Vec::new());
+    for (name, path) in files {
+        let bytes = std::fs::read(path).expect("a file");
+        dump(&name.to_string_lossy(), &bytes, &mut words).expect("memory has room");
+        std::fs::write(dir.path().join(name), bytes).expect("a copy");
     }
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage-v1");
-    let dir = tempfile::tempdir().expect("a directory");
-    for file in std::fs::read_dir(kept).expect("the fixture") {
-        let file = file.expect("a file");
-        std::fs::copy(file.path(), dir.path().join(file.file_name())).expect("a copy");
-        files.remove(file.file_name().to_str().expect("a name"));
-    }
-    assert!(files.is_empty(), "the fixture has all segments");
+    golden(&format!("fixtures/storage-v{version}.dump"), &words);
     let disk = RealDisk::open(dir.path()).expect("nobody else has it");
     let (mut store, opened) = Store::open(disk, TINY).expect("it opens");
-    assert_eq!((opened.batches, opened.torn_bytes), (5, 0));
-    assert_eq!(state(&mut store), expected);
+    assert_eq!(opened.torn_bytes, 0);
+    state(&mut store)
+}
+
+#[test]
+fn a_directory_of_format_1_opens() {
+    assert_eq!(fixture(1), written().1);
 }
 
 #[test]

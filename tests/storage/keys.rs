@@ -2,10 +2,11 @@
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::storage::MemoryDisk;
+use ringdove::storage::{MemoryDisk, Options, Store};
 
+use crate::compaction::put_sized;
 use crate::oracle::{Writer, state};
-use crate::{histories, make_ahead, open, settle};
+use crate::{SMALL, histories, make_ahead, open, settle};
 
 fn keyed(disk: &MemoryDisk) -> Vec<String> {
     disk.contents().into_keys().filter(|name| name.ends_with(".keys")).collect()
@@ -68,4 +69,26 @@ fn nothing_is_appended_to_a_segment_that_has_one() {
             assert_eq!(disk.contents()[name], before[name], "{name}, seed {seed}");
         }
     }
+}
+
+#[test]
+fn a_damaged_one_is_written_again() {
+    let (disk, _) = log(0);
+    let name = &keyed(&disk)[1];
+    let whole = disk.contents().remove(name);
+    disk.flip(name, 500);
+    let (mut store, _) = open(&disk);
+    assert!((0..3).all(|_| make_ahead(&mut store)));
+    assert_eq!(disk.contents().remove(name), whole);
+}
+
+#[test]
+fn long_keys_with_short_values_are_not_on_the_disk_twice() {
+    let (disk, options) = (MemoryDisk::new(0), Options { segment_bytes: 128 << 10, ..SMALL });
+    let open = || Store::open(disk.clone(), options).expect("it opens").0;
+    let mut store = open();
+    (1..300).for_each(|counter| put_sized(&mut store, &format!("{counter:01000}"), counter, 1));
+    let files = disk.contents();
+    assert_eq!(Vec::from_iter(keyed(&disk).iter().map(|name| files[name].len())), [55, 55]);
+    assert_eq!(state(&mut open()), state(&mut store));
 }

@@ -3,6 +3,7 @@
 mod compaction;
 mod crash;
 mod damage;
+mod deadest;
 mod full;
 mod golden;
 #[path = "../../src/core/histories.rs"]

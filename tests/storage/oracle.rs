@@ -175,7 +175,8 @@ impl Writer {
         }
         match self.rng.random_range(0..12) {
             10 => self.bury(store),
-            0..=5 => self.put(store),
+            0..=4 => self.put(store),
+            5 => self.drop_sibling(store),
             6 => self.remove(store),
             7 => self.adopt(store),
             8 => self.hint(store),
@@ -247,6 +248,32 @@ impl Writer {
         self.state.entries.insert(at, (held, residual));
         let clock = self.state.clocks.entry(slot.number()).or_default();
         dots.iter().for_each(|dot| clock.insert(*dot));
+    }
+
+    /// Writes a key that never changes, so that its segment outlives later ones.
+    pub fn put_for_good(&mut self, store: &mut Store<MemoryDisk>) {
+        let (dot, slot) = (self.dot(), Slot::new(9).expect("a slot"));
+        let key = Key::new("kept", dot.to_string().as_bytes()).expect("a key");
+        let value = Value { bytes: vec![b'k'; 900].into(), ..Value::default() };
+        let entry = Entry::from_parts(vec![(dot, Body::New(value.clone()))], DotSet::EMPTY);
+        store.stage_entry(slot, &key, &[dot], &[], entry);
+        let at = (slot.number(), Token::of(&key), key.as_bytes().to_vec());
+        self.state.entries.insert(at, (vec![(dot, value)], DotSet::EMPTY));
+        self.state.clocks.entry(slot.number()).or_default().insert(dot);
+        self.moved(store);
+    }
+
+    /// Leaves a key with only its first value, if it has several.
+    fn drop_sibling(&mut self, store: &mut Store<MemoryDisk>) {
+        let (slot, key) = self.key();
+        let before = store.entry(slot, &key).unwrap_or_default();
+        let [(dot, place), _, ..] = *before.values() else { return self.put(store) };
+        let entry = Entry::from_parts(vec![(dot, Body::Kept(place))], DotSet::EMPTY);
+        store.stage_entry(slot, &key, &[], &[], entry);
+        let at = (slot.number(), Token::of(&key), key.as_bytes().to_vec());
+        let (held, residual) = self.state.entries.get_mut(&at).expect("the store has it");
+        held.truncate(1);
+        *residual = DotSet::EMPTY;
     }
 
     fn remove(&mut self, store: &mut Store<MemoryDisk>) {

@@ -1,4 +1,4 @@
-//! When the log's oldest segments are emptied, and when they can go.
+//! When segments of the log are emptied, and when they can go.
 //!
 //! Invariant: a segment stays while a request or a read of the disk may need a value from it. Not here: what is moved
 //! (`storage::compact`), and the thread that removes files (`server`).
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::core::Core;
 use crate::rules::{Rule, holds};
-use crate::storage::{Compacted, Counters, Disk, HintId};
+use crate::storage::{Compacted, Counters, Disk, Going, HintId};
 
 /// The pause between two steps, so that requests come in between.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -36,12 +36,12 @@ impl Compactor {
         (core.store.compacts() || core.store.emptied().is_some()).then_some(next)
     }
 
-    /// Takes the next step if it is due. `needed` says whether a request may still need a value from a segment up to the
-    /// given one. Returns a hint that has rotted, and must go before the next step.
+    /// Takes the next step if it is due. `needed` says whether a request may still need a value from the given
+    /// segments. Returns a hint that has rotted, and must go before the next step.
     pub(super) fn go_on<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        needed: impl Fn(u32) -> bool,
+        needed: impl Fn(&Going) -> bool,
     ) -> Option<HintId> {
         let (now, mut rotten) = (core.now.elapsed, None);
         if self.due(core).is_none_or(|due| due > now) {
@@ -76,7 +76,7 @@ impl Compactor {
                 READ_AGAIN
             }
         };
-        let free = |through| core.loads.len() == 0 && !needed(through) || !holds(Rule::ReadsFirst);
+        let free = |going| core.loads.len() == 0 && !needed(going) || !holds(Rule::ReadsFirst);
         if core.store.emptied().is_some_and(free) {
             core.store.release();
         }

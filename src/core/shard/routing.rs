@@ -340,7 +340,7 @@ impl<D: Disk> Shard<D> {
         self.look_for_lives();
         self.sync.pull_more(&mut self.core);
         let gets = &self.gets;
-        let rotten = self.compactor.go_on(&mut self.core, |through| gets.read_from(through));
+        let rotten = self.compactor.go_on(&mut self.core, |going| gets.read_from(going));
         if let Some(hint) = rotten {
             self.hints.give_up(&mut self.core, hint);
         }

@@ -50,15 +50,15 @@ pub use error::StoreError;
 pub use files::contents::{DiskCall, Fault};
 pub use files::directory::DirectoryError;
 pub use files::disk::{
-    Disk, DiskRead, Extract, FileName, MakeHandle, SyncHandle, Ticket, free_bytes, key_file_bytes,
-    lacks_room,
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle, Ticket, Wanted, free_bytes,
+    key_file_bytes, lacks_room,
 };
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::notes::Notes;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::expiries::Expiry;
 pub use log::checkpoint::Counters;
-pub use place::{Batch, Body, HintHead, HintId, LogEnd, Place, Position, ReadResult};
+pub use place::{Batch, Body, Going, HintHead, HintId, LogEnd, Place, Position, ReadResult};
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::Live;
 pub use repair::salvage::{Salvaged, salvage};

@@ -4,6 +4,7 @@
 
 use super::Ticket;
 use crate::causality::{Delta, Value};
+use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 
@@ -18,6 +19,28 @@ pub struct LogEnd {
     pub batch: Batch,
     /// Its link.
     pub link: u32,
+}
+
+impl LogEnd {
+    pub(super) fn write(self, out: &mut Vec<u8>) {
+        out.put_u64_le(self.batch.0);
+        out.put_u32_le(self.link);
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(LogEnd { batch: Batch(reader.u64_le()?), link: reader.u32_le()? })
+    }
+}
+
+/// The segments that a compaction empties together, ascending.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Going(pub(super) Vec<u32>);
+
+impl Going {
+    /// Whether this is one of them.
+    pub fn has(&self, segment: u32) -> bool {
+        self.0.binary_search(&segment).is_ok()
+    }
 }
 
 /// The place of a value's stored bytes: a checksum, then [`Value::encode`].

@@ -199,31 +199,64 @@ fn a_key_file_whose_slots_are_out_of_order_is_refused() {
     let file = keyed.map(names::key_file).find(|name| log.join(name).exists()).expect("a key file");
     let bytes = fs::read(log.join(&file)).expect("a file");
     let mut document = Notes::unseal(&bytes).expect("it is whole").to_vec();
-    let first = 38;
-    let len = u32::from_le_bytes(document[first + 1..first + 5].try_into().expect("4 bytes"));
-    document[first..].rotate_left(5 + len as usize);
+    // The slot of the first record, behind a list of one actor.
+    document[49..51].copy_from_slice(&(crate::ring::SLOTS - 1).to_le_bytes());
     fs::write(log.join(&file), Notes::seal(&document)).expect("there is room");
-    let refused = open().expect_err("its first record is the last one now").to_string();
+    let refused = open().expect_err("its first record names the last slot now").to_string();
     assert!(refused.contains(&file) && refused.contains("not in the order"), "{refused}");
 }
 
 #[test]
 fn segments_that_a_compaction_removes_during_a_check_are_no_damage() {
+    for are_open in [true, false] {
+        let home = tempfile::tempdir().expect("a directory");
+        let (mut store, _) =
+            Store::open(RealDisk::open(home.path()).expect("new"), SMALL).expect("empty");
+        // The first segments stay live, because only one key changes later.
+        let mut counters = (1..KEYS).chain((1..2000).map(|round| round * KEYS));
+        counters.by_ref().take(199).for_each(|counter| put(&mut store, counter));
+        let checked = with_snapshot(home.path(), |snapshot| {
+            snapshot.open.retain(|_, _| are_open);
+            while snapshot.path(4).exists() {
+                put(&mut store, counters.next().expect("it goes soon"));
+                tidy(&mut store);
+            }
+            assert!(snapshot.path(1).exists());
+            assert_eq!(Store::open(&mut *snapshot, SMALL).is_ok(), are_open);
+            verify::read(snapshot, &[], Batch(0))
+        });
+        let (checked, _) = checked.expect("the rest can be read");
+        assert_eq!((checked.damage.as_slice(), checked.end.batch), (&[][..], Batch(199)));
+    }
+}
+
+#[test]
+fn a_log_without_some_inner_segments_is_copied_and_checked() {
     let home = tempfile::tempdir().expect("a directory");
-    let (mut store, _) =
-        Store::open(RealDisk::open(home.path()).expect("new"), SMALL).expect("empty");
-    (1..200).for_each(|counter| put(&mut store, counter));
-    let mut counters = 200..;
-    let checked = with_snapshot(home.path(), |snapshot| {
-        while snapshot.path(snapshot.start.first).exists() {
-            put(&mut store, counters.next().expect("numbers do not end"));
-            tidy(&mut store);
-        }
-        assert!(snapshot.path(*snapshot.segments.last().expect("some")).exists());
-        verify::read(snapshot, &[], Batch(0))
-    });
-    let (checked, _) = checked.expect("the rest can be read");
-    assert_eq!((checked.damage.as_slice(), checked.end.batch), (&[][..], Batch(199)));
+    let (log, to) = (home.path().join("log"), home.path().join("copy"));
+    let (mut store, _) = Store::open(RealDisk::open(&log).expect("new"), SMALL).expect("empty");
+    for counter in (1..KEYS).chain((1..200).map(|round| round * KEYS)) {
+        put(&mut store, counter);
+        tidy(&mut store);
+    }
+    fs::create_dir(&to).expect("a new directory");
+    assert_eq!(copy_log(&log, &to).expect("it is whole").end, store.end());
+    let names = segments(&to);
+    assert!(names[1] == names::file_name(2) && names[2] > names::file_name(3), "{names:?}");
+    let open = || Store::open(RealDisk::open(&to).expect("ours"), SMALL);
+    let damage = || check_log(&to, Batch(0)).expect("it can be read").damage;
+    assert_eq!(damage(), []);
+    assert_eq!(counters(&mut open().expect("whole").0), counters(&mut store));
+    // No header follows the last batch before removed segments, so only the checkpoint knows of it.
+    let mut bytes = fs::read(to.join(&names[1])).expect("a segment");
+    let last = batches(&bytes).into_iter().nth_back(1).expect("a batch");
+    bytes[last..].fill(0);
+    fs::write(to.join(&names[1]), bytes).expect("written");
+    let found = Vec::from_iter(damage().into_iter().map(|it| (it.file, it.offset as usize)));
+    assert_eq!(found, [(names[1].clone(), last)]);
+    assert!(matches!(open(), Err(StoreError::Damaged { .. })));
+    let again = tempfile::tempdir().expect("a directory");
+    assert!(matches!(copy_log(&to, again.path()), Err(StoreError::Damaged { .. })));
 }
 
 #[test]
@@ -291,6 +324,7 @@ fn a_broken_batch_costs_all_its_keys_unless_there_is_a_key_file() {
     (10..13).for_each(|counter| put(&mut store, counter));
     let segment = home.path().join(names::file_name(1));
     let mut bytes = fs::read(&segment).expect("a segment");
+    let keys = store.segments.stretch(1).extract(&bytes).expect("it is whole");
     let end = batches(&bytes)[1];
     bytes[end - 12] ^= 1;
     fs::write(&segment, bytes).expect("written");
@@ -299,7 +333,7 @@ fn a_broken_batch_costs_all_its_keys_unless_there_is_a_key_file() {
         damage.iter().map(|place| place.keys.len()).collect::<Vec<_>>()
     };
     assert_eq!(lost(), [9]);
-    fs::write(home.path().join(names::key_file(1)), Notes::seal(b"keys")).expect("written");
+    fs::write(home.path().join(names::key_file(1)), keys).expect("written");
     assert_eq!(lost(), [1]);
 }
 

@@ -401,7 +401,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let open = || DataDirectory::open(data.path(), Some(1));
         let begins = Begins { id: NodeId(1), member: true, pages_named: false };
-        for format in [1, FORMAT, FORMAT + 1] {
+        for format in 1..=FORMAT + 1 {
             let (mut directory, _) = open().unwrap();
             directory.begin(None, &[LogEnd::default()], begins).unwrap();
             let note = NodeNote { format, starts: 1, ..directory.note.clone() };

@@ -13,7 +13,7 @@ use crate::storage::LifeEnd;
 pub(in crate::server) const NODE: &str = "node";
 pub(in crate::server) const CONTROL: &str = "control";
 /// Format 2 says that logs may begin with a checkpoint. Earlier releases would take them for damaged.
-pub(in crate::server) const FORMAT: u16 = 2;
+pub(in crate::server) const FORMAT: u16 = 3;
 
 /// The directory's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -48,6 +48,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::KeyedIsFull, "nothing_is_appended_to_a_segment_that_has_a_key_file"),
     (Rule::RemoveDurably, "a_segment_goes_when_its_data_are_durable_elsewhere"),
     (Rule::MoveDeletes, "a_delete_is_told_although_its_segment_has_gone"),
+    (Rule::MoveCancels, "a_key_stays_deleted_while_an_older_segment_has_it"),
     (Rule::ReadsFirst, "a_segment_stays_while_a_read_waits"),
     (Rule::DamageIsSaid, "what_cannot_be_read_is_not_taken_for_none"),
     (Rule::DamagedClock, "a_damaged_log_claims_nothing_that_it_lost"),

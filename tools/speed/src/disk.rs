@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringdove::storage::{Disk, DiskRead, Extract, FileName, MakeHandle, SyncHandle};
+use ringdove::storage::{Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle};
 
 type Files = BTreeMap<FileName, Vec<u8>>;
 
@@ -65,7 +65,7 @@ impl Disk for QuickDisk {
         Make(self.clone(), None)
     }
 
-    fn read_ahead_handle(&mut self, _: Vec<FileName>) -> Make {
+    fn read_ahead_handle(&mut self, _: Vec<FileName>, _: Arc<dyn Examine>) -> Make {
         Make(self.clone(), None)
     }
 

@@ -34,7 +34,7 @@ use crate::causality::{Dot, DotSet, Entry, Seen, join};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, Place};
+use crate::storage::{Disk, Going, Place};
 use crate::wire::{FailureCode, Fetched, Get, Level, Source};
 
 use answer::{Showable, fail_get, reply_get, showable};
@@ -268,11 +268,11 @@ impl Gets {
         self.advance(core, id, get);
     }
 
-    /// Whether a read may still need values from segments up to this one.
-    pub(super) fn read_from(&self, through: u32) -> bool {
+    /// Whether a read may still need values from these segments.
+    pub(super) fn read_from(&self, going: &Going) -> bool {
         let old =
-            |get: &GetRequest| get.own.values().iter().any(|(_, place)| place.segment <= through);
-        self.usual.any(|get| get.reads_from(through)) || !self.waiting.ids(old).is_empty()
+            |get: &GetRequest| get.own.values().iter().any(|(_, place)| going.has(place.segment));
+        self.usual.any(|get| get.reads_from(going)) || !self.waiting.ids(old).is_empty()
     }
 
     /// The own copy of a slot starts over: reads that used it end.

@@ -19,7 +19,7 @@ use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Asker;
 use crate::shard::core::settled::Others;
 use crate::shard::posts::To;
-use crate::storage::{Disk, Place};
+use crate::storage::{Disk, Going, Place};
 use crate::wire::{Header, Kind, Level, UsualFetch, UsualFetched, UsualGet};
 
 /// How many buffers of ended reads are used again, and up to which size.
@@ -62,9 +62,9 @@ impl Usual {
         self.read.value.map(|(_, place)| place)
     }
 
-    /// Whether the value must be read from a segment up to this one.
-    pub(in crate::shard) fn reads_from(&self, through: u32) -> bool {
-        self.place().is_some_and(|place| place.segment <= through)
+    /// Whether the value must be read from one of these segments.
+    pub(in crate::shard) fn reads_from(&self, going: &Going) -> bool {
+        self.place().is_some_and(|place| going.has(place.segment))
     }
 }
 

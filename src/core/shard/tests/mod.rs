@@ -36,7 +36,7 @@ fn ends_as_told(name: &str) -> bool {
 }
 
 /// The script that guards each rule kept in this folder.
-const GUARDED: [(Rule, &str); 63] = [
+const GUARDED: [(Rule, &str); 64] = [
     (Rule::PutContext, "a_put_returns_only_what_its_writer_saw"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -80,6 +80,7 @@ const GUARDED: [(Rule, &str); 63] = [
     (Rule::KeyedIsFull, "nothing_is_appended_to_a_segment_that_has_a_key_file"),
     (Rule::RemoveDurably, "a_segment_goes_when_its_data_are_durable_elsewhere"),
     (Rule::MoveDeletes, "a_delete_is_told_although_its_segment_has_gone"),
+    (Rule::MoveCancels, "a_key_stays_deleted_while_an_older_segment_has_it"),
     (Rule::ReadsFirst, "a_segment_stays_while_a_read_waits"),
     (Rule::DamageIsSaid, "what_cannot_be_read_is_not_taken_for_none"),
     (Rule::NoStraysListed, "a_dead_actor_is_listed_when_old_copies_have_gone"),

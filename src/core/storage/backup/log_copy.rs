@@ -8,7 +8,7 @@
 //! | appends to the last segment | has that segment as it was read, up to its last whole batch, then zeros |
 //! | begins another segment | ends before it |
 //! | writes rotten bytes of an older segment again | has the same contents as before |
-//! | removes old segments, with a new checkpoint | is begun anew; segments that it has stay |
+//! | removes segments, with a new checkpoint | reads them all the same, or is begun anew; segments that it has stay |
 //! | is killed, or loses power | stays, because older segments change no more once the next one is synced |
 //!
 //! The last row is why the source is synced, too: otherwise its log could end in an older segment after a power cut, and
@@ -82,15 +82,20 @@ fn copy(
     to: &Path,
     kept: &mut BTreeMap<u32, Kept>,
 ) -> Result<LogCopy, StoreError> {
-    let first = snapshot.start.first;
-    let counting = kept.split_off(&first);
-    for gone in std::mem::replace(kept, counting).keys() {
+    let removed = &snapshot.start.removed;
+    for gone in kept.keys().filter(|segment| removed.contains(**segment)) {
         remove(&to.join(file_name(*gone)))?;
     }
+    kept.retain(|segment, _| !removed.contains(*segment));
     let mut scan = Scan::after(&snapshot.start);
-    let last = snapshot.segments.last().copied().unwrap_or(first - 1);
-    for segment in first..last {
-        if let Some(end) = kept.get(&segment).and_then(|kept| kept.end) {
+    let last = snapshot.segments.last().copied();
+    for segment in snapshot.expected() {
+        if let Some(run) = removed.before(segment) {
+            scan.skip_removed(run);
+        }
+        if Some(segment) == last {
+            scan.segment(segment, &snapshot.read_segment(segment)?, || false)?;
+        } else if let Some(end) = kept.get(&segment).and_then(|kept| kept.end) {
             scan.skip_to(end);
         } else if snapshot.segments.binary_search(&segment).is_ok() {
             let (bytes, linked) = place(snapshot, segment, &to.join(file_name(segment)))?;
@@ -100,16 +105,11 @@ fn copy(
             scan.missing(segment);
         }
     }
-    if last >= first {
-        scan.segment(last, &snapshot.read_segment(last)?, || false)?;
-    } else if first > 1 {
-        scan.missing(first);
-    }
     let (end, damage) = scan.finish();
     if let Some(Damage { file, offset, why, .. }) = damage.into_iter().next() {
         return Err(StoreError::Damaged { file, offset, why });
     }
-    if last >= first {
+    if last.is_some() {
         cut(snapshot, end, to, kept)?;
     }
     finished(snapshot, end, to, kept)
@@ -138,7 +138,7 @@ fn cut(snapshot: &Snapshot, end: End, to: &Path, kept: &mut BTreeMap<u32, Kept>)
     let path = to.join(file_name(end.segment));
     remove(&path)?;
     write(&path, &bytes)?;
-    File::open(snapshot.path(end.segment))?.sync_all()?;
+    snapshot.file(end.segment)?.sync_all()?;
     let kept_end = Kept { sum: Sum::of(&bytes), linked: false, end: None };
     kept.insert(end.segment, kept_end);
     Ok(())

@@ -14,6 +14,7 @@ use crate::storage::log::batch::{self, ALIGNMENT, Header, NoBatch};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::why;
 use crate::storage::log::damage::{self, Lost};
+use crate::storage::log::removed::Run;
 use crate::storage::{Batch, LogEnd, StoreError};
 
 /// A place in a data directory that is damaged.
@@ -67,7 +68,8 @@ pub(in crate::storage) struct Scan {
 impl Scan {
     /// Begins behind a checkpoint.
     pub(in crate::storage) fn after(start: &Checkpoint) -> Self {
-        let end = End { last: start.before, segment: start.first, offset: 0 };
+        let (segment, last) = start.removed.start();
+        let end = End { last, segment, offset: 0 };
         let (open, damage) = (Vec::new(), Vec::new());
         Scan {
             must_reach: start.made_after,
@@ -96,10 +98,15 @@ impl Scan {
         (self.end, self.whole) = (end, end);
     }
 
-    /// Goes on with a later segment, because a compaction removed those before it.
-    pub(in crate::storage) fn skip_removed(&mut self, start: &Checkpoint) {
-        // The log may have ended before the new checkpoint was made.
-        *self = Scan { must_reach: self.must_reach, ..Scan::after(start) };
+    /// Goes on behind segments that a compaction removed. All batches before them were synced.
+    pub(in crate::storage) fn skip_removed(&mut self, run: Run) {
+        let end = if self.open.is_empty() { self.end } else { self.whole };
+        if end.last.batch < run.before.batch {
+            self.ends_early(end, run.before.batch);
+        }
+        self.open.clear();
+        (self.gap, self.lacks_segment) = (None, false);
+        self.skip_to(End { last: run.last, segment: run.next, offset: 0 });
     }
 
     /// A segment's file is not there.
@@ -204,17 +211,19 @@ impl Scan {
     pub(in crate::storage) fn finish(mut self) -> (End, Vec<Damage>) {
         let end = if self.open.is_empty() { self.end } else { self.whole };
         if end.last.batch < self.must_reach {
-            if self.open.is_empty() {
-                let why =
-                    format!("the log ends here and should go on to batch {}", self.must_reach.0);
-                let gap = self.gap.take();
-                self.open.push(
-                    gap.unwrap_or_else(|| Damage::new(file_name(end.segment), end.offset, why)),
-                );
-            }
-            self.damage.append(&mut self.open);
+            self.ends_early(end, self.must_reach);
         }
         (end, self.damage)
+    }
+
+    /// The whole batches end before one that was synced. A segment that was left out is among the damage already.
+    fn ends_early(&mut self, end: End, synced: Batch) {
+        if self.open.is_empty() && !self.lacks_segment {
+            let why = format!("the log ends here and should go on to batch {}", synced.0);
+            let here = || Damage::new(file_name(end.segment), end.offset, why);
+            self.open.push(self.gap.take().unwrap_or_else(here));
+        }
+        self.damage.append(&mut self.open);
     }
 }
 

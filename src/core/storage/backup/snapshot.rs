@@ -6,8 +6,8 @@
 //! A batch that is being written while the last segment is read may look like a hole with later batches behind it. So a
 //! place that is not whole is read again: what a node was writing is whole soon, and damage stays as it is.
 //!
-//! A compaction may replace the checkpoint and remove old segments meanwhile. Whoever reads then begins anew, with
-//! [`with_snapshot`].
+//! A compaction may replace the checkpoint and remove segments meanwhile. The newest ones are read last and often go first, so
+//! they are kept open. If another one goes, the reader begins anew, with [`with_snapshot`].
 //!
 //! Invariant: nothing is changed. To the store it is a disk without room, which it opens for reading. Not here: copying
 //! the files (`backup`).
@@ -24,18 +24,21 @@ use crate::storage::files::names::{file_name, key_file, number};
 use crate::storage::files::zeros;
 use crate::storage::log::batch;
 use crate::storage::log::checkpoint::Checkpoint;
+use crate::storage::log::keys::KeyFile;
 use crate::storage::{
-    Disk, DiskRead, Extract, FileName, MakeHandle, Notes, StoreError, SyncHandle,
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, Notes, StoreError, SyncHandle,
 };
 
 /// The most times that a log is read anew because a compaction removed segments meanwhile.
 const TRIES: u32 = 20;
+/// The most segments that are kept open: half of the fewest files that common systems let a process open.
+const OPEN_MAX: usize = 128;
 /// The most times that a batch that is not whole is read again, and the pause before each.
 const SETTLING_TRIES: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// The files of a log at one moment.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::storage) struct Snapshot {
     dir: PathBuf,
     /// The beginning of the log.
@@ -44,6 +47,8 @@ pub(in crate::storage) struct Snapshot {
     pub(in crate::storage) segments: Vec<u32>,
     /// The files whose contents are kept: the last segment, and the checkpoint.
     held: BTreeMap<FileName, Vec<u8>>,
+    /// The newest segments, which stay readable if they are removed.
+    pub(in crate::storage) open: BTreeMap<FileName, Arc<File>>,
 }
 
 /// Runs `read` on a snapshot of the log, and again on a new one if a compaction removed segments meanwhile.
@@ -71,20 +76,25 @@ pub(in crate::storage) fn with_snapshot<T>(
 
 impl Snapshot {
     fn take(dir: &Path) -> Result<Self, StoreError> {
-        let (start, segments) = (Checkpoint::default(), Vec::new());
-        let mut snapshot = Snapshot { dir: dir.to_owned(), start, segments, held: BTreeMap::new() };
+        let mut snapshot = Snapshot { dir: dir.to_owned(), ..Snapshot::default() };
         if let Some((start, _)) = Checkpoint::load(&mut &mut snapshot)? {
             snapshot.held.extend(start.files());
             snapshot.start = start;
         }
         let mut segments: Vec<u32> =
             snapshot.names()?.iter().filter_map(|name| number(name)).collect();
-        segments.retain(|segment| *segment >= snapshot.start.first);
+        segments.retain(|segment| !snapshot.start.removed.contains(*segment));
         segments.sort_unstable();
+        for name in segments.iter().rev().take(OPEN_MAX).copied().map(file_name) {
+            // The error comes again when it is read.
+            let Ok(file) = File::open(dir.join(&name)) else { continue };
+            snapshot.open.insert(name, Arc::new(file));
+        }
         while let Some(last) = segments.last() {
             let name = file_name(*last);
             let bytes = settled(&dir.join(&name))?;
-            if segments.len() == 1 || zeros::written(&bytes).is_some() {
+            let must_exist = segments.len() == 1 || snapshot.start.removed.before(*last).is_some();
+            if must_exist || zeros::written(&bytes).is_some() {
                 snapshot.held.insert(name, bytes);
                 break;
             }
@@ -96,15 +106,29 @@ impl Snapshot {
 
     /// Whether no segment is missing.
     fn is_unbroken(&self) -> bool {
-        self.segments.iter().copied().eq((self.start.first..).take(self.segments.len()))
+        self.segments.iter().copied().eq(self.expected())
+    }
+
+    /// The segments that it should have.
+    pub(in crate::storage) fn expected(&self) -> impl Iterator<Item = u32> + '_ {
+        self.start.removed.others(self.segments.last().copied())
+    }
+
+    /// The file of a segment.
+    pub(in crate::storage) fn file(&self, segment: u32) -> io::Result<Arc<File>> {
+        self.named(&file_name(segment))
+    }
+
+    fn named(&self, name: &str) -> io::Result<Arc<File>> {
+        let open = self.open.get(name).cloned();
+        open.map_or_else(|| File::open(self.dir.join(name)).map(Arc::new), Ok)
     }
 
     /// The beginning of the log now, if a compaction has removed segments since.
     pub(in crate::storage) fn later_start(&self) -> Result<Option<Checkpoint>, StoreError> {
-        let (start, segments) = (Checkpoint::default(), Vec::new());
-        let mut now = Snapshot { dir: self.dir.clone(), start, segments, held: BTreeMap::new() };
+        let mut now = Snapshot { dir: self.dir.clone(), ..Snapshot::default() };
         let start = Checkpoint::load(&mut &mut now)?.map(|(start, _)| start);
-        Ok(start.filter(|start| start.first != self.start.first))
+        Ok(start.filter(|start| start.removed != self.start.removed))
     }
 
     /// The path of a segment, for linking it.
@@ -116,14 +140,20 @@ impl Snapshot {
     pub(in crate::storage) fn read_segment(&self, segment: u32) -> io::Result<Vec<u8>> {
         match self.held.get(&file_name(segment)) {
             Some(bytes) => Ok(bytes.clone()),
-            None => fs::read(self.path(segment)),
+            None => {
+                let file = self.file(segment)?;
+                let mut bytes = vec![0; file.metadata()?.len() as usize];
+                file.read_exact_at(&mut bytes, 0).map(|()| bytes)
+            }
         }
     }
 
     /// Whether a segment has an intact key file, from which a node opens the log.
     pub(in crate::storage) fn has_keys(&self, segment: u32) -> bool {
         let file = fs::read(self.dir.join(key_file(segment)));
-        file.is_ok_and(|file| Notes::unseal(&file).is_ok())
+        let has_records =
+            |document| KeyFile::decode(document).is_ok_and(|it| it.records().is_some());
+        file.as_deref().is_ok_and(|file| Notes::unseal(file).is_ok_and(has_records))
     }
 
     fn names(&self) -> io::Result<Vec<FileName>> {
@@ -208,7 +238,7 @@ impl Disk for &mut Snapshot {
     fn len(&mut self, name: &str) -> io::Result<u64> {
         match self.held.get(name) {
             Some(bytes) => Ok(bytes.len() as u64),
-            None => Ok(fs::metadata(self.dir.join(name))?.len()),
+            None => Ok(self.named(name)?.metadata()?.len()),
         }
     }
 
@@ -220,7 +250,7 @@ impl Disk for &mut Snapshot {
         NoChange
     }
 
-    fn read_ahead_handle(&mut self, _: Vec<FileName>) -> NoChange {
+    fn read_ahead_handle(&mut self, _: Vec<FileName>, _: Arc<dyn Examine>) -> NoChange {
         NoChange
     }
 
@@ -246,7 +276,7 @@ impl Disk for &mut Snapshot {
             bytes.copy_from_slice(held.get(range).ok_or(ErrorKind::UnexpectedEof)?);
             return Ok(());
         }
-        File::open(self.dir.join(name))?.read_exact_at(bytes, offset)
+        self.named(name)?.read_exact_at(bytes, offset)
     }
 
     fn sync_handle(&mut self, _: &str) -> io::Result<NoChange> {

@@ -88,10 +88,13 @@ pub(in crate::storage) fn read(
         (Scan::after(&snapshot.start), BTreeMap::new(), Vec::new());
     scan.must_reach(least);
     let last = snapshot.segments.last().copied().unwrap_or(0);
-    let mut first = snapshot.start.first;
-    for segment in snapshot.start.first..=last {
+    let mut first = 0;
+    for segment in snapshot.expected() {
         if segment < first {
             continue;
+        }
+        if let Some(run) = snapshot.start.removed.before(segment) {
+            scan.skip_removed(run);
         }
         if snapshot.segments.binary_search(&segment).is_err() {
             scan.missing(segment);
@@ -100,10 +103,10 @@ pub(in crate::storage) fn read(
         let bytes = match snapshot.read_segment(segment) {
             Err(why) if why.kind() == ErrorKind::NotFound => {
                 // Its live values were moved behind the snapshot.
-                let later = snapshot.later_start()?.filter(|start| start.first <= last);
-                let Some(start) = later else { return Err(why.into()) };
-                scan.skip_removed(&start);
-                first = start.first;
+                let run = snapshot.later_start()?.and_then(|start| start.removed.around(segment));
+                let Some(run) = run.filter(|run| run.next <= last) else { return Err(why.into()) };
+                scan.skip_removed(run);
+                first = run.next;
                 continue;
             }
             read => read?,

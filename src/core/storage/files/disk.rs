@@ -29,6 +29,17 @@ pub enum DiskRead {
     Later(Ticket),
 }
 
+/// A file that is read from its start.
+#[derive(Debug)]
+pub struct Wanted<'a> {
+    /// Its name.
+    pub name: FileName,
+    /// The room for its bytes.
+    pub bytes: &'a mut [u8],
+    /// Whether they are there.
+    pub is_read: bool,
+}
+
 /// One directory of files, as the store uses it. All calls but [`Disk::read`] return when they are done.
 pub trait Disk {
     /// A handle with which the syncer, on another thread, makes a file's contents durable.
@@ -47,7 +58,8 @@ pub trait Disk {
     /// A handle with which another thread finds out whether so many bytes are free. Fails for lack of space if not.
     fn room_handle(&mut self, bytes: u64) -> Self::Make;
     /// A handle with which another thread reads files, so that reading them again does not wait for the disk.
-    fn read_ahead_handle(&mut self, names: Vec<FileName>) -> Self::Make;
+    /// `reader` gets the contents of each one that is readable.
+    fn read_ahead_handle(&mut self, names: Vec<FileName>, reader: Arc<dyn Examine>) -> Self::Make;
     /// A handle with which another thread replaces the `saved` files, each as a whole and in this order, and then
     /// removes those that are `gone`. A crash may bring removed files back.
     fn trim_handle(&mut self, saved: Vec<(FileName, Vec<u8>)>, gone: Vec<FileName>) -> Self::Make;
@@ -68,6 +80,12 @@ pub trait Disk {
     }
     /// Fills `bytes`, now. For recovery and tools.
     fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
+    /// Reads the files that are not read yet, side by side if the disk can.
+    fn fill_all(&mut self, files: &mut [Wanted<'_>]) {
+        for file in files.iter_mut().filter(|file| !file.is_read) {
+            file.is_read = self.fill(&file.name, 0, file.bytes).is_ok();
+        }
+    }
     /// Reads exactly `len` bytes, now.
     fn read_now(&mut self, name: &str, offset: u64, len: u32) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; len as usize];
@@ -82,6 +100,12 @@ pub trait Disk {
 pub trait Extract: fmt::Debug + Send + Sync {
     /// The new contents.
     fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>>;
+}
+
+/// Looks at files that are read ahead.
+pub trait Examine: fmt::Debug + Send + Sync {
+    /// Takes the contents of one.
+    fn examine(&self, name: &str, bytes: &[u8]);
 }
 
 /// Makes one file's contents durable. Used by the syncer, never by the shard's thread.
@@ -130,7 +154,7 @@ pub(in crate::storage) enum FileChange {
     /// None, but so many bytes must be free.
     Room(u64),
     /// These are read.
-    ReadAhead(Vec<FileName>),
+    ReadAhead(Vec<FileName>, Arc<dyn Examine>),
     /// One is made from another.
     Extract { from: FileName, to: FileName, how: Arc<dyn Extract> },
     /// These are replaced, then those are removed.

@@ -20,7 +20,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::contents::{DiskCall, Fault, File, Shared, no_space};
 use super::disk::FileChange;
-use crate::storage::{Disk, DiskRead, Extract, FileName, MakeHandle, SyncHandle, Ticket};
+use crate::storage::{Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle, Ticket};
 
 /// A directory of files in memory.
 #[derive(Debug, Clone)]
@@ -248,8 +248,11 @@ impl Disk for MemoryDisk {
         MemoryMake { shared: Arc::clone(&self.shared), change: FileChange::Room(bytes) }
     }
 
-    fn read_ahead_handle(&mut self, names: Vec<FileName>) -> MemoryMake {
-        MemoryMake { shared: Arc::clone(&self.shared), change: FileChange::ReadAhead(names) }
+    fn read_ahead_handle(&mut self, names: Vec<FileName>, reader: Arc<dyn Examine>) -> MemoryMake {
+        MemoryMake {
+            shared: Arc::clone(&self.shared),
+            change: FileChange::ReadAhead(names, reader),
+        }
     }
 
     fn trim_handle(&mut self, saved: Vec<(FileName, Vec<u8>)>, gone: Vec<FileName>) -> MemoryMake {
@@ -327,7 +330,11 @@ impl MakeHandle for MemoryMake {
                 shared.make_zeros(name, *len)?;
             }
             FileChange::Room(bytes) => shared.look_for_room(*bytes)?,
-            FileChange::ReadAhead(_) => {}
+            FileChange::ReadAhead(names, reader) => {
+                for name in names {
+                    reader.examine(name, &shared.file(name)?.seen);
+                }
+            }
             FileChange::Extract { from, to, how } => {
                 let bytes = how.extract(&shared.file(from)?.seen)?;
                 if shared.capacity.is_some_and(|most| shared.used() + bytes.len() as u64 > most) {

@@ -4,18 +4,18 @@
 //! here: the directory itself (`directory`).
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::directory::{Directory, DirectoryError, sync_directory};
 use super::disk::{FileChange, another_length, nearly_full};
 use super::open::OpenFiles;
 use super::zeros::ZEROS;
 use crate::storage::{
-    Disk, DiskRead, Extract, FileName, MakeHandle, Notes, SyncHandle, free_bytes,
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, Notes, SyncHandle, Wanted, free_bytes,
 };
 
 /// The suffix of the directory that will replace a damaged one ...
@@ -25,6 +25,9 @@ const DAMAGED: &str = "damaged";
 /// A sync of space that was only reserved also writes about so much of the file system's own data. Zeros in advance avoid
 /// that, but cost as much as the data themselves: they pay while syncs bring less than this.
 const SYNC_BYTES: u64 = 32 << 10;
+
+/// The most files that are read side by side.
+const READERS: usize = 4;
 
 /// `dir.ending`.
 fn beside(dir: &Path, ending: &str) -> PathBuf {
@@ -160,8 +163,8 @@ impl Disk for RealDisk {
         RealMake { directory: self.directory.clone(), change: FileChange::Room(bytes) }
     }
 
-    fn read_ahead_handle(&mut self, names: Vec<FileName>) -> RealMake {
-        RealMake { directory: self.directory.clone(), change: FileChange::ReadAhead(names) }
+    fn read_ahead_handle(&mut self, names: Vec<FileName>, reader: Arc<dyn Examine>) -> RealMake {
+        RealMake { directory: self.directory.clone(), change: FileChange::ReadAhead(names, reader) }
     }
 
     fn trim_handle(&mut self, saved: Vec<(FileName, Vec<u8>)>, gone: Vec<FileName>) -> RealMake {
@@ -184,6 +187,23 @@ impl Disk for RealDisk {
 
     fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
         self.file(name)?.read_exact_at(bytes, offset)
+    }
+
+    fn fill_all(&mut self, files: &mut [Wanted<'_>]) {
+        let readers = READERS.min(files.iter().filter(|file| !file.is_read).count());
+        let files = Mutex::new(files.iter_mut().filter(|file| !file.is_read));
+        let next = || files.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let read = || {
+            while let Some(Wanted { name, bytes, is_read }) = next() {
+                let file = File::open(self.directory.path.join(name));
+                *is_read = file.and_then(|file| file.read_exact_at(bytes, 0)).is_ok();
+            }
+        };
+        std::thread::scope(|scope| {
+            // This thread reads all that is left, also if no other one can be started.
+            (1..readers).for_each(|_| drop(std::thread::Builder::new().spawn_scoped(scope, read)));
+            read();
+        });
     }
 
     fn fill_at_once(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<bool> {
@@ -216,7 +236,7 @@ impl MakeHandle for RealMake {
                 self.directory.make_zeros(name, *len, *spare)
             }
             FileChange::Room(bytes) => self.directory.look_for_room(*bytes),
-            FileChange::ReadAhead(names) => self.directory.read_ahead(names),
+            FileChange::ReadAhead(names, reader) => self.directory.read_ahead(names, &**reader),
             FileChange::Extract { from, to, how } => {
                 let bytes = how.extract(&fs::read(self.directory.path.join(from))?)?;
                 self.directory.place(to, |file| file.write_all(&bytes))
@@ -260,10 +280,16 @@ impl Directory {
         })
     }
 
-    fn read_ahead(&self, names: &[FileName]) -> io::Result<()> {
-        names.iter().try_for_each(|name| {
-            io::copy(&mut File::open(self.path.join(name))?, &mut io::sink()).map(drop)
-        })
+    fn read_ahead(&self, names: &[FileName], reader: &dyn Examine) -> io::Result<()> {
+        let (mut bytes, mut result) = (Vec::new(), Ok(()));
+        for name in names {
+            bytes.clear();
+            match File::open(self.path.join(name)).and_then(|mut it| it.read_to_end(&mut bytes)) {
+                Ok(_) => reader.examine(name, &bytes),
+                Err(why) => result = Err(why),
+            }
+        }
+        result
     }
 
     fn trim(&self, saved: &[(FileName, Vec<u8>)], gone: &[FileName]) -> io::Result<()> {

@@ -31,6 +31,9 @@ impl Index {
         }
         let recorded = self.recording;
         let now = (!entry.is_empty()).then(|| Held::new(entry, recorded));
+        if now.is_none() {
+            self.worth.cancels(recorded, worth::head(key.len()));
+        }
         if now.is_none() && deletes.is_empty() {
             self.worth.waste(recorded, worth::head(key.len()));
         }
@@ -88,16 +91,16 @@ impl Index {
         let before = match (spot, now) {
             (Spot::Taken(at), Some(now)) => {
                 let held = slot.keys.value_mut(at);
-                weigh(worth, key.len(), Some(held), Some(&now));
+                weigh(worth, key, Some(held), Some(&now));
                 Some(std::mem::replace(held, now))
             }
             (Spot::Taken(at), None) => {
                 let before = slot.keys.remove(at);
-                weigh(worth, key.len(), Some(&before), None);
+                weigh(worth, key, Some(&before), None);
                 Some(before)
             }
             (Spot::Free(at), Some(now)) => {
-                weigh(worth, key.len(), None, Some(&now));
+                weigh(worth, key, None, Some(&now));
                 slot.keys.insert(at, token, key, now);
                 None
             }
@@ -154,6 +157,7 @@ impl Index {
         self.next_hint = self.next_hint.max(HintId(id.0 + 1));
         let before = self.hints.remove(&id);
         self.worth.waste(self.recording, HINT_DONE);
+        self.worth.cancels(self.recording, HINT_DONE);
         self.drop_hint(before);
     }
 

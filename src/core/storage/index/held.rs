@@ -4,7 +4,7 @@
 
 use super::worth::{self, Worth};
 use crate::causality::{Dot, DotSet, Entry};
-use crate::storage::Place;
+use crate::storage::{Going, Place};
 
 /// A key's entry in 32 bytes if it has one value and no residual, as most have.
 pub(in crate::storage) enum Held {
@@ -43,13 +43,13 @@ impl Held {
         }
     }
 
-    /// Whether its record or a value of it lies in a segment up to this one.
-    pub(in crate::storage) fn needs(&self, through: u32) -> bool {
+    /// Whether its record or a value of it lies in one of these segments.
+    pub(in crate::storage) fn needs(&self, going: &Going) -> bool {
         match self {
-            Held::One(_, place) => place.segment <= through,
+            Held::One(_, place) => going.has(place.segment),
             Held::Other(other) => {
-                let old = |(_, place): &(Dot, Place)| place.segment <= through;
-                other.recorded <= through || other.entry.values().iter().any(old)
+                let old = |(_, place): &(Dot, Place)| going.has(place.segment);
+                going.has(other.recorded) || other.entry.values().iter().any(old)
             }
         }
     }
@@ -99,20 +99,23 @@ impl Held {
     }
 }
 
-/// The entry of a key of so many bytes was replaced.
+/// The entry of a key was replaced.
 pub(in crate::storage) fn weigh(
     worth: &mut Worth,
-    key: usize,
+    key: &[u8],
     before: Option<&Held>,
     now: Option<&Held>,
 ) {
     let kept = |other: Option<&Held>, place: Place| other.is_some_and(|held| held.has(place));
+    let short = worth::short_head(key);
+    let head =
+        |held: &Held| if matches!(held, Held::One(..)) { short } else { worth::head(key.len()) };
     if let Some(now) = now {
-        worth.add(worth::head(key));
+        worth.add(head(now));
         now.each(|place| worth.add(if kept(before, place) { 0 } else { worth::value(place) }));
     }
     if let Some(before) = before {
-        worth.drop(before.recorded(), worth::head(key));
+        worth.drop(before.recorded(), head(before));
         before.each(|place| {
             if !kept(now, place) {
                 worth.drop(place.segment, worth::value(place));

@@ -1,4 +1,4 @@
-//! Finding what lies in the oldest segments, for a compaction.
+//! Finding the data in some segments, for a compaction.
 //!
 //! Not here: moving it (`store`).
 
@@ -8,7 +8,7 @@ use super::slots::Index;
 use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::Slot;
-use crate::storage::{HintHead, HintId, Place, Position};
+use crate::storage::{Going, HintHead, HintId, Place, Position};
 
 /// A part of a walk that looks for records in old segments.
 pub(in crate::storage) enum Found {
@@ -26,13 +26,13 @@ impl Index {
         self.touched.range(slot..).copied()
     }
 
-    /// The next key of a slot whose data lie in segments up to `through`, among the `most` keys after a position. Returns
+    /// The next key of a slot whose data lie in the segments that go, among the `most` keys after a position. Returns
     /// how many keys it looked at, too.
     pub(in crate::storage) fn next_old(
         &self,
         slot: Slot,
         after: Option<&Position>,
-        through: u32,
+        going: &Going,
         most: usize,
     ) -> (Found, usize) {
         let after = after.map(|(token, key)| (*token, key.as_bytes()));
@@ -40,7 +40,7 @@ impl Index {
         let mut looked = 0;
         for (token, key, held) in slot.keys.walk(after) {
             looked += 1;
-            if held.needs(through) {
+            if held.needs(going) {
                 return (Found::Key((token, key.unpack()), held.entry()), looked);
             }
             if looked == most {
@@ -50,29 +50,29 @@ impl Index {
         (Found::None, looked)
     }
 
-    /// The deletes in a slot's delete log whose records lie in segments up to `through`, by key.
+    /// The deletes in a slot's delete log whose records lie in the segments that go, by key.
     pub(in crate::storage) fn old_deletes(
         &self,
         slot: Slot,
-        through: u32,
+        going: &Going,
     ) -> BTreeMap<Key, Vec<Dot>> {
         let mut old: BTreeMap<Key, Vec<Dot>> = BTreeMap::new();
         for (dot, logged) in self.slot(slot).into_iter().flat_map(|slot| &slot.deletes) {
-            if logged.recorded <= through {
+            if going.has(logged.recorded) {
                 old.entry(logged.key.unpack()).or_default().push(*dot);
             }
         }
         old
     }
 
-    /// The first hint from this ID on whose data lie in segments up to `through`.
+    /// The first hint from this ID on whose data lie in the segments that go.
     pub(in crate::storage) fn next_old_hint(
         &self,
         from: HintId,
-        through: u32,
+        going: &Going,
     ) -> Option<(HintId, &HintHead)> {
         let mut hints = self.hints.range(from..);
-        let old = hints.find(|(_, (recorded, _))| *recorded <= through);
+        let old = hints.find(|(_, (recorded, _))| going.has(*recorded));
         old.map(|(id, (_, head))| (*id, head))
     }
 }

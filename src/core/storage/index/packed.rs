@@ -5,19 +5,17 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use crate::key::Key;
+use crate::key::{DEFAULT_FRONT, Key};
 
 /// Keys up to this many bytes need no memory of their own: with their bucket, or without it in the default one.
 const INLINE_BYTES: usize = 22;
-/// The front of all keys in the default bucket.
-const DEFAULT: &[u8] = b"\x07default";
 
 /// A key's bytes.
 #[derive(Debug, Clone)]
 pub(in crate::storage) enum PackedKey {
     /// Up to [`INLINE_BYTES`].
     Inline { len: u8, bytes: [u8; INLINE_BYTES] },
-    /// The same, behind [`DEFAULT`].
+    /// The same, behind [`DEFAULT_FRONT`].
     InDefault { len: u8, bytes: [u8; INLINE_BYTES] },
     /// More.
     Heap(Box<[u8]>),
@@ -32,7 +30,7 @@ impl PackedKey {
             bytes[..key.len()].copy_from_slice(key);
             (key.len() as u8, bytes)
         };
-        match key.strip_prefix(DEFAULT) {
+        match key.strip_prefix(DEFAULT_FRONT) {
             Some(rest) if rest.len() <= INLINE_BYTES => {
                 let (len, bytes) = inline(rest);
                 PackedKey::InDefault { len, bytes }
@@ -49,7 +47,7 @@ impl PackedKey {
     fn parts(&self) -> (&'static [u8], &[u8]) {
         match self {
             PackedKey::Inline { len, bytes } => (&[], &bytes[..usize::from(*len)]),
-            PackedKey::InDefault { len, bytes } => (DEFAULT, &bytes[..usize::from(*len)]),
+            PackedKey::InDefault { len, bytes } => (DEFAULT_FRONT, &bytes[..usize::from(*len)]),
             PackedKey::Heap(bytes) => (&[], bytes),
         }
     }

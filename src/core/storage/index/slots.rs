@@ -16,6 +16,7 @@ use crate::causality::{Actor, Dead, Dot, DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
+use crate::storage::log::removed::Removed;
 use crate::storage::{HintHead, HintId, Place, Position};
 
 /// At most this part of a segment counts as dead because its end stays free.
@@ -163,16 +164,16 @@ impl Index {
         self.worth.waste(segment, free.min(len / END_SHARE).into());
     }
 
-    /// The segments up to this one are gone.
-    pub(in crate::storage) fn removed(&mut self, through: u32) {
-        self.worth.removed(through);
+    /// These segments are gone.
+    pub(in crate::storage) fn removed(&mut self, removed: &Removed) {
+        self.worth.removed(removed);
     }
 
     /// Empties the slot.
     pub(in crate::storage) fn start_over(&mut self, slot: Slot) {
         let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
         for (token, key, held) in before.keys.walk(None) {
-            weigh(&mut self.worth, key.len(), Some(held), None);
+            weigh(&mut self.worth, &key.to_bytes(), Some(held), None);
             held.each_dot(|dot| self.expiries.remove(token, dot));
         }
         before.deletes.values().for_each(|one| self.worth.drop(one.recorded, one.bytes()));

@@ -1,20 +1,21 @@
-//! The checkpoint of a log whose oldest segments are gone: where it begins now, and what their records had said of
+//! The checkpoint of a log from which segments were removed: which ones, and what their records had said of
 //! clocks and actors.
 //!
 //! It is a note (`notes`), kept twice, because the rest of the log cannot be read without it. The document:
 //!
 //! | offset | form | what |
 //! |---|---|---|
-//! | 0 | u16 | format, 1 |
+//! | 0 | u16 | format, 2 |
 //! | 2 | u32 | the first segment that counts; earlier files are left over, and removed |
 //! | 6 | u64 | the last batch before it |
 //! | 14 | u32 | that batch's link |
 //! | 18 | u64 | the batch after which it was made: a log that ends before is damaged |
 //! | 26 | u64 | the random part of an actor ID |
 //! | 34 | | the counters that this actor ID had reached: varint count, then slot u16 and counter varint each |
+//! | | | removed runs behind the first segment (not in format 1): varint count, then each [`Run`]: u32, u32, u64, u32, u64, u32 |
 //! | | | records, see `record`: the list of retired actors, refused actors, clocks, marks, the last hint |
 //!
-//! Invariant: it describes a later moment than the end of the removed segments, and the log behind them is applied on
+//! Invariant: it describes a later moment than the end of the removed segments, and the log behind the last of them is applied on
 //! top of it. That gives the right state, because sets only grow, and because whatever replaces or removes something
 //! comes later in the log. Everything in it is durable in the log before it is saved. So it vouches for these batches, and
 //! none of them may be taken for a torn tail. Not here: which data must have
@@ -22,13 +23,15 @@
 
 use std::collections::BTreeMap;
 
+use super::record::Records;
+use super::removed::{Removed, Run};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::ring::Slot;
 use crate::storage::LogEnd;
 use crate::storage::files::notes::note_file;
 use crate::storage::{Batch, Disk, FileName, Notes, StoreError};
 
-const FORMAT: u16 = 1;
+const FORMAT: u16 = 2;
 /// The names of both copies, in the order in which they are saved.
 pub(in crate::storage) const NAMES: [&str; 2] = ["checkpoint-1", "checkpoint-2"];
 
@@ -41,13 +44,10 @@ pub struct Counters {
     pub reached: BTreeMap<Slot, u64>,
 }
 
-/// The beginning of a log.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The stand-in for removed segments. A log that has all its segments has the default one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::storage) struct Checkpoint {
-    /// The first segment.
-    pub(in crate::storage) first: u32,
-    /// The end of the log before it.
-    pub(in crate::storage) before: LogEnd,
+    pub(in crate::storage) removed: Removed,
     /// The last batch before the checkpoint was made.
     pub(in crate::storage) made_after: Batch,
     pub(in crate::storage) counters: Counters,
@@ -55,15 +55,11 @@ pub(in crate::storage) struct Checkpoint {
     pub(in crate::storage) records: Vec<u8>,
 }
 
-impl Default for Checkpoint {
-    /// The beginning of a log that has all its segments.
-    fn default() -> Self {
-        let (before, counters) = (LogEnd::default(), Counters::default());
-        Checkpoint { first: 1, before, made_after: Batch(0), counters, records: Vec::new() }
-    }
-}
-
 impl Checkpoint {
+    pub(in crate::storage) fn records(&self) -> Records<'_> {
+        Records::new(&self.records, self.removed.start().0, 0)
+    }
+
     /// Both copies, as files.
     pub(in crate::storage) fn files(&self) -> Vec<(FileName, Vec<u8>)> {
         let bytes = Notes::seal(&self.encode());
@@ -88,7 +84,7 @@ impl Checkpoint {
             }
         }
         let alike = found.len() == NAMES.len() && found.iter().all(|one| *one == found[0]);
-        match (found.into_iter().max_by_key(|one| one.first), damaged) {
+        match (found.into_iter().max_by_key(|one| one.removed.count()), damaged) {
             (Some(newest), _) => Ok(Some((newest, !alike))),
             (None, Some(damaged)) => Err(damaged),
             (None, None) => Ok(None),
@@ -102,18 +98,25 @@ impl Checkpoint {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let Checkpoint { first, before, made_after, counters, records } = self;
+        let Checkpoint { removed, made_after, counters, records } = self;
+        let (first, before) = removed.start();
         let mut out = Vec::with_capacity(64 + 8 * counters.reached.len() + records.len());
         out.put_u16_le(FORMAT);
-        out.put_u32_le(*first);
-        out.put_u64_le(before.batch.0);
-        out.put_u32_le(before.link);
+        out.put_u32_le(first);
+        before.write(&mut out);
         out.put_u64_le(made_after.0);
         out.put_u64_le(counters.life);
         out.put_varint(counters.reached.len() as u64);
         for (slot, counter) in &counters.reached {
             out.put_u16_le(slot.number());
             out.put_varint(*counter);
+        }
+        out.put_varint(removed.inner().len() as u64);
+        for run in removed.inner() {
+            out.put_u32_le(run.from);
+            out.put_u32_le(run.next);
+            run.before.write(&mut out);
+            run.last.write(&mut out);
         }
         out.extend_from_slice(records);
         out
@@ -126,16 +129,16 @@ impl Checkpoint {
             StoreError::Damaged { file: file.to_owned(), offset: 0, why }
         };
         let format = reader.u16_le().map_err(damaged)?;
-        if format != FORMAT {
+        if !(1..=FORMAT).contains(&format) {
             let what = format!("a checkpoint of format {format}");
             return Err(StoreError::Foreign { file: file.to_owned(), offset: 0, what });
         }
-        Self::fields(&mut reader).map_err(damaged)
+        Self::fields(&mut reader, format).map_err(damaged)
     }
 
-    fn fields(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let first = reader.u32_le()?;
-        let before = LogEnd { batch: Batch(reader.u64_le()?), link: reader.u32_le()? };
+    fn fields(reader: &mut Reader<'_>, format: u16) -> Result<Self, Malformed> {
+        let (next, last) = (reader.u32_le()?, LogEnd::read(reader)?);
+        let front = Run { from: 1, next, before: LogEnd::default(), last };
         let (made_after, life) = (Batch(reader.u64_le()?), reader.u64_le()?);
         let count = reader.count(3)?;
         let counter = |_| {
@@ -143,8 +146,19 @@ impl Checkpoint {
             Ok((slot, reader.varint()?))
         };
         let reached = (0..count).map(counter).collect::<Result<_, Malformed>>()?;
+        let mut runs = Vec::from_iter((next != 1).then_some(front));
+        for _ in 0..if format == 1 { 0 } else { reader.count(32)? } {
+            let (from, next) = (reader.u32_le()?, reader.u32_le()?);
+            runs.push(Run {
+                from,
+                next,
+                before: LogEnd::read(reader)?,
+                last: LogEnd::read(reader)?,
+            });
+        }
+        let removed = Removed::of(runs).ok_or(Malformed("an invalid list of removed segments"))?;
         let records = reader.rest().to_vec();
         let counters = Counters { life, reached };
-        Ok(Checkpoint { first, before, made_after, counters, records })
+        Ok(Checkpoint { removed, made_after, counters, records })
     }
 }

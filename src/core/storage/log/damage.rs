@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::batch::{HEADER_BYTES, Header, NoBatch};
-use super::record::{CLOCK, ENTRY, GONE, HINT, MARK, Record, Records, Stored, is_intact};
-use crate::fields::{Malformed, Reader};
+use super::record::{Record, Records, Stored, is_intact};
 use crate::key::Key;
 use crate::ring::Slot;
 
@@ -45,14 +44,14 @@ impl Lost {
         let body = bytes.get(HEADER_BYTES..).unwrap_or_default();
         let body = &body[..body.len().min(header.body_len as usize)];
         let mut lost = Lost { records: header.records, slots: BTreeSet::new(), all: false };
-        let mut reader = Reader::new(body);
+        let mut records = Records::new(body, header.segment, 0);
         for _ in 0..header.records {
-            match head(&mut reader) {
+            match records.pass() {
                 Ok(slot) => lost.slots.extend(slot.map(Slot::number)),
                 Err(_) => return lost,
             }
         }
-        lost.all = reader.rest().is_empty();
+        lost.all = records.part().is_none();
         lost
     }
 }
@@ -83,24 +82,6 @@ pub(in crate::storage) fn keys(header: Header, at: usize, bytes: &[u8], keyed: b
     keys.sort_unstable();
     keys.dedup();
     keys
-}
-
-/// Skips a record; returns its slot if it has one.
-fn head(reader: &mut Reader<'_>) -> Result<Option<Slot>, Malformed> {
-    let kind = reader.byte()?;
-    let len = reader.u32_le()? as usize;
-    let mut fields = Reader::new(reader.take(len)?);
-    if kind == HINT {
-        fields.varint()?;
-        fields.u16_le()?;
-    }
-    match kind {
-        ENTRY | GONE | CLOCK | HINT | MARK => {
-            let slot = Slot::new(fields.u16_le()?);
-            slot.map(Some).ok_or(Malformed("an invalid slot"))
-        }
-        _ => Ok(None),
-    }
 }
 
 impl fmt::Display for Lost {

@@ -5,34 +5,46 @@
 //!
 //! | offset | form | what |
 //! |---|---|---|
-//! | 0 | u16 | format, 1 |
+//! | 0 | u16 | format, 2 |
 //! | 2 | u32 | number of the segment |
 //! | 6 | u32 | where its last batch begins |
 //! | 10 | u32 | where that batch ends |
 //! | 14 | u64, u32 | the last batch before the segment, and its link |
 //! | 26 | u64, u32 | the segment's last batch, and its link |
-//! | 38 | | all records of the segment, see `record`, with the place of each value instead of its bytes |
+//! | 38 | u8 | 1; or 0 if nothing follows, because the records would take too much space |
+//! | 39 | | the actors that short records name by number: a varint count, then u64 each |
+//! | | | all records of the segment, see `record`, with the place of each value instead of its bytes |
 //!
 //! The records that name no slot come first, then the others by slot, so that a slot's part of the index is changed in
-//! one go. Within a slot they keep their order.
+//! one go. Within a slot they keep their order. In format 1 they begin at offset 38.
 //!
 //! Invariant: nothing is appended to a segment that has a key file, readable or not. So a readable one is complete, and
 //! one that is missing or damaged costs only time: the segment is read instead. Not here: when they are made (`store`).
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::ops::Range;
 
 use super::batch::{self, HEADER_BYTES};
 use super::record::{EntryDots, Record, Records, Scribe, Stored, Usual};
+use crate::causality::Actor;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::files::disk::Extract;
-use crate::storage::files::names::key_file;
 use crate::storage::files::notes::Notes;
-use crate::storage::{Batch, Body, Disk, LogEnd};
+use crate::storage::{Body, LogEnd, Place};
 
-const FORMAT: u16 = 1;
-/// The bytes of key files whose records are applied together. More of them would cost more memory than they save time.
-const TOGETHER: usize = 64 << 20;
+const FORMAT: u16 = 2;
+/// Its records take at most this part of a segment's bytes once more, so that the disk's use has a bound. With longer keys or
+/// shorter values the segment itself is read.
+const SHARE: usize = 4;
+/// So many bytes of records are never too many.
+const FEW_BYTES: usize = 64 << 10;
+
+/// A record as [`Stretch::read`] finds it.
+pub(in crate::storage) enum Met<'a> {
+    /// A usual one, whose value lies in the same segment.
+    Usual(Usual<'a>, Place),
+    Other(Record),
+}
 
 /// The part of the log that a segment has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,114 +61,43 @@ pub(in crate::storage) struct Stretch {
 pub(in crate::storage) struct KeyFile<'a> {
     pub(in crate::storage) stretch: Stretch,
     /// Where the last batch begins.
-    tail: u32,
+    pub(in crate::storage) tail: u32,
     /// Where the last batch ends.
     pub(in crate::storage) end: u32,
-    records: &'a [u8],
-}
-
-/// Key files that were read one after the other, and whose records are not applied yet.
-#[derive(Debug, Default)]
-pub(in crate::storage) struct KeyFiles {
-    bytes: Vec<u8>,
-    /// The segment of each, and where its records are.
-    files: Vec<(u32, Range<usize>)>,
-}
-
-impl KeyFiles {
-    /// Reads the key file of a segment of `len` bytes that begins at this end of the log. Returns the segment's part of the log and where
-    /// its last batch ends, or `None` if there is no readable key file of the segment that is there.
-    pub(in crate::storage) fn read<D: Disk>(
-        &mut self,
-        disk: &mut D,
-        (segment, file, len): (u32, &str, u32),
-        before: LogEnd,
-    ) -> Option<(Stretch, u32)> {
-        let start = self.bytes.len();
-        let found = KeyFile::load(disk, segment, file, &mut self.bytes)
-            .filter(|keys| keys.stretch.before == before && keys.end <= len)
-            .map(|keys| (keys.stretch, keys.end, keys.records.len()));
-        let Some((stretch, end, records)) = found else {
-            self.bytes.truncate(start);
-            return None;
-        };
-        self.files.push((segment, self.bytes.len() - records..self.bytes.len()));
-        Some((stretch, end))
-    }
-
-    /// Whether their records should be applied before more files are read.
-    pub(in crate::storage) fn are_many(&self) -> bool {
-        self.bytes.len() >= TOGETHER
-    }
-
-    /// The records of each, with its segment.
-    pub(in crate::storage) fn records(&self) -> Vec<(u32, Records<'_>)> {
-        let records = |(segment, at): &(u32, Range<usize>)| {
-            (*segment, records_of(*segment, &self.bytes[at.clone()]))
-        };
-        self.files.iter().map(records).collect()
-    }
-
-    /// Forgets them, and gives their memory to another use.
-    pub(in crate::storage) fn clear(&mut self) -> &mut Vec<u8> {
-        self.files.clear();
-        self.bytes.clear();
-        &mut self.bytes
-    }
+    /// The list of actors, and the records.
+    rows: Option<(&'a [u8], &'a [u8])>,
 }
 
 impl<'a> KeyFile<'a> {
-    /// The key file of a segment, if there is a readable one, and if it belongs to the segment that is there. Its bytes are
-    /// appended to `buffer`.
-    fn load<D: Disk>(
-        disk: &mut D,
-        segment: u32,
-        file: &str,
-        buffer: &'a mut Vec<u8>,
-    ) -> Option<Self> {
-        let (name, start) = (key_file(segment), buffer.len());
-        let len = disk.len(&name).ok()?;
-        buffer.resize(start.checked_add(usize::try_from(len).ok()?)?, 0);
-        let bytes = &mut buffer[start..];
-        disk.fill(&name, 0, bytes).ok()?;
-        let keys = Self::decode(Notes::unseal(bytes).ok()?).ok()?;
-        let header = |disk: &mut D, at: u32| {
-            let bytes = disk.read_now(file, at.into(), HEADER_BYTES as u32).ok()?;
-            batch::read_header(&bytes).ok()
-        };
-        let Stretch { before, last, .. } = keys.stretch;
-        let first = header(disk, 0).filter(|header| header.follows(before))?;
-        let tail = header(disk, keys.tail).filter(|header| header.end() == last)?;
-        let alike = [keys.stretch.segment, first.segment, tail.segment] == [segment; 3];
-        alike.then_some(keys)
-    }
-
-    pub(in crate::storage) fn records(&self) -> Records<'a> {
-        records_of(self.stretch.segment, self.records)
+    /// The records, unless they were left out.
+    pub(in crate::storage) fn records(&self) -> Option<Records<'a>> {
+        self.rows.map(|(actors, bytes)| Records::of_keys(bytes, self.stretch.segment, actors))
     }
 
     /// The contents of the document.
     pub(in crate::storage) fn decode(document: &'a [u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(document);
-        if reader.u16_le()? != FORMAT {
+        let format = reader.u16_le()?;
+        if !(1..=FORMAT).contains(&format) {
             return Err(Malformed("another format"));
         }
         let (segment, tail, end) = (reader.u32_le()?, reader.u32_le()?, reader.u32_le()?);
-        let mut log_end = || Ok(LogEnd { batch: Batch(reader.u64_le()?), link: reader.u32_le()? });
-        let (before, last) = (log_end()?, log_end()?);
+        let (before, last) = (LogEnd::read(&mut reader)?, LogEnd::read(&mut reader)?);
         // Readers count on from both numbers.
         if segment == u32::MAX || last.batch <= before.batch {
             return Err(Malformed("a part of the log that cannot be"));
         }
         let stretch = Stretch { segment, before, last };
-        Ok(KeyFile { stretch, tail, end, records: reader.rest() })
+        let rows = if format == 1 {
+            Some((&[][..], reader.rest()))
+        } else if reader.byte()? == 0 {
+            None
+        } else {
+            let actors = reader.count(8)?;
+            Some((reader.take(actors * 8)?, reader.rest()))
+        };
+        Ok(KeyFile { stretch, tail, end, rows })
     }
-}
-
-/// The records in the key file of a segment.
-fn records_of(segment: u32, bytes: &[u8]) -> Records<'_> {
-    // All places in them are earlier than the next segment.
-    Records::new(bytes, segment + 1, 0)
 }
 
 /// Records on their way into a key file.
@@ -165,6 +106,8 @@ struct Rows {
     bytes: Vec<u8>,
     /// For each one its slot's number and one more, or 0, and where it begins.
     order: Vec<(u16, usize)>,
+    /// The actors of short records, and their numbers.
+    actors: BTreeMap<Actor, usize>,
 }
 
 impl Rows {
@@ -173,8 +116,11 @@ impl Rows {
         write(Scribe::new(&mut self.bytes, &mut Vec::new()));
     }
 
-    fn usual(&mut self, usual: &Usual<'_>) {
-        self.add(usual.slot.number() + 1, |scribe| scribe.usual(usual));
+    fn usual(&mut self, usual: &Usual<'_>, place: Place) {
+        let next = self.actors.len();
+        let actor = *self.actors.entry(usual.dot.actor).or_insert(next);
+        self.order.push((usual.slot.number() + 1, self.bytes.len()));
+        usual.write_row(&mut self.bytes, actor, place);
     }
 
     fn record(&mut self, record: Record) {
@@ -198,8 +144,12 @@ impl Rows {
         });
     }
 
-    /// Appends all of them, in order.
+    /// Appends the actors and all records, in order.
     fn write(self, out: &mut Vec<u8>) {
+        let mut actors = Vec::from_iter(self.actors);
+        actors.sort_unstable_by_key(|(_, number)| *number);
+        out.put_varint(actors.len() as u64);
+        actors.into_iter().for_each(|(actor, _)| out.put_u64_le(actor.bits()));
         let ends = self.order.iter().skip(1).map(|(_, start)| *start).chain([self.bytes.len()]);
         let rows = self.order.iter().zip(ends).map(|((rank, start), end)| (*rank, *start, end));
         let mut rows: Vec<(u16, usize, usize)> = rows.collect();
@@ -213,19 +163,23 @@ fn kept(stored: Stored) -> Body {
     Body::Kept(stored.place())
 }
 
-impl Extract for Stretch {
-    /// The key file for a segment's bytes.
-    fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
-        let (mut rows, mut end, mut tail) = (Rows::default(), 0, (0, self.before));
+impl Stretch {
+    /// Visits all records in the segment's bytes. Returns where its last batch begins and ends, or an error if it is damaged.
+    pub(in crate::storage) fn read<'a>(
+        &self,
+        bytes: &'a [u8],
+        mut visit: impl FnMut(Met<'a>),
+    ) -> io::Result<(usize, usize)> {
+        let (mut end, mut tail) = (0, (0, self.before));
         for (at, header, body) in batch::run(bytes, self.before) {
             let mut records = Records::new(body, self.segment, (at + HEADER_BYTES) as u32);
             loop {
-                if let Some(usual) = records.next_usual() {
-                    rows.usual(&usual);
+                if let Some((usual, place)) = records.next_usual() {
+                    visit(Met::Usual(usual, place));
                     continue;
                 }
                 match records.next() {
-                    Some(Ok(record)) => rows.record(record),
+                    Some(Ok(record)) => visit(Met::Other(record)),
                     Some(Err(why)) => return Err(invalid(why.to_string())),
                     None => break,
                 }
@@ -236,16 +190,30 @@ impl Extract for Stretch {
             let why = format!("{} ends before batch {}", self.segment, self.last.batch.0);
             return Err(invalid(format!("segment {why}, which was synced")));
         }
+        Ok((tail.0, end))
+    }
+}
+
+impl Extract for Stretch {
+    /// The key file for a segment's bytes.
+    fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
+        let mut rows = Rows::default();
+        let (tail, end) = self.read(bytes, |met| match met {
+            Met::Usual(usual, place) => rows.usual(&usual, place),
+            Met::Other(record) => rows.record(record),
+        })?;
         let mut document = Vec::new();
         document.put_u16_le(FORMAT);
         document.put_u32_le(self.segment);
-        document.put_u32_le(tail.0 as u32);
+        document.put_u32_le(tail as u32);
         document.put_u32_le(end as u32);
-        for LogEnd { batch, link } in [self.before, self.last] {
-            document.put_u64_le(batch.0);
-            document.put_u32_le(link);
+        self.before.write(&mut document);
+        self.last.write(&mut document);
+        let has_rows = rows.bytes.len() <= FEW_BYTES.max(end / SHARE);
+        document.put_byte(has_rows.into());
+        if has_rows {
+            rows.write(&mut document);
         }
-        rows.write(&mut document);
         Ok(Notes::seal(&document))
     }
 }
@@ -268,6 +236,7 @@ mod tests {
                 document.put_u64_le(batch);
                 document.put_u32_le(0);
             }
+            document.put_byte(0);
             KeyFile::decode(&document).is_ok()
         };
         assert!(is_read(8, 0, 1) && is_read(u32::MAX - 1, u64::MAX - 1, u64::MAX));

@@ -1,7 +1,7 @@
 //! The files of a log, and the list of those that are not synced yet.
 //!
-//! A segment is a file `NNNNNNNN.seg`, numbered in decimal without gaps. The first has number 1 until a compaction
-//! removes it, and the checkpoint says which one is first then. A segment is created full of zeros and filled with
+//! A segment is a file `NNNNNNNN.seg`, numbered in decimal from 1. The checkpoint names those that a compaction has
+//! removed. A segment is created full of zeros and filled with
 //! batches from its start; it has no header of its own. The bytes after its last batch are zeros. A log that grows gets
 //! longer ones ([`next_len`]), and a record that is too large for a segment gets one of its own length.
 //!
@@ -11,9 +11,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
-use super::keys;
+use super::keys::Stretch;
+use super::removed::Removed;
 use crate::storage::files::names::{file_name, key_file, key_number, number};
-use crate::storage::{Batch, Disk, FileName, LogEnd, StoreError};
+use crate::storage::{Batch, Disk, FileName, Going, LogEnd, StoreError};
 
 /// The length of the first two segments, and of those that are made on a full disk. A log with little data takes little space.
 pub(in crate::storage) const LEN_MIN: u32 = 1 << 20;
@@ -32,21 +33,29 @@ fn next_len(number: u32, log_bytes: u64, max: u32) -> u32 {
 /// One segment's file.
 #[derive(Debug, Clone)]
 pub(in crate::storage) struct SegmentFile {
+    pub(in crate::storage) number: u32,
     pub(in crate::storage) name: FileName,
     pub(in crate::storage) len: u32,
     /// Whether it has a key file. Then nothing may be appended to it.
     pub(in crate::storage) keyed: bool,
     /// Its last batch. `None` while it has none.
     end: Option<LogEnd>,
+    /// Whether it must stay as long as an older one does.
+    pub(in crate::storage) is_pinned: bool,
+}
+
+impl SegmentFile {
+    fn new(number: u32, len: u32, keyed: bool) -> Self {
+        SegmentFile { number, name: file_name(number), len, keyed, end: None, is_pinned: false }
+    }
 }
 
 /// The segments that exist, by number.
 #[derive(Debug)]
 pub(in crate::storage) struct Segments {
-    first: u32,
-    /// The end of the log before the first one.
-    before: LogEnd,
-    files: VecDeque<SegmentFile>,
+    /// Ascending. The last one is never removed.
+    files: Vec<SegmentFile>,
+    removed: Removed,
     /// The length of all of them together.
     bytes: u64,
     /// The length of the next one, once it is fixed, whichever thread makes it.
@@ -58,31 +67,28 @@ pub(in crate::storage) struct Segments {
 }
 
 impl Segments {
-    /// The segments in a directory from `first` on, and the names of earlier ones, which are left over.
+    /// The segments in a directory, and the names of removed files that are left over.
     pub(in crate::storage) fn list<D: Disk>(
         disk: &mut D,
-        first: u32,
-        before: LogEnd,
+        removed: Removed,
     ) -> Result<(Self, Vec<FileName>), StoreError> {
         let names = disk.list()?;
         let keyed: BTreeSet<u32> = names.iter().filter_map(|name| key_number(name)).collect();
         let mut numbers: Vec<u32> = names.iter().filter_map(|name| number(name)).collect();
         numbers.sort_unstable();
         let (left, numbers): (Vec<u32>, Vec<u32>) =
-            numbers.into_iter().partition(|number| *number < first);
-        let left = left.into_iter().map(file_name);
-        let left = left.chain(keyed.range(..first).map(|number| key_file(*number)));
-        let missing = |expected: u32, instead: &str| {
-            let (file, why) = (file_name(expected), format!("it is missing, {instead}"));
-            StoreError::Damaged { file, offset: 0, why }
-        };
-        if numbers.is_empty() && first > 1 {
-            return Err(missing(first, "and the log should begin with it"));
-        }
-        let mut files = VecDeque::with_capacity(numbers.len());
-        for (expected, number) in (first..).zip(numbers) {
-            if number != expected {
-                return Err(missing(expected, &format!("but segment {number} is there")));
+            numbers.into_iter().partition(|number| removed.contains(*number));
+        let left_keys = keyed.iter().copied().filter(|number| removed.contains(*number));
+        let left = left.into_iter().map(file_name).chain(left_keys.map(key_file)).collect();
+        let mut files = Vec::with_capacity(numbers.len());
+        for expected in removed.others(numbers.last().copied()) {
+            let found = numbers.get(files.len());
+            if found != Some(&expected) {
+                let why = match found {
+                    Some(number) => format!("it is missing, but segment {number} is there"),
+                    None => "it is missing, and the checkpoint says that the log has it".to_owned(),
+                };
+                return Err(StoreError::Damaged { file: file_name(expected), offset: 0, why });
             }
             let name = file_name(expected);
             let len = u32::try_from(disk.len(&name)?).map_err(|_| StoreError::Foreign {
@@ -90,25 +96,44 @@ impl Segments {
                 offset: 0,
                 what: "a segment of more than 4 GiB".to_owned(),
             })?;
-            files.push_back(SegmentFile { name, len, keyed: keyed.contains(&number), end: None });
+            files.push(SegmentFile::new(expected, len, keyed.contains(&expected)));
         }
         let bytes = files.iter().map(|file| u64::from(file.len)).sum();
         let (next_len, dirty) = (None, VecDeque::new());
-        let segments = Segments { first, before, files, bytes, next_len, unkeyed: first, dirty };
-        Ok((segments, left.collect()))
+        Ok((Segments { files, removed, bytes, next_len, unkeyed: 0, dirty }, left))
     }
 
-    pub(in crate::storage) fn first(&self) -> u32 {
-        self.first
+    /// All of them, ascending.
+    pub(in crate::storage) fn all(&self) -> &[SegmentFile] {
+        &self.files
     }
 
-    /// The number of the last one; one below the first when there is none.
+    /// Those before this one.
+    pub(in crate::storage) fn before(&self, segment: u32) -> &[SegmentFile] {
+        &self.files[..self.files.partition_point(|file| file.number < segment)]
+    }
+
+    /// The number of the last one; 0 when there is none.
     pub(in crate::storage) fn last(&self) -> u32 {
-        self.first + self.files.len() as u32 - 1
+        self.files.last().map_or(0, |file| file.number)
     }
 
     pub(in crate::storage) fn get(&self, segment: u32) -> Option<&SegmentFile> {
-        self.files.get(segment.checked_sub(self.first)? as usize)
+        self.position(segment).map(|at| &self.files[at])
+    }
+
+    fn get_mut(&mut self, segment: u32) -> Option<&mut SegmentFile> {
+        self.position(segment).map(|at| &mut self.files[at])
+    }
+
+    fn position(&self, segment: u32) -> Option<usize> {
+        // Each write asks for one of the last ones, between which none is removed.
+        let behind = self.last().checked_sub(segment)? as usize;
+        let guess = self.files.len().saturating_sub(behind + 1);
+        if self.files.get(guess)?.number == segment {
+            return Some(guess);
+        }
+        self.files.binary_search_by_key(&segment, |file| file.number).ok()
     }
 
     /// The length of all of them together.
@@ -116,18 +141,32 @@ impl Segments {
         self.bytes
     }
 
-    /// The end of the log up to this segment.
-    pub(in crate::storage) fn end_of(&self, segment: u32) -> LogEnd {
-        let upto = self.files.iter().take((segment + 1 - self.first) as usize);
-        upto.rev().find_map(|file| file.end).unwrap_or(self.before)
+    /// The part of the log that a segment has.
+    pub(in crate::storage) fn stretch(&self, segment: u32) -> Stretch {
+        let end = |one: u32| {
+            self.get(one)
+                .map_or_else(|| self.removed.around(one).map(|run| run.last), |file| file.end)
+        };
+        let before = (1..segment).rev().find_map(end).unwrap_or_default();
+        Stretch { segment, before, last: end(segment).unwrap_or(before) }
     }
 
-    /// Forgets the segments up to this one, which are removed.
-    pub(in crate::storage) fn removed(&mut self, through: u32) {
-        self.before = self.end_of(through);
-        let gone = self.files.drain(..(through + 1 - self.first) as usize);
-        self.bytes -= gone.map(|file| u64::from(file.len)).sum::<u64>();
-        self.first = through + 1;
+    /// All that will be removed once these are.
+    pub(in crate::storage) fn removed_with(&self, going: &Going) -> Removed {
+        self.removed.and(going.0.iter().map(|segment| self.stretch(*segment)))
+    }
+
+    /// Forgets the segments that are removed.
+    pub(in crate::storage) fn remove(&mut self, removed: Removed) {
+        self.files.retain(|file| !removed.contains(file.number));
+        self.bytes = self.files.iter().map(|file| u64::from(file.len)).sum();
+        self.removed = removed;
+    }
+
+    /// A segment must stay as long as an older one does.
+    pub(in crate::storage) fn pin(&mut self, segment: u32) {
+        self.get_mut(segment).expect("it was chosen among them").is_pinned = true;
+        self.unkeyed = self.unkeyed.min(segment);
     }
 
     /// The length that a segment has or will have. `None` while that is open.
@@ -144,12 +183,12 @@ impl Segments {
     /// The space that deletes must leave free, too. The oldest segment can be emptied with it, and that makes room for all
     /// others: what lives in a segment is written again before it goes.
     pub(in crate::storage) fn kept_to_empty(&self, max: u32) -> u64 {
-        u64::from(LEN_MIN.min(max)) + self.files.front().map_or(0, |file| u64::from(file.len))
+        u64::from(LEN_MIN.min(max)) + self.files.first().map_or(0, |file| u64::from(file.len))
     }
 
     /// How many bytes of segments are emptied at a time when the disk is full.
     pub(in crate::storage) fn emptied_at_once(&self, max: u32) -> u64 {
-        let first = self.files.front().map_or(0, |file| file.len);
+        let first = self.files.first().map_or(0, |file| file.len);
         next_len(self.last() + 1, self.bytes(), max).max(first).into()
     }
 
@@ -169,37 +208,38 @@ impl Segments {
     /// Adds the next segment, which was made.
     pub(in crate::storage) fn made(&mut self) {
         let len = self.next_len.take().expect("a segment's length is settled before it is made");
-        let name = file_name(self.last() + 1);
-        self.files.push_back(SegmentFile { name, len, keyed: false, end: None });
+        self.files.push(SegmentFile::new(self.last() + 1, len, false));
         self.bytes += u64::from(len);
     }
 
-    /// The first segment behind `going` and before `open` that needs a key file, if it is synced.
+    /// The first segment before `open` that needs a key file, if it is synced. Those that `may_go` need none.
     pub(in crate::storage) fn next_unkeyed(
         &mut self,
-        going: u32,
+        may_go: impl Fn(&SegmentFile) -> bool,
         open: u32,
         synced: Batch,
-    ) -> Option<keys::Stretch> {
-        self.unkeyed = self.unkeyed.max(self.first).max(going + 1);
-        let done = |file: &SegmentFile| file.keyed || file.end.is_none();
-        while self.unkeyed < open && self.get(self.unkeyed).is_some_and(done) {
-            self.unkeyed += 1;
+    ) -> Option<Stretch> {
+        if self.unkeyed >= open {
+            return None;
         }
-        let segment = self.unkeyed;
-        let last = self.get(segment).filter(|_| segment < open)?.end?;
-        let before = self.end_of(segment - 1);
-        (last.batch <= synced).then_some(keys::Stretch { segment, before, last })
+        let files = &self.before(open)[self.before(self.unkeyed).len()..];
+        let next = files.iter().find(|file| !file.keyed && file.end.is_some() && !may_go(file));
+        let next = next.map(|file| self.stretch(file.number));
+        self.unkeyed = next.map_or(open, |next| next.segment);
+        next.filter(|next| next.last.batch <= synced)
     }
 
     /// A segment got a key file, or will not get one before the next start.
     pub(in crate::storage) fn keyed(&mut self, segment: u32, keyed: bool) {
         self.unkeyed = self.unkeyed.max(segment + 1);
-        if let Some(at) = segment.checked_sub(self.first)
-            && let Some(file) = self.files.get_mut(at as usize)
-        {
+        if let Some(file) = self.get_mut(segment) {
             file.keyed = keyed;
         }
+    }
+
+    /// The key file of a segment is unreadable, and will be written again.
+    pub(in crate::storage) fn lacks_keys(&mut self, segment: u32) {
+        self.get_mut(segment).expect("it was read just now").keyed = false;
     }
 
     /// A batch was written at the end of a segment, which must be synced before the batch is durable.
@@ -218,7 +258,7 @@ impl Segments {
 
     /// The last batch of a segment is this one.
     pub(in crate::storage) fn ends(&mut self, segment: u32, end: LogEnd) {
-        self.files[(segment - self.first) as usize].end = Some(end);
+        self.get_mut(segment).expect("a batch lies in it").end = Some(end);
     }
 
     /// All batches up to this one are synced.

@@ -5,16 +5,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::mending::Extent;
-use super::minted::Minted;
 use super::replay::Replay;
 use crate::rules::{Rule, holds};
 use crate::storage::files::zeros;
-use crate::storage::index::slots::Index;
 use crate::storage::log::batch::{self, ALIGNMENT, Header, NoBatch};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::{Lost, why};
 use crate::storage::log::keys::Stretch;
 use crate::storage::log::record::Records;
+use crate::storage::log::removed::Run;
 use crate::storage::{Batch, LogEnd, StoreError};
 
 /// The end of the log, as far as it was read, and the reason why it ends there.
@@ -26,7 +25,8 @@ pub(super) struct End {
 
 /// The state after reading some of the segments.
 pub(super) struct Reading {
-    pub(super) first: u32,
+    /// The first segment behind those that were removed.
+    first: u32,
     pub(super) replay: Replay,
     pub(super) last: Batch,
     pub(super) link: u32,
@@ -52,17 +52,17 @@ pub(super) struct Reading {
 impl Reading {
     /// Begins behind a checkpoint.
     pub(super) fn after(start: &Checkpoint, last_life: Option<u64>) -> Result<Self, StoreError> {
-        let mut replay = Replay { index: Index::new(), minted: Minted::of(last_life) };
+        let mut replay = Replay::new(last_life);
         replay.minted.join(&start.counters);
-        let records = Records::new(&start.records, start.first, 0);
-        replay.apply(records, u32::MAX).map_err(|refused| refused.at("the checkpoint", 0))?;
+        replay.checkpoint(start)?;
+        let (first, before) = start.removed.start();
         Ok(Reading {
-            first: start.first,
+            first,
             replay,
-            last: start.before.batch,
-            link: start.before.link,
-            vouched: start.before.batch,
-            end: End { segment: start.first, offset: 0, why: NoBatch::Nothing },
+            last: before.batch,
+            link: before.link,
+            vouched: before.batch,
+            end: End { segment: first, offset: 0, why: NoBatch::Nothing },
             free: BTreeMap::new(),
             ends: BTreeMap::new(),
             doubtful: VecDeque::new(),
@@ -82,13 +82,27 @@ impl Reading {
     pub(super) fn keys(&mut self, stretch: Stretch, end: u32, len: u32) {
         let Stretch { segment, before, last } = stretch;
         self.replay.index.add_batches(segment, last.batch.0 - before.batch.0);
-        (self.last, self.link) = (last.batch, last.link);
         self.ends.insert(segment, last);
+        self.free.insert(segment, len - end);
         // It was written after all of this was synced.
+        self.synced_to(last, segment, end);
+    }
+
+    /// Goes on behind removed segments.
+    pub(super) fn skip(&mut self, run: Run) -> Result<(), StoreError> {
+        if self.at_end() != run.before {
+            return Err(self.damage("the checkpoint"));
+        }
+        self.first = run.next;
+        self.synced_to(run.last, run.next, 0);
+        Ok(())
+    }
+
+    fn synced_to(&mut self, last: LogEnd, segment: u32, offset: u32) {
+        (self.last, self.link) = (last.batch, last.link);
         self.vouched = self.vouched.max(last.batch);
         self.doubtful.clear();
-        self.free.insert(segment, len - end);
-        self.ends_at(End { segment, offset: end, why: NoBatch::Nothing });
+        self.ends_at(End { segment, offset, why: NoBatch::Nothing });
     }
 
     /// A segment has the next batches, and after these it ends.

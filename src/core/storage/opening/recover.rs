@@ -17,6 +17,7 @@
 //! Invariant: damage and formats of later releases are errors, and then nothing is modified. Everything in the index is
 //! durable once the log is repaired. Opening again gives the same index.
 
+use super::key_files;
 use super::mending::Mending;
 use super::minted::Minted;
 use super::reading::{End, Reading};
@@ -24,7 +25,6 @@ use super::replay::Replay;
 use crate::rules::{Rule, holds};
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::keys::KeyFiles;
 use crate::storage::log::segment::Segments;
 use crate::storage::{Batch, Disk, MakeHandle, StoreError, lacks_room};
 
@@ -56,31 +56,9 @@ pub(in crate::storage) fn recover<D: Disk>(
     last_life: Option<u64>,
 ) -> Result<Recovered, StoreError> {
     let (start, differ) = Checkpoint::load(disk)?.unwrap_or_default();
-    let (mut segments, left) = Segments::list(disk, start.first, start.before)?;
+    let (mut segments, left) = Segments::list(disk, start.removed.clone())?;
     let mut reading = Reading::after(&start, last_life)?;
-    let mut keys = KeyFiles::default();
-    for segment in start.first..=segments.last() {
-        let file = segments.get(segment).expect("it is within the count");
-        let (named, before) = ((segment, file.name.as_str(), file.len), reading.at_end());
-        let found = file.keyed.then(|| keys.read(disk, named, before)).flatten();
-        if let Some((stretch, end)) = found {
-            reading.keys(stretch, end, file.len);
-        }
-        if found.is_none() || keys.are_many() {
-            reading.replay.key_files(&keys)?;
-            keys.clear();
-        }
-        if found.is_none() {
-            // One buffer for all, because the process would keep the memory of many.
-            let buffer = keys.clear();
-            buffer.resize(file.len as usize, 0);
-            disk.fill(&file.name, 0, buffer)?;
-            reading.segment(segment, &file.name, buffer)?;
-            keys.clear();
-        }
-    }
-    reading.replay.key_files(&keys)?;
-    drop(keys);
+    let unkeyed = read_all(disk, &segments, &start, &mut reading)?;
     if let Some(vouching) = reading.vouching {
         return Err(reading.damage(&format!("batch {}", vouching.0)));
     }
@@ -94,13 +72,14 @@ pub(in crate::storage) fn recover<D: Disk>(
         End { segment, .. } if is_full(*segment) && holds(Rule::KeyedIsFull) => (segment + 1, 0),
         End { segment, offset, .. } => (*segment, *offset),
     };
-    let Replay { mut index, minted } = reading.replay;
+    unkeyed.into_iter().for_each(|segment| segments.lacks_keys(segment));
+    let Replay { mut index, minted, .. } = reading.replay;
     for (segment, free) in reading.free.range(..segment) {
         let len = segments.get(*segment).map_or(0, |file| file.len);
         index.leave(*segment, *free, len);
     }
     // Records of values that were moved since name places in segments that are gone.
-    index.removed(start.first - 1);
+    index.removed(&start.removed);
     let (last, link) = (reading.last, reading.link);
     let doubtful = reading.doubtful.into_iter().map(|(_, extent)| extent).collect();
     let mending = Mending { doubtful, torn: reading.torn };
@@ -126,4 +105,45 @@ pub(in crate::storage) fn recover<D: Disk>(
         synced,
         unmended,
     })
+}
+
+/// Reads each segment's key file, or else the segment. Returns the segments that have no readable key file.
+fn read_all<D: Disk>(
+    disk: &mut D,
+    segments: &Segments,
+    start: &Checkpoint,
+    reading: &mut Reading,
+) -> Result<Vec<u32>, StoreError> {
+    // The same buffers for all, because the process would keep the memory of many.
+    let (mut key_bytes, mut bytes) = (Vec::new(), Vec::new());
+    let (mut rest, mut unkeyed) = (segments.all(), Vec::new());
+    while !rest.is_empty() {
+        let mut waiting = Vec::new();
+        for keys in key_files::read(disk, rest, &mut key_bytes) {
+            let file = rest.split_off_first().expect("each is that of a segment");
+            if let Some(run) = start.removed.before(file.number) {
+                reading.skip(run)?;
+                // Older records may have undone a part of it: a slot started over, or a delete is in the delete log again.
+                if start.removed.inner().last() == Some(&run) {
+                    reading.replay.key_files(std::mem::take(&mut waiting))?;
+                    reading.replay.checkpoint(start)?;
+                }
+            }
+            let keys = keys.filter(|keys| keys.stretch.before == reading.at_end());
+            unkeyed.extend(keys.is_none().then_some(file.number));
+            if let Some(keys) = keys
+                && let Some(records) = keys.records()
+            {
+                reading.keys(keys.stretch, keys.end, file.len);
+                waiting.push((file.number, records));
+                continue;
+            }
+            reading.replay.key_files(std::mem::take(&mut waiting))?;
+            bytes.resize(file.len as usize, 0);
+            disk.fill(&file.name, 0, &mut bytes)?;
+            reading.segment(file.number, &file.name, &bytes)?;
+        }
+        reading.replay.key_files(waiting)?;
+    }
+    Ok(unkeyed)
 }

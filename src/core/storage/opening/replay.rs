@@ -8,9 +8,9 @@ use crate::causality::Resolve;
 use crate::ring::Token;
 use crate::storage::files::names::key_file;
 use crate::storage::index::slots::Index;
-use crate::storage::log::keys::KeyFiles;
+use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{BadRecord, Record, Records, Usual};
-use crate::storage::{Batch, HintHead, StoreError};
+use crate::storage::{Batch, HintHead, Place, StoreError};
 
 /// The number of records that are read before the first of them is applied.
 const AHEAD: usize = 32;
@@ -48,9 +48,23 @@ impl Refused {
 pub(in crate::storage) struct Replay {
     pub(in crate::storage) index: Index,
     pub(in crate::storage) minted: Minted,
+    /// Room for the bytes of a key.
+    key: Vec<u8>,
 }
 
 impl Replay {
+    /// Begins with an empty index. It will find the counters of the actor ID with this random part.
+    pub(in crate::storage) fn new(last_life: Option<u64>) -> Self {
+        Replay { index: Index::new(), minted: Minted::of(last_life), key: Vec::new() }
+    }
+
+    /// Applies the records of a checkpoint, which lie in no segment.
+    pub(in crate::storage) fn checkpoint(&mut self, start: &Checkpoint) -> Result<(), StoreError> {
+        self.index.record_in(0);
+        let applied = self.apply(start.records(), u32::MAX);
+        applied.map(drop).map_err(|refused| refused.at("the checkpoint", 0))
+    }
+
     /// Applies records, but at most the first `most`. Returns how many there are.
     pub(in crate::storage) fn apply(
         &mut self,
@@ -82,8 +96,11 @@ impl Replay {
 
     /// Applies the records of key files, slot by slot, and within a slot file by file. So a slot's memory is fetched and
     /// made only once.
-    pub(in crate::storage) fn key_files(&mut self, files: &KeyFiles) -> Result<(), StoreError> {
-        let (mut files, mut done) = (files.records(), None);
+    pub(in crate::storage) fn key_files(
+        &mut self,
+        mut files: Vec<(u32, Records<'_>)>,
+    ) -> Result<(), StoreError> {
+        let mut done = None;
         while let Some(part) = files.iter().filter_map(|(_, records)| records.part()).min() {
             let has_part = |(_, records): &&(u32, Records<'_>)| records.part() == Some(part);
             if Some(part) <= done {
@@ -111,8 +128,9 @@ impl Replay {
 
     /// Applies the next record, if there is one.
     fn next(&mut self, records: &mut Records<'_>) -> Result<bool, Refused> {
-        if let Some(usual) = records.next_usual() {
-            self.usual(&usual);
+        if let Some((usual, place)) = records.next_usual() {
+            let token = Token::of_bytes(usual.key.whole(&mut self.key));
+            self.usual(token, &usual, place);
             return Ok(true);
         }
         match records.next() {
@@ -125,17 +143,22 @@ impl Replay {
     }
 
     /// Applies records, and empties the list. The processor fetches the memory for all of them together.
-    fn all_usual(&mut self, records: &mut Vec<Usual<'_>>) {
+    fn all_usual(&mut self, records: &mut Vec<(Usual<'_>, Place)>) {
         let mut tokens = [Token(0); AHEAD];
-        tokens.iter_mut().zip(records.iter()).for_each(|(token, usual)| *token = usual.token);
+        for (token, (usual, _)) in tokens.iter_mut().zip(records.iter()) {
+            *token = Token::of_bytes(usual.key.whole(&mut self.key));
+        }
         std::hint::black_box(self.index.touch(&tokens[..records.len()]));
-        records.drain(..).for_each(|usual| self.usual(&usual));
+        for (token, (usual, place)) in tokens.into_iter().zip(records.drain(..)) {
+            self.usual(token, &usual, place);
+        }
     }
 
-    fn usual(&mut self, usual: &Usual<'_>) {
+    fn usual(&mut self, token: Token, usual: &Usual<'_>, place: Place) {
         self.minted.dots(usual.slot, usual.new_dots().iter().copied());
-        let value = (usual.dot, usual.place);
-        self.index.put_value(usual.slot, usual.token, usual.key, usual.new_dots(), value);
+        let key = usual.key.whole(&mut self.key);
+        self.index.put_value(usual.slot, token, key, usual.new_dots(), (usual.dot, place));
+        self.index.expire(token, usual.expires.map(|at| (usual.dot, at)));
     }
 
     fn record(&mut self, mut record: Record) -> Result<(), String> {

@@ -78,9 +78,13 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
             last.batch.0,
             keys.end
         )?;
-        keys.records().collect()
+        let Some(records) = keys.records() else {
+            return writeln!(out, "  no records: they are read from the segment");
+        };
+        records.collect()
     } else if let Some(start) = Checkpoint::read(name, document) {
-        let Checkpoint { first, before, made_after, counters, records } = start;
+        let Checkpoint { removed, made_after, counters, .. } = &start;
+        let (first, before) = removed.start();
         writeln!(
             out,
             "{name}: the log begins with segment {first}, behind batch {}; made after batch {}; {} counters of life \
@@ -90,7 +94,11 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
             counters.reached.len(),
             counters.life
         )?;
-        Records::new(&records, first, 0).collect::<Vec<_>>()
+        for run in removed.inner() {
+            let (from, to, batch) = (run.from, run.next - 1, run.last.batch.0);
+            writeln!(out, "  removed: segments {from} to {to}, up to batch {batch}")?;
+        }
+        start.records().collect()
     } else {
         return writeln!(out, "{name}: a note of {} bytes", document.len());
     };

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use crate::causality::Dot;
 use crate::key::Key;
 use crate::ring::Slot;
-use crate::storage::files::names::file_name;
 use crate::storage::log::batch::{self, HEADER_BYTES};
 use crate::storage::log::record::{Record, Records, Stored};
+use crate::storage::log::segment::SegmentFile;
 use crate::storage::{Disk, HintId, Store, StoreError};
 
 /// A live record.
@@ -97,24 +97,21 @@ impl<D: Disk> Store<D> {
 
     /// All records that name a key, oldest first.
     fn named(&mut self) -> Result<Vec<Named>, StoreError> {
-        let first = self.segments.first();
-        let (mut named, mut last) = (Vec::new(), self.segments.end_of(first - 1));
-        let mut end = (file_name(first), 0);
-        for segment in first..=self.segments.last() {
-            let name = file_name(segment);
-            let len = self.segments.get(segment).map_or(0, |file| file.len);
+        let mut named = Vec::new();
+        for SegmentFile { number: segment, name, len, .. } in self.segments.all().to_vec() {
             let bytes = self.disk_mut().read_now(&name, 0, len)?;
+            let stretch = self.segments.stretch(segment);
+            let (mut last, mut offset) = (stretch.before, 0);
             for (at, header, body) in batch::run(&bytes, last) {
                 // These batches were written here, or checked when the log was opened: all their records are valid.
                 let records = Records::new(body, segment, (at + HEADER_BYTES) as u32);
                 named.extend(records.flatten().filter_map(Named::of));
-                (last, end) = (header.end(), (name.clone(), (at + header.stride()) as u64));
+                (last, offset) = (header.end(), (at + header.stride()) as u64);
             }
-        }
-        if last.batch < self.end().batch {
-            let ((file, offset), why) =
-                (end, format!("batch {} should follow here", last.batch.0 + 1));
-            return Err(StoreError::Damaged { file, offset, why });
+            if last.batch < stretch.last.batch {
+                let why = format!("batch {} should follow here", last.batch.0 + 1);
+                return Err(StoreError::Damaged { file: name, offset, why });
+            }
         }
         Ok(named)
     }
@@ -125,6 +122,7 @@ mod tests {
     use super::*;
     use crate::causality::{Actor, Delta, DotSet, Entry, Value};
     use crate::ring::Token;
+    use crate::storage::files::names::file_name;
     use crate::storage::{Body, MemoryDisk, Options, Place};
 
     struct Log {

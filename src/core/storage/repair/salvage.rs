@@ -26,6 +26,7 @@ use crate::storage::files::names::{file_name, number};
 use crate::storage::log::batch::{self, ALIGNMENT, NoBatch};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
+use crate::storage::log::removed::Run;
 use crate::storage::{
     Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Place, Store, StoreError,
 };
@@ -85,6 +86,8 @@ struct Pieces {
     keys: BTreeMap<At, Piece>,
     /// Keys with a record since the last gap.
     fresh: BTreeSet<At>,
+    /// Those of them that removed segments followed. Their state may be out of date until the checkpoint is reached.
+    doubted: BTreeSet<At>,
     /// The key of each delete in the delete log.
     deletes: BTreeMap<(Slot, Dot), At>,
     dead: Dead,
@@ -103,9 +106,13 @@ pub fn salvage<D: Disk>(from: &mut D, into: D, options: Options) -> Result<Salva
     };
     let mut pieces = Pieces::after(&start);
     let mut segments: Vec<u32> = from.list()?.iter().filter_map(|name| number(name)).collect();
-    segments.retain(|segment| *segment >= start.first);
+    segments.retain(|segment| !start.removed.contains(*segment));
     segments.sort_unstable();
+    let mut runs = start.removed.inner().iter().peekable();
     for segment in segments {
+        while let Some(run) = runs.next_if(|run| run.from < segment) {
+            pieces.skip(run);
+        }
         let bytes = read_what_can_be(from, segment)?;
         pieces.segment(segment, &bytes)?;
     }
@@ -133,9 +140,9 @@ fn read_what_can_be<D: Disk>(disk: &mut D, segment: u32) -> Result<Vec<u8>, Stor
 impl Pieces {
     /// Begins behind a checkpoint. Its clocks are of a later time than the first records, so they join only then.
     fn after(start: &Checkpoint) -> Self {
-        let LogEnd { batch: last, link } = start.before;
+        let LogEnd { batch: last, link } = start.removed.start().1;
         let mut pieces = Pieces { last, link, made_after: start.made_after, ..Pieces::default() };
-        for record in Records::new(&start.records, start.first, 0).flatten() {
+        for record in start.records().flatten() {
             if matches!(record, Record::Clock { .. } | Record::Mark { .. }) {
                 pieces.later.push(record);
             } else {
@@ -145,9 +152,20 @@ impl Pieces {
         pieces
     }
 
+    /// Goes on behind segments that a compaction removed. They may have had newer records of any key so far.
+    fn skip(&mut self, run: &Run) {
+        if (self.last, self.link) != (run.before.batch, run.before.link) {
+            self.gap();
+        }
+        self.doubted.extend(self.fresh.iter().cloned());
+        self.settle();
+        (self.last, self.link) = (run.last.batch, run.last.link);
+    }
+
     /// The log goes on after this batch. Once that is behind the checkpoint, its clocks hold.
     fn reached(&mut self, batch: Batch) {
         if batch >= self.made_after {
+            self.fresh.extend(std::mem::take(&mut self.doubted));
             for record in std::mem::take(&mut self.later) {
                 self.record(record);
             }
@@ -249,12 +267,14 @@ impl Pieces {
     fn start_over(&mut self, slot: Slot) {
         self.clocks.remove(&slot);
         self.keys.retain(|(other, ..), _| *other != slot);
+        self.doubted.retain(|(other, ..)| *other != slot);
         self.fresh.retain(|(other, ..)| *other != slot);
         self.deletes.retain(|(other, _), _| *other != slot);
     }
 
     fn gap(&mut self) {
         self.salvaged.gaps += 1;
+        self.doubted.clear();
         self.settle();
     }
 

@@ -9,7 +9,7 @@ use super::Store;
 use super::compact::{Compaction, Removal};
 use super::jobs::Change;
 use crate::storage::files::names::{file_name, key_file};
-use crate::storage::log::segment::LEN_MIN;
+use crate::storage::log::segment::{LEN_MIN, SegmentFile};
 use crate::storage::{Disk, SegmentJob, SegmentMade, lacks_room};
 
 impl<D: Disk> Store<D> {
@@ -90,7 +90,8 @@ impl<D: Disk> Store<D> {
             return None;
         }
         let open = self.written.0.min(self.staging.first_unwritten());
-        let stretch = self.segments.next_unkeyed(self.going().unwrap_or(0), open, self.synced)?;
+        let goes = |file: &SegmentFile| self.compaction.empties(file.number);
+        let stretch = self.segments.next_unkeyed(goes, open, self.synced)?;
         let (from, to) = (file_name(stretch.segment), key_file(stretch.segment));
         self.making = true;
         let handle = self.disk.extract_handle(&from, &to, Arc::new(stretch));
@@ -103,15 +104,15 @@ impl<D: Disk> Store<D> {
         if self.making || self.poisoned.is_some() {
             return None;
         }
-        let (change, handle) = if let Some((names, through)) = self.read_ahead() {
-            (Change::Read(through), self.disk.read_ahead_handle(names))
+        let (change, handle) = if let Some((names, search)) = self.read_ahead() {
+            (Change::Read, self.disk.read_ahead_handle(names, search))
         } else {
-            let Some(Removal { saved, gone, through }) = self.removal() else {
+            let Some(Removal { saved, gone }) = self.removal() else {
                 let needs_segment = self.low.is_some() && self.full.is_none();
                 let needs_segment = needs_segment && self.staging.wants_segment(&self.segments);
                 return needs_segment.then(|| self.make_job());
             };
-            (Change::Removed(through), self.disk.trim_handle(saved, gone))
+            (Change::Removed, self.disk.trim_handle(saved, gone))
         };
         self.making = true;
         Some(SegmentJob { change, handle })
@@ -123,14 +124,14 @@ impl<D: Disk> Store<D> {
         self.making = false;
         match (made.change, made.result) {
             // If they cannot be read, moving their values tells which ones.
-            (Change::Read(through), _) => self.was_read(through),
+            (Change::Read, _) => self.was_read(),
             (Change::Keyed(segment), result) => self.segments.keyed(segment, result.is_ok()),
-            (Change::Removed(through), Ok(())) => {
-                self.removed(through);
+            (Change::Removed, Ok(())) => {
+                self.removed();
                 self.look_for_room = true;
             }
             (Change::Room, result) => self.low = result.err().map(|why| why.to_string()),
-            (Change::Removed(_), Err(_)) => {}
+            (Change::Removed, Err(_)) => {}
             // An append could not wait for it, and made it.
             (Change::Made(number), _) if number <= self.segments.last() => {}
             (Change::Made(_), Ok(())) => {

@@ -41,12 +41,12 @@ pub(in crate::storage) enum Change {
     Made(u32),
     /// The disk has the space that is kept free for deletes and compaction, or not.
     Room,
-    /// All segments up to this one are read, so that the system has them in memory.
-    Read(u32),
+    /// The segments that go are read, so that the system has them in memory.
+    Read,
     /// The key file of this segment is written.
     Keyed(u32),
-    /// All segments up to this one are removed.
-    Removed(u32),
+    /// The emptied segments are removed.
+    Removed,
 }
 
 impl<M: MakeHandle> SegmentJob<M> {
@@ -72,7 +72,7 @@ pub struct SegmentMade {
 impl SegmentMade {
     /// Whether the job was to remove segments.
     pub fn removes(&self) -> bool {
-        matches!(self.change, Change::Removed(_))
+        matches!(self.change, Change::Removed)
     }
 
     /// The job, for a message that it failed.
@@ -80,9 +80,9 @@ impl SegmentMade {
         match self.change {
             Change::Made(_) => "make the log's next segment",
             Change::Room => "keep enough space free",
-            Change::Read(_) => "read old segments of the log",
+            Change::Read => "read old segments of the log",
             Change::Keyed(_) => "write a segment's key file",
-            Change::Removed(_) => "remove old segments of the log",
+            Change::Removed => "remove old segments of the log",
         }
     }
 

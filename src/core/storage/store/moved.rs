@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::storage::Place;
+use crate::storage::{Going, Place};
 
 /// A byte in the log: its segment and offset.
 type At = (u32, u32);
@@ -46,8 +46,8 @@ impl Moved {
         run.is_some_and(|((segment, _), end)| *segment == place.segment && place.offset < *end)
     }
 
-    /// Segments up to this one are gone.
-    pub(in crate::storage) fn removed(&mut self, through: u32) {
-        self.runs = self.runs.split_off(&(through + 1, 0));
+    /// These segments are gone.
+    pub(in crate::storage) fn removed(&mut self, gone: &Going) {
+        self.runs.retain(|(segment, _), _| !gone.has(*segment));
     }
 }

@@ -68,12 +68,14 @@ impl<D: Disk> Store<D> {
     /// Joins a clock into the slot's.
     pub fn stage_clock(&mut self, slot: Slot, clock: &DotSet) {
         self.staging.add(&self.segments, |scribe| scribe.clock(slot, clock));
+        self.index.record_in(self.staging.end().0);
         self.index.join_clock(slot, clock);
     }
 
     /// Joins a set of dots into the slot's mark: the delete log may drop them.
     pub fn stage_mark(&mut self, slot: Slot, mark: &DotSet) {
         self.staging.add(&self.segments, |scribe| scribe.mark(slot, mark));
+        self.index.record_in(self.staging.end().0);
         self.index.raise_mark(slot, mark);
     }
 
@@ -135,6 +137,7 @@ impl<D: Disk> Store<D> {
     /// Removes a hint that was delivered.
     pub fn stage_hint_done(&mut self, id: HintId) {
         self.staging.add(&self.segments, |scribe| scribe.hint_done(id));
+        self.index.record_in(self.staging.end().0);
         self.index.remove_hint(id);
     }
 }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ringdove::storage::{
-    Disk, DiskRead, Extract, FileName, MakeHandle, RealDisk, RealMake, RealSync, SyncHandle,
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, RealDisk, RealMake, RealSync,
+    SyncHandle,
 };
 
 use super::fault::{Call, Effect, Faults, die};
@@ -79,8 +80,8 @@ impl Disk for FaultyDisk {
         self.steps(vec![(Step::Reading, real)])
     }
 
-    fn read_ahead_handle(&mut self, names: Vec<FileName>) -> FaultyMake {
-        let real = self.real.read_ahead_handle(names);
+    fn read_ahead_handle(&mut self, names: Vec<FileName>, reader: Arc<dyn Examine>) -> FaultyMake {
+        let real = self.real.read_ahead_handle(names, reader);
         self.steps(vec![(Step::Reading, real)])
     }
 

@@ -14,7 +14,7 @@ pub type Files = BTreeMap<FileName, Vec<u8>>;
 pub enum Region {
     /// The header of a batch.
     Header,
-    /// The kind, length, slot and token of a record.
+    /// The fields of a record before its key.
     Record,
     /// The key of a record.
     Key,
@@ -77,15 +77,13 @@ impl Region {
             at = body.end.next_multiple_of(8);
             let mut record = body.start;
             while record < body.end {
-                let fields = record + 5;
-                // The length of a key is one byte here, because all keys are short.
-                let key = fields + 11..fields + 11 + usize::from(segment[fields + 10]);
-                match self {
-                    Region::Record if has_key(segment[record]) => ranges.push(record..key.start),
-                    Region::Key if has_key(segment[record]) => ranges.push(key),
+                let (key, end) = key_and_end(segment, record);
+                match (self, key) {
+                    (Region::Record, Some(key)) => ranges.push(record..key.start),
+                    (Region::Key, Some(key)) => ranges.push(key),
                     _ => {}
                 }
-                record = fields + u32_at(segment, record + 1);
+                record = end;
             }
         }
         if self == Region::Free && at < segment.len() {
@@ -117,9 +115,21 @@ pub fn is_segment(name: &str) -> bool {
     name.ends_with(".seg")
 }
 
-/// Entries and removed keys begin with a slot, a token and a key.
-fn has_key(kind: u8) -> bool {
-    kind == 1 || kind == 2
+/// The key of the record that begins here, if it is an entry or removes one, and the record's end.
+fn key_and_end(segment: &[u8], record: usize) -> (Option<Range<usize>>, usize) {
+    // The length of a key is one byte here, because all keys are short.
+    let run = |at: usize| at + 1..at + 1 + usize::from(segment[at]);
+    let behind_varint =
+        |at: usize| at + 1 + segment[at..].iter().take_while(|it| **it >= 128).count();
+    let kind = segment[record];
+    if kind < 128 {
+        let key = (kind == 1 || kind == 2).then(|| run(record + 15));
+        return (key, record + 5 + u32_at(segment, record + 1));
+    }
+    let key = run(record + 3);
+    let counted = behind_varint(key.end);
+    let len = 8 + if kind & 4 == 0 { counted } else { behind_varint(counted) };
+    (Some(key), len + 2 + usize::from(u16::from_le_bytes([segment[len], segment[len + 1]])))
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> usize {

@@ -1,6 +1,6 @@
 //! One change to the store, in bytes.
 //!
-//! Every record has the same head; integers are little-endian; `varint`, `run` (varint length, bytes) and dot sets are
+//! The usual record has short forms (`short`). All others have the same head; integers are little-endian; `varint`, `run` (varint length, bytes) and dot sets are
 //! those of [`crate::fields`] and [`DotSet::encode`]:
 //!
 //! | offset | form | what |
@@ -42,6 +42,7 @@
 //! the index. `write` has the code that writes records, `read` the code that reads them.
 
 mod read;
+mod short;
 mod write;
 
 use std::fmt;
@@ -52,16 +53,17 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{HintId, Place};
 
-pub(in crate::storage) use read::{Records, Usual, decode_value, is_intact};
+pub(in crate::storage) use read::{Records, decode_value, is_intact};
+pub(in crate::storage) use short::Usual;
 pub(in crate::storage) use write::{EntryDots, Scribe, Spot, put_value};
 
-pub(in crate::storage) const ENTRY: u8 = 1;
-pub(in crate::storage) const GONE: u8 = 2;
-pub(in crate::storage) const CLOCK: u8 = 3;
-pub(in crate::storage) const HINT: u8 = 4;
+const ENTRY: u8 = 1;
+const GONE: u8 = 2;
+const CLOCK: u8 = 3;
+const HINT: u8 = 4;
 const HINT_DONE: u8 = 5;
-pub(in crate::storage) const MARK: u8 = 6;
-pub(in crate::storage) const RECOVERING: u8 = 7;
+const MARK: u8 = 6;
+const RECOVERING: u8 = 7;
 const DEAD: u8 = 8;
 const REFUSED: u8 = 9;
 const START_OVER: u8 = 10;
@@ -224,6 +226,9 @@ mod tests {
         Scribe::new(&mut out, &mut spots).dead(1, &[dot.actor, Actor::new(4, 4)]);
         Scribe::new(&mut out, &mut spots).refused(dot.actor);
         Scribe::new(&mut out, &mut spots).start_over(slot);
+        let entry = Entry::from_parts(vec![(dot, Body::New(Value::default()))], DotSet::EMPTY);
+        let named = EntryDots { deletes: &[], ..named };
+        Scribe::new(&mut out, &mut spots).entry(slot, (Token::of(&key), &key), named, &entry);
         out
     }
 
@@ -231,7 +236,7 @@ mod tests {
     fn a_value_lies_where_its_place_says() {
         let body = sample();
         let records = records(&body);
-        assert_eq!(records.len(), 9);
+        assert_eq!(records.len(), 10);
         let Ok(Record::Entry { entry, expiries, .. }) = &records[0] else {
             panic!("{:?}", records[0])
         };
@@ -245,12 +250,30 @@ mod tests {
     }
 
     #[test]
+    fn a_single_value_has_a_short_record_unless_it_is_long() {
+        let (slot, dot) = (Slot::FIRST, Dot::new(Actor::new(1, 2), 3));
+        for (len, besides) in [(100, 18), (65_535, 18), (65_536, 55)] {
+            let (mut out, key) = (Vec::new(), Key::new("default", b"ann").unwrap());
+            let (token, named) =
+                (Token::of(&key), EntryDots { added: &[dot], ..Default::default() });
+            let entry = Entry::from_parts(vec![(dot, Body::Moved(vec![7; len]))], DotSet::EMPTY);
+            Scribe::new(&mut out, &mut Vec::new()).entry(slot, (token, &key), named, &entry);
+            assert_eq!(out.len() - len, besides);
+            let place = Place { segment: 2, offset: 100 + besides as u32, len: len as u32 };
+            let entry = entry.map(|_, _| Stored::Here(place));
+            let (dots, deletes, expiries) = (vec![dot], Vec::new(), Vec::new());
+            let record = Record::Entry { slot, token, key, dots, deletes, expiries, entry };
+            assert_eq!(records(&out), [Ok(record)]);
+        }
+    }
+
+    #[test]
     fn a_cut_record_is_none() {
         let body = sample();
         for len in 0..body.len() {
             let cut = records(&body[..len]);
             let whole = cut.iter().filter(|record| record.is_ok()).count();
-            assert!(whole < 9 && cut.len() <= whole + 1);
+            assert!(whole < 10 && cut.len() <= whole + 1);
         }
     }
 
@@ -276,7 +299,7 @@ mod tests {
         }
 
         #[test]
-        fn nor_do_records_with_a_byte_changed(at in 0..400usize, byte: u8) {
+        fn nor_do_records_with_a_byte_changed(at in 0..500usize, byte: u8) {
             let mut body = sample();
             let at = at % body.len();
             body[at] = byte;

@@ -3,6 +3,7 @@
 //! Invariant: no input makes this panic, or use more memory than its own size. Not here: the format, which is at the
 //! top of `record`.
 
+use super::short::{ShortKey, Source, Usual, is_short};
 use super::{
     BadRecord, CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE,
     MARK, RECOVERING, REFUSED, REPLACED, Record, START_OVER, Stored, THERE, VALUE_CRC_BYTES,
@@ -12,6 +13,9 @@ use crate::fields::{Malformed, Reader};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{HintId, Place};
+
+/// The kinds that change only the slot that they name first.
+const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, START_OVER];
 
 /// Whether the bytes that a [`Place`] names match their checksum.
 pub(in crate::storage) fn is_intact(bytes: &[u8]) -> bool {
@@ -32,19 +36,24 @@ pub(in crate::storage) fn decode_value(bytes: &[u8]) -> Result<Value, Malformed>
 }
 
 /// Reads the records of one batch's body, in order. After an error it ends.
+#[derive(Clone)]
 pub(in crate::storage) struct Records<'a> {
     reader: Reader<'a>,
-    segment: u32,
-    /// The offset of the body's end in the segment: positions are counted back from it.
-    end: u32,
+    source: Source<'a>,
     failed: bool,
 }
 
 impl<'a> Records<'a> {
     /// The records of `body`, which begins at `offset` of segment `segment`.
     pub(in crate::storage) fn new(body: &'a [u8], segment: u32, offset: u32) -> Self {
-        let end = offset + body.len() as u32;
-        Records { reader: Reader::new(body), segment, end, failed: false }
+        let source = Source { segment, end: offset + body.len() as u32, actors: None };
+        Records { reader: Reader::new(body), source, failed: false }
+    }
+
+    /// The records in the key file of a segment, which lists these actors.
+    pub(in crate::storage) fn of_keys(bytes: &'a [u8], segment: u32, actors: &'a [u8]) -> Self {
+        let source = Source { segment, end: u32::MAX, actors: Some(actors.as_chunks().0) };
+        Records { reader: Reader::new(bytes), source, failed: false }
     }
 
     /// The slot whose part of the index the next record changes, or `Some(None)` if it changes others. `None` at the end.
@@ -54,24 +63,55 @@ impl<'a> Records<'a> {
 
     /// The number of records from here on that change the same part.
     pub(in crate::storage) fn count_of(&self, wanted: Option<Slot>) -> usize {
-        let (mut rest, mut count) = (self.reader.rest(), 0);
-        while part(rest) == Some(wanted) {
-            let len = rest.get(1..HEAD_BYTES).and_then(|len| len.try_into().ok());
-            let len = len.map_or(usize::MAX, |len| u32::from_le_bytes(len) as usize);
-            rest = rest.get(HEAD_BYTES.saturating_add(len)..).unwrap_or_default();
+        let (mut rest, mut count) = (self.clone(), 0);
+        while rest.part() == Some(wanted) && rest.pass().is_ok() {
             count += 1;
         }
         count
     }
 
-    /// The next record, if it is of the usual kind. Otherwise nothing is read, and the iterator gives it.
-    pub(in crate::storage) fn next_usual(&mut self) -> Option<Usual<'a>> {
+    /// Goes past the next record, of which only the front must be readable. Returns its slot, if it names one.
+    pub(in crate::storage) fn pass(&mut self) -> Result<Option<Slot>, Malformed> {
+        if self.is_short() {
+            return Usual::read(&mut self.reader, self.source).map(|(usual, _)| Some(usual.slot));
+        }
+        let (kind, mut fields) = self.fields()?;
+        if kind == HINT {
+            fields.reader.varint()?;
+            fields.reader.u16_le()?;
+        }
+        (kind == HINT || OF_SLOT.contains(&kind)).then(|| fields.slot()).transpose()
+    }
+
+    /// The next record and its value's place, if it is of the usual kind. Otherwise nothing is read, and the iterator gives it.
+    pub(in crate::storage) fn next_usual(&mut self) -> Option<(Usual<'a>, Place)> {
         let before = self.reader.clone();
-        let usual = self.fields().ok().and_then(|(kind, fields)| fields.usual(kind));
+        let usual = if self.is_short() {
+            Usual::read(&mut self.reader, self.source).ok()
+        } else {
+            self.fields().ok().and_then(|(kind, fields)| fields.usual(kind))
+        };
+        let usual = usual.filter(|(_, place)| place.segment == self.source.segment);
         if usual.is_none() {
             self.reader = before;
         }
         usual
+    }
+
+    fn is_short(&self) -> bool {
+        self.reader.rest().first().is_some_and(|kind| is_short(*kind))
+    }
+
+    /// The entry record that says the same as the next one, which has a short form.
+    fn short(&mut self) -> Result<Record, Malformed> {
+        let (usual, place) = Usual::read(&mut self.reader, self.source)?;
+        let Usual { slot, dot, .. } = usual;
+        let key = to_key(usual.key.whole(&mut Vec::new()))?;
+        let stored = if self.source.actors.is_some() { Stored::There } else { Stored::Here };
+        let entry = Entry::from_parts(vec![(dot, stored(place))], DotSet::EMPTY);
+        let expiries = Vec::from_iter(usual.expires.map(|at| (dot, at)));
+        let (token, dots) = (Token::of(&key), usual.new_dots().to_vec());
+        Ok(Record::Entry { slot, token, key, dots, deletes: Vec::new(), expiries, entry })
     }
 
     /// The kind of the next record, and its fields.
@@ -79,11 +119,14 @@ impl<'a> Records<'a> {
         let kind = self.reader.byte()?;
         let len = self.reader.u32_le()? as usize;
         let reader = Reader::new(self.reader.take(len)?);
-        let end = self.end - self.reader.rest().len() as u32;
-        Ok((kind, Fields { segment: self.segment, reader, end }))
+        let end = self.source.end - self.reader.rest().len() as u32;
+        Ok((kind, Fields { segment: self.source.segment, reader, end }))
     }
 
     fn record(&mut self) -> Result<Record, BadRecord> {
+        if self.is_short() {
+            return Ok(self.short()?);
+        }
         let (kind, mut fields) = self.fields()?;
         let record = match kind {
             ENTRY | GONE => fields.entry(kind)?,
@@ -126,8 +169,9 @@ impl Iterator for Records<'_> {
 /// The part of the index that the first of these records changes, as [`Record::slot`] has it.
 fn part(records: &[u8]) -> Option<Option<Slot>> {
     let kind = records.first()?;
-    let number = records.get(HEAD_BYTES..HEAD_BYTES + 2).and_then(|slot| slot.try_into().ok());
-    let number = number.filter(|_| [ENTRY, GONE, CLOCK, MARK, START_OVER].contains(kind));
+    let at = if is_short(*kind) { 1 } else { HEAD_BYTES };
+    let number = records.get(at..at + 2).and_then(|slot| slot.try_into().ok());
+    let number = number.filter(|_| is_short(*kind) || OF_SLOT.contains(kind));
     Some(number.map(u16::from_le_bytes).and_then(Slot::new))
 }
 
@@ -138,33 +182,14 @@ struct Fields<'a> {
     end: u32,
 }
 
-/// The usual record: a key has one value, which covers all that was there before.
-///
-/// A log has millions of these, so that reading them must not take any memory of their own.
-pub(in crate::storage) struct Usual<'a> {
-    pub(in crate::storage) slot: Slot,
-    pub(in crate::storage) token: Token,
-    pub(in crate::storage) key: &'a [u8],
-    /// Whether the value's dot is new in the slot.
-    pub(in crate::storage) is_new: bool,
-    pub(in crate::storage) dot: Dot,
-    pub(in crate::storage) place: Place,
-}
-
-impl Usual<'_> {
-    /// The dots that the record adds to the slot's clock.
-    pub(in crate::storage) fn new_dots(&self) -> &[Dot] {
-        if self.is_new { std::slice::from_ref(&self.dot) } else { &[] }
-    }
-}
-
 impl<'a> Fields<'a> {
-    fn usual(mut self, kind: u8) -> Option<Usual<'a>> {
+    /// A usual record in the long form, as large values and earlier releases have it.
+    fn usual(mut self, kind: u8) -> Option<(Usual<'a>, Place)> {
         if kind != ENTRY {
             return None;
         }
         let slot = self.slot().ok()?;
-        let token = Token(self.reader.u64_le().ok()?);
+        let _token = self.reader.u64_le().ok()?;
         let key = self.reader.run().ok().filter(|key| Key::check_bytes(key).is_ok())?;
         let extras = self.reader.varint().ok()?;
         let dots = self.reader.varint().ok()?;
@@ -177,7 +202,8 @@ impl<'a> Fields<'a> {
             && (dots == 0 || is_new)
             && residual.is_empty()
             && self.reader.rest().is_empty();
-        usual.then_some(Usual { slot, token, key, is_new, dot, place: stored.place() })
+        let key = ShortKey::of(key);
+        usual.then_some((Usual { slot, key, is_new, dot, expires: None }, stored.place()))
     }
 
     fn entry(&mut self, kind: u8) -> Result<Record, BadRecord> {
@@ -242,7 +268,7 @@ impl<'a> Fields<'a> {
     }
 
     fn key(&mut self) -> Result<Key, Malformed> {
-        Key::from_bytes(self.reader.run()?.to_vec().into()).map_err(|_| Malformed("an invalid key"))
+        to_key(self.reader.run()?)
     }
 
     fn extras(&mut self, known: u64) -> Result<u64, BadRecord> {
@@ -297,4 +323,8 @@ impl<'a> Fields<'a> {
     fn offset(&self) -> u32 {
         self.end - self.reader.rest().len() as u32
     }
+}
+
+fn to_key(bytes: &[u8]) -> Result<Key, Malformed> {
+    Key::from_bytes(bytes.to_vec().into()).map_err(|_| Malformed("an invalid key"))
 }

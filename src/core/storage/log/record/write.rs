@@ -2,6 +2,7 @@
 //!
 //! Invariant: written records read back unchanged. Not here: the format, which is at the top of `record`.
 
+use super::short::ShortKey;
 use super::{
     CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK,
     RECOVERING, REFUSED, REPLACED, START_OVER, THERE, Usual, VALUE_CRC_BYTES,
@@ -49,6 +50,50 @@ impl<'a> Scribe<'a> {
         mut self,
         slot: Slot,
         (token, key): (Token, &Key),
+        named: EntryDots<'_>,
+        entry: &Entry<Body>,
+    ) {
+        if !self.short_entry(slot, key, named, entry) {
+            self.long_entry(slot, (token, key.as_bytes()), named, entry);
+        }
+    }
+
+    /// Writes the short form, if the entry has one.
+    fn short_entry(
+        &mut self,
+        slot: Slot,
+        key: &Key,
+        EntryDots { added, deletes, expiries }: EntryDots<'_>,
+        entry: &Entry<Body>,
+    ) -> bool {
+        let [(dot, body)] = entry.values() else { return false };
+        let is_new = added == [*dot];
+        let is_usual =
+            (is_new || added.is_empty()) && deletes.is_empty() && entry.residual().is_empty();
+        let expires = expiries.first().map(|(_, at)| *at);
+        let usual = Usual { slot, key: ShortKey::of(key.as_bytes()), is_new, dot: *dot, expires };
+        let may_fit = |bytes: &[u8]| is_usual && bytes.len() <= u16::MAX.into();
+        match body {
+            Body::New(value) => {
+                may_fit(&value.bytes) && self.short(&usual, |out| put_value(out, value))
+            }
+            Body::Moved(stored) => {
+                may_fit(stored) && self.short(&usual, |out| out.extend_from_slice(stored))
+            }
+            Body::Kept(_) => false,
+        }
+    }
+
+    fn short(&mut self, usual: &Usual<'_>, value: impl FnOnce(&mut Vec<u8>)) -> bool {
+        let Some(len) = usual.write(self.out, value).map(u32::from) else { return false };
+        self.spots.push(Spot { offset: (self.out.len() - self.start) as u32 - len, len });
+        true
+    }
+
+    fn long_entry(
+        mut self,
+        slot: Slot,
+        (token, key): (Token, &[u8]),
         EntryDots { added, deletes, expiries }: EntryDots<'_>,
         entry: &Entry<Body>,
     ) {
@@ -56,7 +101,7 @@ impl<'a> Scribe<'a> {
         self.begin(if entry.is_empty() { GONE } else { ENTRY });
         self.out.put_u16_le(slot.number());
         self.out.put_u64_le(token.0);
-        self.out.put_run(key.as_bytes());
+        self.out.put_run(key);
         self.out.put_varint(
             extra(DELETES, !deletes.is_empty()) | extra(EXPIRIES, !expiries.is_empty()),
         );
@@ -77,7 +122,7 @@ impl<'a> Scribe<'a> {
         self.end();
     }
 
-    /// The same for a key whose only value this is.
+    /// The entry of a key whose only value this is.
     pub(in crate::storage) fn value(
         mut self,
         slot: Slot,
@@ -85,39 +130,19 @@ impl<'a> Scribe<'a> {
         dot: Dot,
         value: UsualValue<'_>,
     ) {
-        self.begin(ENTRY);
-        self.out.put_u16_le(slot.number());
-        self.out.put_u64_le(token.0);
-        self.out.put_run(key);
-        self.out.put_varint(value.expires_at().map_or(0, |_| EXPIRIES));
-        put_dots(self.out, &[dot]);
-        if let Some(at) = value.expires_at() {
-            self.out.put_varint(1);
-            self.out.put_varint(at);
-        }
-        DotSet::EMPTY.encode(self.out);
-        self.out.put_varint(1);
-        put_dot(self.out, dot);
-        self.here(|out| {
+        let store = |out: &mut Vec<u8>| {
             out.put_u32_le(crc32c::crc32c(value.as_bytes()));
             out.extend_from_slice(value.as_bytes());
-        });
-        self.end();
-    }
-
-    /// The record of a value that was stored before.
-    pub(in crate::storage) fn usual(mut self, usual: &Usual<'_>) {
-        self.begin(ENTRY);
-        self.out.put_u16_le(usual.slot.number());
-        self.out.put_u64_le(usual.token.0);
-        self.out.put_run(usual.key);
-        self.out.put_varint(0);
-        put_dots(self.out, usual.new_dots());
-        DotSet::EMPTY.encode(self.out);
-        self.out.put_varint(1);
-        put_dot(self.out, usual.dot);
-        put_place(self.out, usual.place);
-        self.end();
+        };
+        let expires = value.expires_at();
+        if self.short(&Usual { slot, key: ShortKey::of(key), is_new: true, dot, expires }, store) {
+            return;
+        }
+        let (mut stored, expiry) = (Vec::new(), expires.map(|at| (dot, at)));
+        store(&mut stored);
+        let named = EntryDots { added: &[dot], deletes: &[], expiries: expiry.as_slice() };
+        let entry = Entry::from_parts(vec![(dot, Body::Moved(stored))], DotSet::EMPTY);
+        self.long_entry(slot, (token, key), named, &entry);
     }
 
     pub(in crate::storage) fn clock(mut self, slot: Slot, clock: &DotSet) {

@@ -1,29 +1,17 @@
-//! When a compaction is due, how much it empties at a time, and how fast.
+//! When a compaction is due, and how fast it goes.
 //!
-//! Invariant: dead data stay below a part of the live ones and a segment, and each step is short. Not here: how often there is
-//! a step (`shard::compactor`).
+//! Invariant: dead data stay below a part of the live ones and a segment, and each step is short. Not here: which segments go (`choice`), and
+//! how often there is a step (`shard::compactor`).
 
 use crate::storage::{Disk, Store};
 
 /// The dead bytes that a log may have, besides one segment: this many tenths of the live ones.
-const DEAD_TENTHS: u64 = 4;
-/// The same while the oldest segment frees little. Data that never change are moved once for so many new ones, so a written
-/// byte costs about 2.5 on the disk.
-const DEAD_TENTHS_BEHIND_LIVE: u64 = 7;
-/// A segment frees little if less than this percentage of it is dead.
-const FREES_LITTLE: u64 = 42;
-/// A segment costs little to empty if at least this percentage of it is dead.
-const COSTS_LITTLE: u64 = 75;
+/// With fewer, more live data would be moved for each byte that is freed; with more, key files would not fit into twice the live data.
+const DEAD_TENTHS: u64 = 5;
 /// The tenths when the disk has no room for another segment.
 const DEAD_TENTHS_WHEN_FULL: u64 = 1;
 /// The share of the log that must be dead when not even deletes have room.
 const SHARE_WHEN_STUCK: u64 = 64;
-/// The share of the log that is emptied at a time: each time all keys are looked at.
-const SHARE: u64 = 16;
-/// The most bytes that are emptied at a time, unless one segment is longer: the system must have them in memory.
-const AT_ONCE: u64 = 256 << 20;
-/// The same at least, as a part of the longest segment: a pass looks at all keys and clocks, however little it frees.
-const AT_ONCE_LEAST: u64 = 4;
 /// With so many more dead bytes than there may be, as a part of the longest segment, the next pass cannot wait.
 const HURRY: u64 = 2;
 /// A small log may collect so many longest segments of dead data between two passes. Under heavy overwrites its old segments
@@ -42,59 +30,22 @@ impl<D: Disk> Store<D> {
         self.begins_pass() && !self.lacks_space() && self.index.worth().dead() <= most
     }
 
-    /// The last of the segments that should be emptied, if the log is long enough.
-    pub(super) fn to_empty(&self) -> Option<u32> {
-        let first = self.segments.first();
-        let written = self.staging.first_unwritten();
-        let open = self.segments.get(written).map_or(0, |file| u64::from(file.len));
-        let log = self.segments.bytes();
-        // As much is kept free on a full disk.
-        let at_once_when_full = self.segments.emptied_at_once(self.segment_bytes);
+    /// Whether a pass should begin.
+    pub(super) fn is_due(&self) -> bool {
         let spare = if self.full.is_some() {
             // Deletes can go on only when something is freed.
-            (log / SHARE_WHEN_STUCK).min(at_once_when_full / 4)
+            let at_once = self.segments.emptied_at_once(self.segment_bytes);
+            (self.segments.bytes() / SHARE_WHEN_STUCK).min(at_once / 4)
         } else {
-            self.spare() + open
+            self.spare() + self.segments.get(self.written.0).map_or(0, |file| u64::from(file.len))
         };
-        if written <= first || self.index.worth().dead() <= spare || self.is_too_early() {
-            return None;
-        }
-        let most = if self.lacks_space() { at_once_when_full } else { AT_ONCE };
-        let least = u64::from(self.segment_bytes) / AT_ONCE_LEAST;
-        let at_once = (log / SHARE).max(least).min(log / 4).min(most);
-        let (mut through, mut bytes) = (first, 0);
-        for segment in first..written {
-            bytes += self.segments.get(segment).map_or(0, |file| u64::from(file.len));
-            let costs_little = bytes <= most && self.is_dead(segment, COSTS_LITTLE);
-            if bytes > at_once && !costs_little {
-                break;
-            }
-            through = segment;
-        }
-        Some(through)
+        self.index.worth().dead() > spare && !self.sealed().is_empty()
     }
 
     /// The dead bytes that a log may have besides a segment.
     fn spare(&self) -> u64 {
         let full = self.lacks_space();
         self.index.worth().live() / 10 * if full { DEAD_TENTHS_WHEN_FULL } else { DEAD_TENTHS }
-    }
-
-    /// Whether a pass would move much and free little, and can wait for more dead data.
-    fn is_too_early(&self) -> bool {
-        let (live, dead) = (self.index.worth().live(), self.index.worth().dead());
-        let frees_little = !self.is_dead(self.segments.first(), FREES_LITTLE);
-        // Free ends of full segments take space, too, although only a part of them counts as dead.
-        let open = (self.staging.first_unwritten()..).map_while(|at| self.segments.get(at));
-        let full = self.segments.bytes() - open.map(|file| u64::from(file.len)).sum::<u64>();
-        let unused = dead.max(full.saturating_sub(live));
-        frees_little && !self.lacks_space() && unused <= live / 10 * DEAD_TENTHS_BEHIND_LIVE
-    }
-
-    /// Whether at least this percentage of a segment is dead.
-    fn is_dead(&self, segment: u32, percent: u64) -> bool {
-        let len = self.segments.get(segment).map_or(0, |file| u64::from(file.len));
-        self.index.worth().dead_in(segment) * 100 >= len * percent
     }
 
     /// How much should be done at a time, in bytes: the more dead data there are, the more, as long as writes add to them.

@@ -1,52 +1,67 @@
-//! Compaction: the oldest segments are emptied by moving their live data to the end of the log, and then removed.
+//! Compaction: the deadest segments are emptied by moving their live data to the end of the log, and then removed.
 //!
 //! ```text
-//! much of the log is dead
-//!   ▼ on another thread: the oldest segments are read ahead
-//!   ▼ a few at a time: keys, deletes and hints with data in the oldest segments are written again, in one walk
+//! much of the log is dead (`due`)
+//!   ▼ segments are chosen (`choice`)
+//!   ▼ on another thread: they are read ahead, and searched for records that older segments need (`cancels`)
+//!   ▼ a few at a time: these, and the keys, deletes and hints with data in the segments, are written again (`walk`)
 //! all of it is durable, and nobody reads from these segments any more
 //!   ▼ on another thread: the checkpoint is saved, the segments are removed
-//! the log begins with a later segment
 //! ```
 //!
-//! The oldest go first, whatever they hold. So the log stays one unbroken run of batches; a delete leaves nothing behind,
-//! because no older segment has an earlier record of its key; and the cost has a bound: while the log passes once, live
-//! data are written again once at most. (A log-structured file system chooses segments by what they would free,
-//! Rosenblum and Ousterhout 1992. That moves less where some data never change, but must keep removals for as long as
-//! any older segment exists.)
-//!
 //! Invariant: a crash at any moment leaves a log with the same contents. A moved value keeps its bytes, damaged or not.
-//! Not here: when it is due (`due`), the walk (`walk`), and the form of the checkpoint (`checkpoint`).
+//! Not here: the form of the checkpoint (`checkpoint`).
 
+mod cancels;
+mod choice;
 mod due;
 mod walk;
 
 pub(in crate::storage) use walk::Unreadable;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use self::cancels::{Cancel, Search};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::checkpoint::{Checkpoint, Counters};
 use crate::storage::log::record::Scribe;
-use crate::storage::{Disk, FileName, HintId, Position, Store};
+use crate::storage::{Disk, FileName, Going, HintId, Position, Store};
 
 /// How far a compaction is.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::storage) enum Compaction {
     /// There is none.
+    #[default]
     Idle,
-    /// The segments up to this one are read ahead, because values are moved on the shard's thread.
-    Reading(u32),
-    /// The segments up to this one are being emptied.
-    Moving(u32, Cursor),
+    /// The segments are read ahead, because values are moved on the shard's thread.
+    Reading(Going, Arc<Search>),
+    /// They are being emptied.
+    Moving(Going, Cursor),
     /// They are empty, and can go once everything up to the checkpoint is durable.
-    Moved { checkpoint: Box<Checkpoint>, released: bool },
+    Moved { going: Going, checkpoint: Box<Checkpoint>, released: bool },
+}
+
+impl Compaction {
+    /// Whether it empties this segment.
+    pub(super) fn empties(&self, segment: u32) -> bool {
+        match self {
+            Compaction::Idle => false,
+            Compaction::Reading(going, _)
+            | Compaction::Moving(going, _)
+            | Compaction::Moved { going, .. } => going.has(segment),
+        }
+    }
 }
 
 /// Where the walk goes on.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(in crate::storage) enum Cursor {
+    /// Each with the segment of its record.
+    Cancels(BTreeMap<Cancel, u32>),
     Keys(Slot, Option<Position>),
     Hints(HintId),
 }
@@ -58,7 +73,7 @@ pub enum Compacted {
     More,
     /// There is no room to move anything.
     NoRoom,
-    /// The oldest segments are empty: see [`Store::release`].
+    /// The segments are empty: see [`Store::release`].
     Emptied,
 }
 
@@ -81,24 +96,15 @@ impl<D: Disk> Store<D> {
         let writes = self.poisoned().is_none() && self.stuck().is_none() && !self.needs_mending();
         writes
             && match &self.compaction {
-                Compaction::Idle => self.to_empty().is_some(),
+                Compaction::Idle => self.is_due(),
                 Compaction::Moving(..) => true,
-                Compaction::Reading(_) | Compaction::Moved { .. } => false,
+                Compaction::Reading(..) | Compaction::Moved { .. } => false,
             }
     }
 
     /// Whether old segments are being emptied or removed, or should be.
     pub fn is_compacting(&self) -> bool {
-        self.going().is_some()
-    }
-
-    /// The last of the segments that are being emptied, or will be in a moment.
-    pub(super) fn going(&self) -> Option<u32> {
-        match &self.compaction {
-            Compaction::Idle => self.to_empty(),
-            Compaction::Reading(through) | Compaction::Moving(through, _) => Some(*through),
-            Compaction::Moved { checkpoint, .. } => Some(checkpoint.first - 1),
-        }
+        !self.begins_pass() || self.is_due()
     }
 
     /// Whether the next step begins a pass.
@@ -106,12 +112,12 @@ impl<D: Disk> Store<D> {
         matches!(self.compaction, Compaction::Idle)
     }
 
-    /// The last of the segments that are empty and wait for [`Store::release`].
-    pub fn emptied(&self) -> Option<u32> {
+    /// The segments that are empty and wait for [`Store::release`].
+    pub fn emptied(&self) -> Option<&Going> {
         match &self.compaction {
-            Compaction::Moved { checkpoint, released: false, .. } => Some(checkpoint.first - 1),
+            Compaction::Moved { going, released: false, .. } => Some(going),
             Compaction::Idle
-            | Compaction::Reading(_)
+            | Compaction::Reading(..)
             | Compaction::Moving(..)
             | Compaction::Moved { .. } => None,
         }
@@ -130,30 +136,41 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Moves some data out of the oldest segments. `counters` gives those that this process's actor ID has reached.
+    /// Moves some data out of the segments that go. `counters` gives those that this process's actor ID has reached.
     pub fn compact(
         &mut self,
         counters: impl FnOnce() -> Counters,
     ) -> Result<Compacted, Box<CannotMove>> {
-        let (through, mut cursor) = match &self.compaction {
-            Compaction::Moving(through, cursor) => (*through, cursor.clone()),
-            Compaction::Moved { .. } => return Ok(Compacted::Emptied),
-            Compaction::Reading(_) => return Ok(Compacted::More),
-            Compaction::Idle => {
-                if let Some(through) = self.to_empty() {
-                    self.compaction = Compaction::Reading(through);
+        let (next, result) = match std::mem::take(&mut self.compaction) {
+            Compaction::Idle if self.is_due() => (self.begin_pass(), Ok(Compacted::More)),
+            Compaction::Moving(going, mut cursor) => {
+                let added = self.staging.added;
+                let moved = self.move_some(&going, &mut cursor);
+                self.moved_bytes += self.staging.added - added;
+                if matches!(moved, Ok(Compacted::Emptied)) {
+                    let checkpoint = Box::new(self.checkpoint(&going, counters()));
+                    (Compaction::Moved { going, checkpoint, released: false }, moved)
+                } else {
+                    (Compaction::Moving(going, cursor), moved)
                 }
-                return Ok(Compacted::More);
             }
+            same @ Compaction::Moved { .. } => (same, Ok(Compacted::Emptied)),
+            same @ (Compaction::Idle | Compaction::Reading(..)) => (same, Ok(Compacted::More)),
         };
-        let added = self.staging.added;
-        let moved = self.move_some(through, &mut cursor, counters);
-        self.moved_bytes += self.staging.added - added;
-        moved
+        self.compaction = next;
+        result
     }
 
-    /// The checkpoint for a log without the segments up to `through`, as of now.
-    fn checkpoint(&self, through: u32, counters: Counters) -> Checkpoint {
+    fn begin_pass(&self) -> Compaction {
+        let going = self.choose();
+        // No older segment stays behind these.
+        let front = self.sealed().iter().take_while(|file| going.has(file.number)).count();
+        let searched = going.0[front..].iter().map(|one| self.segments.stretch(*one)).collect();
+        Compaction::Reading(going, Arc::new(Search::of(searched)))
+    }
+
+    /// The checkpoint for a log without these segments, as of now.
+    fn checkpoint(&self, going: &Going, counters: Counters) -> Checkpoint {
         let (mut records, mut spots) = (Vec::new(), Vec::new());
         let mut put = |write: &dyn Fn(Scribe<'_>)| write(Scribe::new(&mut records, &mut spots));
         let index = &self.index;
@@ -172,53 +189,62 @@ impl<D: Disk> Store<D> {
             }
         }
         put(&|scribe| scribe.hint_done(HintId(index.next_hint().0 - 1)));
-        let (before, made_after) = (self.segments.end_of(through), self.staging.last_staged());
-        Checkpoint { first: through + 1, before, made_after, counters, records }
+        let (removed, made_after) = (self.segments.removed_with(going), self.staging.last_staged());
+        Checkpoint { removed, made_after, counters, records }
     }
 
     /// The removal of emptied segments, once it may happen.
     pub(in crate::storage) fn removal(&self) -> Option<Removal> {
         match &self.compaction {
-            Compaction::Moved { checkpoint, released: true }
+            Compaction::Moved { going, checkpoint, released: true }
                 if checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably) =>
             {
-                let old = self.segments.first()..checkpoint.first;
-                let gone = old.flat_map(|one| [key_file(one), file_name(one)]).collect();
-                Some(Removal { saved: checkpoint.files(), gone, through: checkpoint.first - 1 })
+                let gone =
+                    going.0.iter().flat_map(|one| [key_file(*one), file_name(*one)]).collect();
+                Some(Removal { saved: checkpoint.files(), gone })
             }
             Compaction::Idle
-            | Compaction::Reading(_)
+            | Compaction::Reading(..)
             | Compaction::Moving(..)
             | Compaction::Moved { .. } => None,
         }
     }
 
-    /// The segments that must be read ahead, up to the returned one.
-    pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, u32)> {
-        let Compaction::Reading(through) = self.compaction else { return None };
-        Some(((self.segments.first()..=through).map(file_name).collect(), through))
+    /// The segments that must be read ahead, and the search in them.
+    pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<Search>)> {
+        let Compaction::Reading(going, search) = &self.compaction else { return None };
+        Some((going.0.iter().copied().map(file_name).collect(), Arc::clone(search)))
     }
 
-    /// The segments up to this one are in memory, as far as that helps.
-    pub(in crate::storage) fn was_read(&mut self, through: u32) {
-        self.compaction = Compaction::Moving(through, Cursor::Keys(Slot::FIRST, None));
+    /// They are in memory, as far as that helps.
+    pub(in crate::storage) fn was_read(&mut self) {
+        let Compaction::Reading(mut going, search) = std::mem::take(&mut self.compaction) else {
+            unreachable!("a pass waits for its job")
+        };
+        let (staying, cancels) = search.finish();
+        going.0.retain(|segment| !staying.contains(segment));
+        staying.into_iter().for_each(|segment| self.segments.pin(segment));
+        if !going.0.is_empty() {
+            self.compaction = Compaction::Moving(going, Cursor::Cancels(cancels));
+        }
     }
 
-    /// The segments up to this one are removed.
-    pub(in crate::storage) fn removed(&mut self, through: u32) {
-        self.segments.removed(through);
-        self.index.removed(through);
-        self.moved.removed(through);
-        self.compaction = Compaction::Idle;
+    /// The emptied segments are removed.
+    pub(in crate::storage) fn removed(&mut self) {
+        let Compaction::Moved { going, checkpoint, .. } = std::mem::take(&mut self.compaction)
+        else {
+            unreachable!("a pass waits for its job")
+        };
+        self.index.removed(&checkpoint.removed);
+        self.moved.removed(&going);
+        self.segments.remove(checkpoint.removed);
     }
 }
 
-/// The removal of the oldest segments.
+/// The removal of emptied segments.
 pub(in crate::storage) struct Removal {
     /// The files that must be saved before.
     pub(in crate::storage) saved: Vec<(FileName, Vec<u8>)>,
     /// The segments.
     pub(in crate::storage) gone: Vec<FileName>,
-    /// The last of them.
-    pub(in crate::storage) through: u32,
 }

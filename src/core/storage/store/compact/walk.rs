@@ -1,20 +1,20 @@
-//! One walk over all keys, deletes and hints, which writes those again that have data in the oldest segments.
+//! One walk over all keys, deletes and hints, which writes those again that have data in the segments that go.
 //!
 //! Invariant: a moved value keeps its bytes, damaged or not; only one that the disk does not return any more is given up.
 //! Not here: how much is done at a time (`due`).
 
 use std::io::ErrorKind;
 
-use super::{CannotMove, Compacted, Compaction, Cursor};
+use super::cancels::Cancel;
+use super::{CannotMove, Compacted, Cursor};
 use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::file_name;
 use crate::storage::index::old::Found;
-use crate::storage::log::checkpoint::Counters;
 use crate::storage::log::record;
-use crate::storage::{Body, Disk, HintHead, HintId, Place, Store};
+use crate::storage::{Body, Disk, Going, HintHead, HintId, Place, Store};
 
 /// The work of looking at a key, in bytes.
 const LOOK: u64 = 64;
@@ -46,36 +46,33 @@ impl<D: Disk> Store<D> {
     /// Goes on with the walk for as long as one step may take.
     pub(super) fn move_some(
         &mut self,
-        through: u32,
+        going: &Going,
         cursor: &mut Cursor,
-        counters: impl FnOnce() -> Counters,
     ) -> Result<Compacted, Box<CannotMove>> {
-        let (mut left, mut moved) = (self.next_work(), Ok(Compacted::More));
+        let mut left = self.next_work();
         while left > 0 {
-            match self.move_next(through, cursor) {
+            match self.move_next(going, cursor) {
                 Ok(Some(done)) => left = left.saturating_sub(done),
-                Ok(None) => {
-                    let checkpoint = Box::new(self.checkpoint(through, counters()));
-                    self.compaction = Compaction::Moved { checkpoint, released: false };
-                    return Ok(Compacted::Emptied);
-                }
-                Err(Stop::NoRoom) => {
-                    moved = Ok(Compacted::NoRoom);
-                    break;
-                }
-                Err(Stop::Unreadable(which)) => {
-                    moved = Err(which);
-                    break;
-                }
+                Ok(None) => return Ok(Compacted::Emptied),
+                Err(Stop::NoRoom) => return Ok(Compacted::NoRoom),
+                Err(Stop::Unreadable(which)) => return Err(which),
             }
         }
-        self.compaction = Compaction::Moving(through, cursor.clone());
-        moved
+        Ok(Compacted::More)
     }
 
-    /// Looks for the next data in the segments up to `through`, and moves them. Returns the work, or `None` at the end.
-    fn move_next(&mut self, through: u32, cursor: &mut Cursor) -> Result<Option<u64>, Stop> {
+    /// Looks for the next data in the segments that go, and moves them. Returns the work, or `None` at the end.
+    fn move_next(&mut self, going: &Going, cursor: &mut Cursor) -> Result<Option<u64>, Stop> {
         match cursor {
+            Cursor::Cancels(cancels) => {
+                let Some(next) = cancels.first_entry().filter(|_| holds(Rule::MoveCancels)) else {
+                    *cursor = Cursor::Keys(Slot::FIRST, None);
+                    return Ok(Some(0));
+                };
+                let work = self.move_cancel(next.key(), *next.get(), going)?;
+                next.remove();
+                Ok(Some(work))
+            }
             Cursor::Keys(slot, after) => {
                 let Some(touched) = self.index.touched_from(*slot).next() else {
                     *cursor = Cursor::Hints(HintId(0));
@@ -85,11 +82,11 @@ impl<D: Disk> Store<D> {
                     (*slot, *after) = (touched, None);
                 }
                 let (found, looked) =
-                    self.index.next_old(touched, after.as_ref(), through, LOOKED_MAX);
+                    self.index.next_old(touched, after.as_ref(), going, LOOKED_MAX);
                 let work = LOOK * (1 + looked as u64);
                 match found {
                     Found::Key(at, entry) => {
-                        let bytes = self.move_entry(touched, &at.1, entry, &[], through)?;
+                        let bytes = self.move_entry(touched, &at.1, entry, &[], going)?;
                         *after = Some(at);
                         Ok(Some(work + bytes))
                     }
@@ -98,7 +95,7 @@ impl<D: Disk> Store<D> {
                         Ok(Some(work))
                     }
                     Found::None => {
-                        let bytes = self.move_deletes(touched, through)?;
+                        let bytes = self.move_deletes(touched, going)?;
                         *cursor = match Slot::new(touched.number() + 1) {
                             Some(next) => Cursor::Keys(next, None),
                             None => Cursor::Hints(HintId(0)),
@@ -108,13 +105,31 @@ impl<D: Disk> Store<D> {
                 }
             }
             Cursor::Hints(from) => {
-                let Some((id, head)) = self.index.next_old_hint(*from, through) else {
+                let Some((id, head)) = self.index.next_old_hint(*from, going) else {
                     return Ok(None);
                 };
                 let head = head.clone();
                 let moved = self.move_hint(id, head)?;
                 *from = HintId(id.0 + 1);
                 Ok(Some(moved))
+            }
+        }
+    }
+
+    /// Says again what a record in this segment has said, unless a later record does.
+    fn move_cancel(&mut self, cancel: &Cancel, segment: u32, going: &Going) -> Result<u64, Stop> {
+        match cancel {
+            Cancel::Key(slot, key) => {
+                let entry = self.entry(*slot, key).unwrap_or_default();
+                if entry.values().iter().any(|(_, place)| place.segment >= segment) {
+                    return Ok(LOOK);
+                }
+                self.move_entry(*slot, key, entry, &[], going)
+            }
+            Cancel::Hint(_) if self.full(LOOK).is_some() => Err(Stop::NoRoom),
+            Cancel::Hint(id) => {
+                self.stage_hint_done(*id);
+                Ok(LOOK)
             }
         }
     }
@@ -126,17 +141,17 @@ impl<D: Disk> Store<D> {
         key: &Key,
         entry: Entry<Place>,
         deletes: &[Dot],
-        through: u32,
+        going: &Going,
     ) -> Result<u64, Stop> {
         let old: Vec<(Dot, Place)> =
-            entry.values().iter().filter(|(_, place)| place.segment <= through).copied().collect();
+            entry.values().iter().filter(|(_, place)| going.has(place.segment)).copied().collect();
         let bytes = MOVE + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
         if self.full(bytes + (LOOK * deletes.len() as u64)).is_some() {
             return Err(Stop::NoRoom);
         }
         let mut values = Vec::with_capacity(entry.values().len());
         for (dot, place) in entry.values() {
-            let body = if place.segment <= through {
+            let body = if going.has(place.segment) {
                 Body::Moved(self.stored(slot, key, *place, None)?)
             } else {
                 Body::Kept(*place)
@@ -157,14 +172,14 @@ impl<D: Disk> Store<D> {
         Ok(bytes)
     }
 
-    fn move_deletes(&mut self, slot: Slot, through: u32) -> Result<u64, Stop> {
+    fn move_deletes(&mut self, slot: Slot, going: &Going) -> Result<u64, Stop> {
         let mut work = 0;
         if !holds(Rule::MoveDeletes) {
             return Ok(work);
         }
-        for (key, dots) in self.index.old_deletes(slot, through) {
+        for (key, dots) in self.index.old_deletes(slot, going) {
             let entry = self.entry(slot, &key).unwrap_or_default();
-            work += self.move_entry(slot, &key, entry, &dots, through)?;
+            work += self.move_entry(slot, &key, entry, &dots, going)?;
         }
         Ok(work)
     }

@@ -1,0 +1,175 @@
+//! The short forms of the usual record: a key has one value, which covers all that was there before.
+//!
+//! | kind | where | fields, in order |
+//! |---|---|---|
+//! | 128 + flags | segments | slot u16 · key run · counter varint · [expiry varint] · actor u64 · length u16 · the value's stored bytes |
+//! | 136 + flags | key files | slot u16 · key run · counter varint · [expiry varint] · number of the actor, offset and length: varints |
+//!
+//! Flag 1: the value's dot is new in the slot. Flag 2: the key is in the default bucket, whose name is left out. Flag 4: the
+//! value expires.
+//!
+//! Invariant: each says the same as an entry record. A log has millions of these, so reading them takes no memory of its own.
+//! Not here: the other records (`read`, `write`).
+
+use crate::causality::{Actor, Dot};
+use crate::fields::{Malformed, Reader, WriteFields};
+use crate::key::{DEFAULT_FRONT, KEY_BYTES_MAX, Key};
+use crate::ring::Slot;
+use crate::storage::Place;
+
+const VALUE: u8 = 128;
+const ROW: u8 = 136;
+const IS_NEW: u8 = 1;
+const IN_DEFAULT: u8 = 2;
+const EXPIRES: u8 = 4;
+const FLAGS: u8 = IS_NEW | IN_DEFAULT | EXPIRES;
+
+/// Whether a record of this kind has a short form.
+pub(super) fn is_short(kind: u8) -> bool {
+    matches!(kind & !FLAGS, VALUE | ROW)
+}
+
+/// A key without the name of the default bucket.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct ShortKey<'a> {
+    in_default: bool,
+    rest: &'a [u8],
+}
+
+impl<'a> ShortKey<'a> {
+    /// The key with these [`Key::as_bytes`].
+    pub(in crate::storage) fn of(key: &'a [u8]) -> Self {
+        let rest = key.strip_prefix(DEFAULT_FRONT);
+        ShortKey { in_default: rest.is_some(), rest: rest.unwrap_or(key) }
+    }
+
+    /// Its [`Key::as_bytes`], which are put together in `room` if necessary.
+    pub(in crate::storage) fn whole(self, room: &'a mut Vec<u8>) -> &'a [u8] {
+        if !self.in_default {
+            return self.rest;
+        }
+        room.clear();
+        room.extend_from_slice(DEFAULT_FRONT);
+        room.extend_from_slice(self.rest);
+        room
+    }
+
+    fn is_valid(self) -> bool {
+        if self.in_default {
+            (1..=KEY_BYTES_MAX).contains(&self.rest.len())
+        } else {
+            Key::check_bytes(self.rest).is_ok()
+        }
+    }
+}
+
+/// The usual record, without its value.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct Usual<'a> {
+    pub(in crate::storage) slot: Slot,
+    pub(in crate::storage) key: ShortKey<'a>,
+    /// Whether the value's dot is new in the slot.
+    pub(in crate::storage) is_new: bool,
+    pub(in crate::storage) dot: Dot,
+    /// When the value expires, in milliseconds since 1970.
+    pub(in crate::storage) expires: Option<u64>,
+}
+
+/// The file that records are read from.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) segment: u32,
+    /// The offset in the segment of the last record's end. No value lies behind it.
+    pub(super) end: u32,
+    /// The actors of a key file; `None` in any other file.
+    pub(super) actors: Option<&'a [[u8; 8]]>,
+}
+
+impl<'a> Usual<'a> {
+    /// The dots that the record adds to the slot's clock.
+    pub(in crate::storage) fn new_dots(&self) -> &[Dot] {
+        if self.is_new { std::slice::from_ref(&self.dot) } else { &[] }
+    }
+
+    /// Appends the record with the stored bytes that `value` appends, and returns their number. `None`, with nothing appended,
+    /// if they are too many.
+    pub(super) fn write(&self, out: &mut Vec<u8>, value: impl FnOnce(&mut Vec<u8>)) -> Option<u16> {
+        let start = out.len();
+        self.write_front(out, VALUE);
+        out.put_u64_le(self.dot.actor.bits());
+        out.put_u16_le(0);
+        let at = out.len();
+        value(out);
+        let len = u16::try_from(out.len() - at).ok();
+        match len {
+            Some(len) => out[at - 2..at].copy_from_slice(&len.to_le_bytes()),
+            None => out.truncate(start),
+        }
+        len
+    }
+
+    /// Appends the record for the key file of the value's segment, in which its actor has this number.
+    pub(in crate::storage) fn write_row(&self, out: &mut Vec<u8>, actor: usize, place: Place) {
+        self.write_front(out, ROW);
+        out.put_varint(actor as u64);
+        out.put_varint(place.offset.into());
+        out.put_varint(place.len.into());
+    }
+
+    fn write_front(&self, out: &mut Vec<u8>, kind: u8) {
+        let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
+        let of_key = flag(IS_NEW, self.is_new) | flag(IN_DEFAULT, self.key.in_default);
+        out.put_byte(kind | of_key | flag(EXPIRES, self.expires.is_some()));
+        out.put_u16_le(self.slot.number());
+        out.put_run(self.key.rest);
+        out.put_varint(self.dot.counter);
+        if let Some(at) = self.expires {
+            out.put_varint(at);
+        }
+    }
+
+    /// Reads a record in a short form, and the place of its value.
+    pub(super) fn read(
+        reader: &mut Reader<'a>,
+        Source { segment, end, actors }: Source<'_>,
+    ) -> Result<(Self, Place), Malformed> {
+        let kind = reader.byte()?;
+        let slot = Slot::new(reader.u16_le()?).ok_or(Malformed("an invalid slot"))?;
+        let key = ShortKey { in_default: kind & IN_DEFAULT != 0, rest: reader.run()? };
+        if !key.is_valid() {
+            return Err(Malformed("an invalid key"));
+        }
+        let counter = reader.varint()?;
+        if counter == 0 {
+            return Err(Malformed("a dot without a counter"));
+        }
+        let expires = if kind & EXPIRES == 0 { None } else { Some(reader.varint()?) };
+        let (actor, offset, len) = match (kind & !FLAGS, actors) {
+            (VALUE, None) => {
+                let (actor, len) = (reader.u64_le()?, reader.u16_le()?);
+                let offset = end - reader.rest().len() as u32;
+                reader.take(len.into())?;
+                (actor, offset, len.into())
+            }
+            (ROW, Some(actors)) => read_row(reader, actors, end)?,
+            _ => return Err(Malformed("a record that belongs in another kind of file")),
+        };
+        let (dot, is_new) = (Dot::new(Actor::from_bits(actor), counter), kind & IS_NEW != 0);
+        Ok((Usual { slot, key, is_new, dot, expires }, Place { segment, offset, len }))
+    }
+}
+
+/// The end of a key file's record: the actor, and the offset and length of the value.
+fn read_row(
+    reader: &mut Reader<'_>,
+    actors: &[[u8; 8]],
+    end: u32,
+) -> Result<(u64, u32, u32), Malformed> {
+    let actor = usize::try_from(reader.varint()?).ok().and_then(|number| actors.get(number));
+    let actor = actor.ok_or(Malformed("an actor that is not listed"))?;
+    let (offset, len) = (reader.varint()?, reader.varint()?);
+    if offset.saturating_add(len) > end.into() {
+        return Err(Malformed("a value beyond the end of the log"));
+    }
+    Ok((u64::from_le_bytes(*actor), offset as u32, len as u32))
+}

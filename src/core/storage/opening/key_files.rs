@@ -1,0 +1,57 @@
+//! Reading key files, several side by side, and making sure that they belong to their segments.
+//!
+//! Invariant: one that is missing, damaged or of another segment is left out. Not here: their form (`keys`), and applying their
+//! records (`replay`).
+
+use crate::storage::files::disk::Wanted;
+use crate::storage::files::names::{file_name, key_file};
+use crate::storage::log::batch::{self, HEADER_BYTES};
+use crate::storage::log::keys::{KeyFile, Stretch};
+use crate::storage::log::segment::SegmentFile;
+use crate::storage::{Disk, Notes};
+
+/// The bytes of key files that are read together. More of them would cost more memory than they save time.
+const TOGETHER: usize = 64 << 20;
+
+/// Reads the key files of the first of these segments into `buffer`, at least one. Returns them in their order.
+pub(super) fn read<'a, D: Disk>(
+    disk: &mut D,
+    segments: &[SegmentFile],
+    buffer: &'a mut Vec<u8>,
+) -> Vec<Option<KeyFile<'a>>> {
+    let (mut lens, mut all) = (Vec::new(), 0);
+    for file in segments {
+        let len = file.keyed.then(|| disk.len(&key_file(file.number)).ok()).flatten();
+        let len = len.and_then(|len| u32::try_from(len).ok()).unwrap_or(0) as usize;
+        lens.push(len);
+        all += len;
+        if all >= TOGETHER {
+            break;
+        }
+    }
+    buffer.resize(all, 0);
+    let (mut rest, mut wanted) = (buffer.as_mut_slice(), Vec::new());
+    for (file, len) in segments.iter().zip(lens) {
+        let bytes = rest.split_off_mut(..len).expect("it has room for all");
+        wanted.push(Wanted { name: key_file(file.number), bytes, is_read: len == 0 });
+    }
+    disk.fill_all(&mut wanted);
+    let checked = |(wanted, file): (Wanted<'a>, &SegmentFile)| {
+        let document = Notes::unseal(wanted.bytes).ok().filter(|_| wanted.is_read)?;
+        KeyFile::decode(document).ok().filter(|keys| belongs_to(disk, keys, file))
+    };
+    wanted.into_iter().zip(segments).map(checked).collect()
+}
+
+/// Whether the segment has the first and the last batch that a key file names.
+fn belongs_to<D: Disk>(disk: &mut D, keys: &KeyFile<'_>, file: &SegmentFile) -> bool {
+    let Stretch { segment, before, last } = keys.stretch;
+    let mut header = |at: u32| {
+        let bytes = disk.read_now(&file_name(segment), at.into(), HEADER_BYTES as u32).ok()?;
+        batch::read_header(&bytes).ok().filter(|header| header.segment == segment)
+    };
+    segment == file.number
+        && keys.end <= file.len
+        && header(0).is_some_and(|header| header.follows(before))
+        && header(keys.tail).is_some_and(|header| header.end() == last)
+}

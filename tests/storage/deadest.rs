@@ -1,0 +1,201 @@
+//! The deadest segments go first: what that costs, and what the older ones that stay must not bring back.
+
+use std::ops::Range;
+
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove::key::Key;
+use ringdove::ring::{Slot, Token};
+use ringdove::storage::{Body, Counters, MemoryDisk, Options, Store, salvage};
+
+use crate::compaction::{compact_as, place, put, put_for, segments};
+use crate::golden::{fixture, golden};
+use crate::oracle::state;
+use crate::{SMALL, histories, make_ahead, open, settle};
+
+fn named(key: &str) -> (Slot, Key) {
+    let key = Key::new("default", key.as_bytes()).expect("a key");
+    (Token::of(&key).slot(), key)
+}
+
+fn dot(counter: u64) -> Dot {
+    Dot::new(Actor::new(1, 77), counter)
+}
+
+fn new(counter: u64, size: usize) -> (Dot, Body) {
+    (dot(counter), Body::New(Value { bytes: vec![b'v'; size].into(), ..Value::default() }))
+}
+
+/// Gives a key these values.
+fn set(store: &mut Store<MemoryDisk>, (slot, key): &(Slot, Key), values: Vec<(Dot, Body)>) {
+    let entry = Entry::from_parts(values, DotSet::EMPTY);
+    store.stage_entry(*slot, key, &Vec::from_iter(entry.dots()), &[], entry);
+}
+
+/// Makes the first segments stay, with values that never change. Then begins one that will be dead soon.
+fn fill(store: &mut Store<MemoryDisk>) {
+    (10..17).for_each(|at| put_for(store, &format!("kept {at}"), at, (at == 10).then_some(9000)));
+    churn(store, 20..23);
+}
+
+/// Replaces one value again and again, and compacts.
+fn churn(store: &mut Store<MemoryDisk>, counters: Range<u64>) {
+    for counter in counters {
+        put(store, "busy", counter);
+        compact_as(store, &Counters::default());
+    }
+}
+
+/// A log whose first segment has a key, a sibling, a hint and a delete, which removed segments had cancelled.
+fn cancelled() -> (MemoryDisk, Store<MemoryDisk>) {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let [gone, twins, (slot, told)] = ["secret", "twins", "told"].map(named);
+    set(&mut store, &gone, vec![new(1, 5)]);
+    set(&mut store, &twins, vec![new(2, 5), new(3, 5)]);
+    store.stage_entry(slot, &told, &[dot(4)], &[dot(4)], Entry::default());
+    let hint = store.stage_hint(2, slot, &told, Delta::delete(dot(4), DotSet::EMPTY));
+    fill(&mut store);
+    set(&mut store, &gone, Vec::new());
+    let first = place(&store, "twins");
+    set(&mut store, &twins, vec![(dot(2), Body::Kept(first))]);
+    store.stage_mark(slot, &DotSet::of(dot(4)));
+    store.stage_hint_done(hint);
+    churn(&mut store, 30..80);
+    assert!(matches!(segments(&disk)[..], [1, 2, (10..), ..]), "{:?}", segments(&disk));
+    (disk, store)
+}
+
+#[test]
+fn an_older_segment_brings_nothing_back() {
+    let (disk, mut store) = cancelled();
+    assert_eq!(state(&mut open(&disk).0), state(&mut store));
+}
+
+#[test]
+fn a_directory_of_format_3_opens() {
+    let (disk, mut store) = cancelled();
+    // If these bytes differ, this release writes another format.
+    for (name, bytes) in disk.contents() {
+        golden(&format!("fixtures/storage-v3/{name}"), &bytes);
+    }
+    assert_eq!(fixture(3), state(&mut store));
+}
+
+#[test]
+fn a_deleted_key_among_live_ones_leaves_the_disk_in_the_end() {
+    let (disk, mut store) = cancelled();
+    let has = |bytes: &Vec<u8>| bytes.windows(6).any(|part| part == b"secret");
+    assert!(disk.contents().values().any(has));
+    churn(&mut store, 100..1500);
+    assert!(!disk.contents().values().any(has));
+}
+
+#[test]
+fn a_segment_waits_for_older_ones_if_it_is_damaged_or_a_slot_starts_over_in_it() {
+    for is_damaged in [false, true] {
+        let disk = MemoryDisk::new(0);
+        let (mut store, _) = open(&disk);
+        let (slot, key) = named("old");
+        set(&mut store, &(slot, key.clone()), vec![new(1, 5)]);
+        (100..200).for_each(|counter| put(&mut store, &counter.to_string(), counter));
+        churn(&mut store, 1..3);
+        let busy = place(&store, "busy");
+        if is_damaged {
+            set(&mut store, &(slot, key), Vec::new());
+        } else {
+            store.stage_start_over(slot);
+        }
+        churn(&mut store, 3..15);
+        if is_damaged {
+            disk.flip(&format!("{:08}.seg", busy.segment), 8 * u64::from(busy.offset));
+        }
+        // Only the checkpoint will have this.
+        store.stage_clock(slot, &DotSet::of(dot(7)));
+        churn(&mut store, 200..400);
+        let left = segments(&disk);
+        assert!(left[0] == 1 && left.contains(&busy.segment) && left.len() < 45, "{left:?}");
+        assert_eq!(state(&mut open(&disk).0), state(&mut store));
+    }
+}
+
+/// The key's older value is all that is left of it. The clock has the newer one's dot, and the key must not claim to have seen it.
+#[test]
+fn a_salvaged_key_does_not_cover_a_value_that_was_moved_and_lost() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let (slot, key) = named("k");
+    set(&mut store, &(slot, key.clone()), vec![new(1, 5)]);
+    fill(&mut store);
+    set(&mut store, &(slot, key.clone()), vec![new(2, 5)]);
+    (30..50).for_each(|counter| put(&mut store, "busy", counter));
+    store.stage_clock(slot, &DotSet::of(dot(2)));
+    (50..58).for_each(|counter| put(&mut store, &counter.to_string(), counter));
+    compact_as(&mut store, &Counters::default());
+    let moved = place(&store, "k");
+    assert!(moved.segment > 5 && segments(&disk)[0] == 1);
+    put(&mut store, "later", 60);
+    let salvaged = || {
+        let saved = MemoryDisk::new(0);
+        let gaps = salvage(&mut disk.clone(), saved.clone(), SMALL).expect("it is read").gaps;
+        let entry = open(&saved).0.entry(slot, &key).expect("it is saved");
+        (gaps, Vec::from_iter(entry.dots()), entry.residual().contains(dot(2)))
+    };
+    assert_eq!(salvaged(), (0, vec![dot(2)], true));
+    disk.flip(&format!("{:08}.seg", moved.segment), 8 * u64::from(moved.offset));
+    assert_eq!(salvaged(), (1, vec![dot(1)], false));
+}
+
+/// The most bytes on the disk for each byte of the live records, and the bytes of records and key files that are written for each
+/// new one. `next` names a key to write, and one to delete.
+fn costs(size: usize, mut next: impl FnMut(u64, u64) -> (u64, Option<u64>)) -> (f64, f64) {
+    let segment_bytes = if histories::all() { 32 << 10 } else { 8 << 10 };
+    let keys = 60 * u64::from(segment_bytes) / (size as u64 + 64);
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) =
+        Store::open(disk.clone(), Options { segment_bytes, ..SMALL }).expect("new");
+    let key = |number: u64| (Slot::FIRST, named(&format!("{number:016}")).1);
+    let (mut loaded, mut warm, mut most) = (0, (0, 0), 0);
+    for at in 0..keys * 8 {
+        let (written, deleted) = if at < keys { (at, None) } else { next(at, keys) };
+        set(&mut store, &key(written), vec![new(at + 1, size)]);
+        deleted.into_iter().for_each(|number| set(&mut store, &key(number), Vec::new()));
+        while at % 16 == 0 {
+            (0..50).for_each(|_| drop(store.compact(Counters::default)));
+            store.release();
+            settle(&mut store);
+            most = most.max(disk.used());
+            make_ahead(&mut store);
+            if !store.is_compacting() {
+                break;
+            }
+        }
+        loaded = if at < keys { store.written_bytes().0 } else { loaded };
+        warm = if at < keys * 3 { store.written_bytes() } else { warm };
+    }
+    let (all, moved) = (store.written_bytes().0 - warm.0, store.written_bytes().1 - warm.1);
+    let with_keys = disk.used() as f64 / store.log_bytes().0 as f64;
+    (most as f64 / loaded as f64, with_keys * all as f64 / (all - moved) as f64)
+}
+
+#[test]
+fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
+    // So many of 100 writes go to so many of 100 keys.
+    for (writes, busy, limit) in [(100, 100, 2.5), (90, 10, 2.5), (100, 10, 1.3)] {
+        for size in [100, 500] {
+            let mut rng = ChaCha8Rng::seed_from_u64(0);
+            let (space, written) = costs(size, |_, keys| {
+                let among = if rng.random_ratio(writes, 100) { keys * busy / 100 } else { keys };
+                (rng.random_range(0..among), None)
+            });
+            assert!(space < 2.0 && written < limit, "{writes}, {busy}, {size}: {space}, {written}");
+        }
+    }
+}
+
+#[test]
+fn records_of_deletes_do_not_pile_up_behind_keys_that_never_change() {
+    let (space, written) = costs(100, |at, _| (at, Some(at - 100)));
+    assert!(space < 2.0 && written < 2.5, "{space} kept, {written} written");
+}
