@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
 use ringdove::client::{Client, ClientOptions};
@@ -174,6 +175,42 @@ fn what_came_in_one_write_beyond_what_may_be_under_way_is_answered() {
         assert!(matches!(frame.message, Message::PutReply(_)), "{:?}", frame.message);
         assert!(answered.insert(frame.request), "answered twice");
     }
+}
+
+#[test]
+fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
+    const IDS: u64 = 1_000;
+    let cluster = Cluster::start(&[1]);
+    put(&cluster.client(0), "k", "v", Level::Quorum);
+    let frames = Vec::from_iter((0..IDS).flat_map(|request| get_frame(request + 1, "k")));
+    let (addr, refused) = (cluster.addrs[0], AtomicBool::new(false));
+    let flood = || {
+        let mut raw = Raw::connect(addr);
+        for _ in 0..10_000 {
+            raw.stream.write_all(&frames).unwrap();
+            let mut replies = [0; IDS as usize];
+            for _ in 0..IDS {
+                let frame = raw.frame().unwrap();
+                replies[frame.request as usize - 1] += 1;
+                match frame.message {
+                    Message::GetReply(reply) => assert_eq!(reply.values.len(), 1),
+                    Message::Failure(failure) if failure.code == FailureCode::Overloaded => {
+                        refused.store(true, Ordering::Relaxed);
+                    }
+                    other => panic!("{other:?}"),
+                }
+            }
+            assert_eq!(replies, [1; IDS as usize]);
+            if refused.load(Ordering::Relaxed) {
+                break;
+            }
+        }
+    };
+    std::thread::scope(|scope| (0..16).for_each(|_| drop(scope.spawn(flood))));
+    assert!(refused.into_inner());
+    let mut raw = Raw::connect(addr);
+    raw.stream.write_all(&get_frame(1, "k")).unwrap();
+    assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
 }
 
 #[test]

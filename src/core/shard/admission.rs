@@ -2,15 +2,18 @@
 //!
 //! Invariant: a refused request has no effect. Not here: reasons that depend on the key's replicas (`put`, `get`).
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::Shard;
 use super::core::reply::{Asker, Head, WRONG_SHARD};
-use super::event::Origin;
+use super::event::{Now, Origin};
 use super::metrics::Metrics;
 use crate::ring::Token;
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Get, KeysWanted, Put, Question, check_writer};
+use crate::wire::{
+    self, Failure, FailureCode, Get, Header, KeysWanted, Kind, Put, Question, check_writer,
+};
 
 /// The error for a request that would have to wait for too long.
 const BUSY: &str = "this node is overloaded and could not answer soon; nothing was done; try again later, or try another node";
@@ -54,12 +57,24 @@ impl<D: Disk> Shard<D> {
             );
             return Err(self.too_much(message));
         }
-        let Metrics { puts, gets, forwards, .. } = self.core.metrics;
-        let begun = puts + gets + forwards;
-        if !self.core.overload.admits(self.core.now.elapsed, begun, requests) {
+        if !self.has_time(requests) {
             return Err(self.too_much(BUSY));
         }
         Ok(())
+    }
+
+    /// Whether one more request can be answered soon, when so many are under way.
+    fn has_time(&mut self, requests: usize) -> bool {
+        let Metrics { puts, gets, forwards, .. } = self.core.metrics;
+        self.core.overload.admits(self.core.now.elapsed, puts + gets + forwards, requests)
+    }
+
+    /// Whether the next request would be refused, because it would have to wait for long.
+    pub fn is_full(&mut self, now: Now) -> bool {
+        self.is_overloaded() && {
+            self.core.now = now;
+            !self.has_time(self.held().0)
+        }
     }
 
     fn too_much(&mut self, message: impl Into<String>) -> Failure {
@@ -73,10 +88,17 @@ impl<D: Disk> Shard<D> {
         self.core.overload.is_on()
     }
 
-    /// Refuses a client's request because of that.
-    pub fn turn_away(&mut self, origin: Origin, token: Token) {
-        let failure = self.too_much(BUSY);
-        self.core.post_refusal(Asker::Client(origin), token, &failure);
+    /// Appends the frame that refuses a client's request because of that. A node without time must spend little on it.
+    pub fn turn_away(&mut self, asked: &Header, out: &mut Vec<u8>) {
+        static FAILURE: LazyLock<Failure> =
+            LazyLock::new(|| Failure::new(FailureCode::Overloaded, BUSY));
+        self.core.metrics.overloads += 1;
+        self.core.metrics.failures += 1;
+        self.core.overload.refused();
+        let (request, token, epoch) = (asked.request, asked.token, self.core.epoch());
+        let header =
+            Header { slot: token.slot(), epoch, request, token, ..Header::new(Kind::Failure) };
+        wire::seal(header, out, |out| FAILURE.put(out)).expect("a few words fit into a frame");
     }
 
     /// The driver has worked for so long since it last waited for anything. `left` says whether it left requests in its

@@ -232,6 +232,11 @@ impl Connection {
         matches!(&self.role, Role::Client(waiting) if waiting.has_many())
     }
 
+    /// Whether its client has a request with this ID under way.
+    pub(in crate::server) fn awaits(&self, request: u64) -> bool {
+        matches!(&self.role, Role::Client(waiting) if waiting.has(request))
+    }
+
     /// Whether it must stay unread for now. When memory is scarce, that holds for every client with unread answers. When the
     /// node is overloaded, requests beyond those that may be under way are read, to be refused.
     pub(in crate::server) fn paused(&self, pressure: Pressure) -> bool {

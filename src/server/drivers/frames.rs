@@ -88,6 +88,9 @@ impl<D: Disk> Driver<D> {
         }
         let mut unprepared = bytes.len();
         while !bytes.is_empty() {
+            if self.sockets.overloaded {
+                bytes = self.refuse_surplus(at, bytes);
+            }
             if bytes.len() <= unprepared {
                 unprepared = bytes.len().saturating_sub(self.shard.expect(bytes).max(1));
             }

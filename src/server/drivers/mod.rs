@@ -13,6 +13,7 @@ pub(super) mod members;
 pub(super) mod outdated;
 pub(super) mod posts;
 pub(super) mod redis;
+mod refusing;
 pub(super) mod slab;
 pub(super) mod sockets;
 pub(super) mod under_way;

@@ -43,17 +43,12 @@ impl<D: Disk> Driver<D> {
                 }
                 let kind = if reads { Kind::Get } else { Kind::Put };
                 let begun = Begun { bytes: frame.len(), kind, at: self.now.elapsed };
-                let (request, has_many) = (header.request, waiting.has_many());
+                let request = header.request;
                 if self.stopping || !waiting.begin(request, begun) {
                     return false;
                 }
                 let origin = Origin { driver: self.around.number, connection: id, request };
-                let taken = if has_many {
-                    self.shard.turn_away(origin, header.token);
-                    true
-                } else {
-                    self.take(Sender::Client(origin), header, frame)
-                };
+                let taken = self.take(Sender::Client(origin), header, frame);
                 if taken {
                     self.around.counters.client_frames.raise(1);
                 } else if let Some(Connection { role: Role::Client(waiting), .. }) =

@@ -1,6 +1,9 @@
 //! The requests of one client that are under way, and when no more of them are read.
 
+use std::collections::hash_map::Entry;
 use std::time::Duration;
+
+use foldhash::HashMap;
 
 use crate::server::channels::inbox::Permit;
 use crate::server::measures::timings::Kind;
@@ -13,8 +16,8 @@ pub(in crate::server) const CLIENT_BYTES: usize = 16 << 20;
 /// The requests of one client that are under way.
 #[derive(Debug)]
 pub(in crate::server) struct Waiting {
-    /// By ID, in no order. There are few, and the first is usually answered first.
-    requests: Vec<(u64, Begun)>,
+    /// By ID.
+    requests: HashMap<u64, Begun>,
     bytes: usize,
     /// How many of them are reads.
     pub(in crate::server) gets: usize,
@@ -35,15 +38,13 @@ pub(in crate::server) struct Begun {
 
 impl Waiting {
     pub(in crate::server) fn new(permit: Permit) -> Self {
-        Waiting { requests: Vec::new(), bytes: 0, gets: 0, _permit: permit }
+        Waiting { requests: HashMap::default(), bytes: 0, gets: 0, _permit: permit }
     }
 
     /// Counts a request. `false` when a request with this ID is already under way.
     pub(in crate::server) fn begin(&mut self, request: u64, begun: Begun) -> bool {
-        if self.place(request).is_some() {
-            return false;
-        }
-        self.requests.push((request, begun));
+        let Entry::Vacant(place) = self.requests.entry(request) else { return false };
+        place.insert(begun);
         self.bytes += begun.bytes;
         self.gets += usize::from(begun.kind == Kind::Get);
         true
@@ -51,15 +52,15 @@ impl Waiting {
 
     /// Discounts a request. `None` when it is not under way.
     pub(in crate::server) fn end(&mut self, request: u64) -> Option<Begun> {
-        let place = self.place(request)?;
-        let (_, begun) = self.requests.swap_remove(place);
+        let begun = self.requests.remove(&request)?;
         self.bytes -= begun.bytes;
         self.gets -= usize::from(begun.kind == Kind::Get);
         Some(begun)
     }
 
-    fn place(&self, request: u64) -> Option<usize> {
-        self.requests.iter().position(|(id, _)| *id == request)
+    /// Whether a request with this ID is under way.
+    pub(in crate::server) fn has(&self, request: u64) -> bool {
+        self.requests.contains_key(&request)
     }
 
     /// Whether it has as many requests under way as it may.

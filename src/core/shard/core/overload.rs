@@ -19,8 +19,13 @@ const SOON: Duration = Duration::from_millis(25);
 const FEW: usize = 1024;
 /// How long requests may be left in the sockets before any is refused.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// An overload that comes back within this time is the same one, and there is no patience for it: clients that were refused turn
+/// to other nodes for a while.
+const RELAPSE: Duration = Duration::from_secs(3);
 /// A round of a driver that takes longer is long.
 const LONG: Duration = Duration::from_millis(3);
+/// A driver is busy until so many short rounds have followed a long one.
+const CALM: u32 = 32;
 /// How often the limit is set anew.
 const LOOK: Duration = Duration::from_millis(20);
 /// If long rounds take more than this part of the time, there is none left, ...
@@ -36,6 +41,8 @@ pub(in crate::shard) struct Overload {
     looked: Duration,
     /// The time that long rounds have taken since then.
     long: Duration,
+    /// The short rounds that must come before the driver is not busy any more.
+    busy: u32,
     /// Whether requests were left in the sockets, or refused, since then.
     too_many: bool,
     /// How many requests had ended then.
@@ -46,6 +53,8 @@ pub(in crate::shard) struct Overload {
     since: Option<Duration>,
     /// ... and until when they count as too many.
     until: Duration,
+    /// Until when an overload would be a relapse.
+    wary: Duration,
     /// How many requests may be under way; `None` while there is time left.
     limit: Option<usize>,
 }
@@ -53,7 +62,9 @@ pub(in crate::shard) struct Overload {
 impl Overload {
     /// A round of the driver took so long. `left` says whether it left requests in the sockets.
     pub(in crate::shard) fn worked(&mut self, time: Duration, left: bool) {
+        self.busy = self.busy.saturating_sub(1);
         if time >= LONG {
+            self.busy = CALM;
             self.long += time;
         }
         self.too_many |= left;
@@ -67,6 +78,16 @@ impl Overload {
         let admits = self.limit.is_none_or(|limit| under_way < limit);
         self.too_many |= !admits;
         admits
+    }
+
+    /// A request was refused for another reason: its client has too many under way.
+    pub(in crate::shard) fn refused(&mut self) {
+        self.too_many = true;
+    }
+
+    /// Whether a round was long lately.
+    pub(in crate::shard) fn is_busy(&self) -> bool {
+        self.busy > 0
     }
 
     /// Whether there is no time left.
@@ -83,7 +104,11 @@ impl Overload {
         }
         self.since = (now < self.until).then(|| self.since.unwrap_or(now));
         let limit = FEW.max((self.rate * SOON.as_secs_f64()) as usize);
-        self.limit = self.since.filter(|since| now >= *since + PATIENCE).map(|_| limit);
+        self.limit =
+            self.since.filter(|since| now >= *since + PATIENCE || now < self.wary).map(|_| limit);
+        if self.is_on() {
+            self.wary = now + RELAPSE;
+        }
         (self.looked, self.long, self.ended) = (now, Duration::ZERO, ended);
         self.too_many = false;
     }
@@ -154,6 +179,23 @@ mod tests {
             node.pass(250, ROUND / 2);
         }
         assert!(node.refused == refused && !node.overload.is_on());
+    }
+
+    #[test]
+    fn an_overload_that_soon_comes_back_is_refused_at_once() {
+        for (pause, refuses) in [(RELAPSE / 2, true), (RELAPSE * 2, false)] {
+            let mut node = Node::new(500);
+            let mut go_on = |time: Duration, requests, work| {
+                let end = node.now + time;
+                while node.now < end {
+                    node.pass(requests, work);
+                }
+                (node.overload.is_on(), node.overload.is_busy())
+            };
+            assert_eq!(go_on(PATIENCE * 2, 1_000, ROUND), (true, true));
+            assert_eq!(go_on(pause, 10, ROUND / 2), (false, false));
+            assert_eq!(go_on(PATIENCE / 5, 1_000, ROUND), (refuses, true));
+        }
     }
 
     #[test]

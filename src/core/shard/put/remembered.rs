@@ -3,7 +3,9 @@
 //! Invariant: their number and their bytes are bounded; the oldest are forgotten first. Not here: the search for attempts
 //! that are not remembered (`operations`).
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
+
+use foldhash::HashMap;
 
 use crate::causality::{Dead, Delta, Dot, Value};
 use crate::key::Key;

@@ -4,11 +4,12 @@
 //! Invariant: a file that waits for a sync stays open, so that its next handle is of the same file. Otherwise each append could
 //! leave an open file behind until that sync. Not here: what is read and written (`real`).
 
-use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 use crate::storage::{FileName, lacks_room};
 
@@ -34,7 +35,7 @@ struct OpenFile {
 
 impl Default for OpenFiles {
     fn default() -> Self {
-        OpenFiles { files: HashMap::new(), uses: 0, most: OPEN_MAX }
+        OpenFiles { files: HashMap::default(), uses: 0, most: OPEN_MAX }
     }
 }
 

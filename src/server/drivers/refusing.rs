@@ -1,0 +1,43 @@
+//! The requests that an overloaded driver has no time for: they are refused where they lie, many in one go.
+//!
+//! Invariant: a refused request has no effect, and gets one reply. Not here: when a shard is overloaded (`shard::core::overload`).
+
+use std::time::Duration;
+
+use super::connection::Role;
+use super::driver::Driver;
+use crate::server::measures::timings::{End, Kind};
+use crate::storage::Disk;
+use crate::wire;
+
+impl<D: Disk> Driver<D> {
+    /// Refuses the reads and writes at the front of a client's bytes, unless there is room for the first. Returns the other bytes.
+    pub(in crate::server) fn refuse_surplus<'a>(&mut self, at: usize, all: &'a [u8]) -> &'a [u8] {
+        let pressure = self.sockets.pressure();
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return all };
+        let is_read = !connection.closing && !connection.paused(pressure);
+        let is_client = matches!(connection.role, Role::Client(_));
+        if !(is_read && is_client && (self.shard.is_full(self.now) || connection.has_many())) {
+            return all;
+        }
+        let timings = self.around.drivers[usize::from(self.around.number)].timings();
+        let (mut bytes, mut reply) = (all, Vec::new());
+        while let Ok(Some(header)) = wire::peek(bytes)
+            && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
+            && matches!(header.kind, wire::Kind::Get | wire::Kind::Put)
+            && wire::is_intact(&header, frame)
+            && !connection.awaits(header.request)
+        {
+            reply.clear();
+            self.shard.turn_away(&header, &mut reply);
+            connection.push(&reply);
+            let kind = if header.kind == wire::Kind::Get { Kind::Get } else { Kind::Put };
+            timings.count_alone(kind, End::Refused, Duration::ZERO);
+            self.around.counters.client_frames.raise(1);
+            self.around.counters.frames_out.raise(1);
+            bytes = rest;
+        }
+        self.sockets.mark_dirty(at);
+        bytes
+    }
+}
