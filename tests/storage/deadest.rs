@@ -161,15 +161,14 @@ fn costs(size: usize, mut next: impl FnMut(u64, u64) -> (u64, Option<u64>)) -> (
         let (written, deleted) = if at < keys { (at, None) } else { next(at, keys) };
         set(&mut store, &key(written), vec![new(at + 1, size)]);
         deleted.into_iter().for_each(|number| set(&mut store, &key(number), Vec::new()));
-        while at % 16 == 0 {
+        let mut is_due = at % 16 == 0;
+        while is_due {
             (0..50).for_each(|_| drop(store.compact(Counters::default)));
             store.release();
             settle(&mut store);
             most = most.max(disk.used());
             make_ahead(&mut store);
-            if !store.is_compacting() {
-                break;
-            }
+            is_due = store.is_compacting();
         }
         loaded = if at < keys { store.written_bytes().0 } else { loaded };
         warm = if at < keys * 3 { store.written_bytes() } else { warm };

@@ -217,6 +217,14 @@ impl DotSet {
         self.closed <= other.closed && self.rows().all(within)
     }
 
+    /// Whether the other set has a dot that this one lacks although it has a later one of the same actor. An actor's writes
+    /// travel in their order, so that one is not under way: it was missed.
+    pub fn has_gap_in(&self, other: &DotSet) -> bool {
+        self.rows().any(|(actor, runs)| {
+            runs.base() < runs.highest() && other.contains(Dot::new(actor, runs.base() + 1))
+        })
+    }
+
     /// A 64-bit fingerprint of the set. Equal sets have equal fingerprints on every machine.
     pub fn fingerprint(&self) -> u64 {
         let mut bytes = Vec::with_capacity(128);

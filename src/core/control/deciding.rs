@@ -32,6 +32,9 @@ const RETRY_DOUBLED: u32 = 4;
 /// new nodes at once move only once.
 const GATHER: Duration = Duration::from_secs(1);
 const GATHER_MOST: Duration = Duration::from_secs(4);
+/// The least time between two rings while partitions move. Each ring costs every node several syncs, which its clients wait for,
+/// so the reports of this time share one.
+const STEPS_APART: Duration = Duration::from_millis(200);
 
 /// What a member remembers about rings, besides its register.
 #[derive(Debug, Default)]
@@ -51,12 +54,18 @@ impl Deciding {
     /// A ring is in force.
     pub(super) fn learnt(&mut self, core: &Core, ring: &Ring) {
         self.forget_reports(core, ring);
-        (self.attempts, self.next_attempt) = (0, core.me.now);
+        let moves = ring.partitions.iter().any(|it| it.change.is_some() || !it.former.is_empty());
+        let pause = if moves { STEPS_APART } else { Duration::ZERO };
+        (self.attempts, self.next_attempt) = (0, core.me.now + pause);
     }
 
-    /// Whether it is time for the next attempt.
-    pub(super) fn due(&self, now: Now) -> bool {
-        now >= self.next_attempt
+    /// Whether it is time for the next attempt. If not, the node will look again then.
+    pub(super) fn due(&self, core: &mut Core) -> bool {
+        let is_due = core.me.now >= self.next_attempt;
+        if !is_due {
+            core.next_look = core.next_look.min(self.next_attempt);
+        }
+        is_due
     }
 
     /// Forgets reports that this ring does not wait for. That a leaving member holds nothing for others is valid from

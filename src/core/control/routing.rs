@@ -124,7 +124,7 @@ impl Control {
         self.asking.see_to_asked(&mut self.core, &self.leading);
         self.closing.see_to_lives(&mut self.core, &self.leading);
         self.leading.see_who_leads(&mut self.core);
-        if self.deciding.due(self.core.me.now) && self.leading.drives(&self.core) {
+        if self.deciding.due(&mut self.core) && self.leading.drives(&self.core) {
             self.deciding.drive(&mut self.core, &mut self.leading, &mut self.asking, &self.closing);
         }
     }

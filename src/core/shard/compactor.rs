@@ -5,14 +5,17 @@
 
 use std::time::Duration;
 
+use rand::RngExt;
+
 use super::core::Core;
 use crate::rules::{Rule, holds};
 use crate::storage::{Compacted, Counters, Disk, Going, HintId};
 
 /// The pause between two steps, so that requests come in between.
 const PAUSE: Duration = Duration::from_millis(2);
-/// The least time between the beginnings of two passes, unless there is much to free: each looks at all keys.
-const PASS: Duration = Duration::from_secs(5);
+/// The least time between the beginnings of two passes, unless there is much to free: each looks at all keys. It is up
+/// to half as long again, by chance, because replicas have the same dead data and should not all be slow together.
+const PASS: Duration = Duration::from_secs(4);
 /// How soon to look again whether a segment is still read from.
 const RELEASE_AGAIN: Duration = Duration::from_millis(20);
 /// The pause when there is no room to move anything.
@@ -47,9 +50,9 @@ impl Compactor {
         if self.due(core).is_none_or(|due| due > now) {
             return None;
         }
-        let Core { store, config, counters, retired, .. } = core;
+        let Core { store, config, counters, retired, rng, .. } = core;
         if store.begins_pass() {
-            self.next_pass = now + PASS;
+            self.next_pass = now + PASS.mul_f64(rng.random_range(1.0..1.5));
         }
         let reached = || retired.as_ref().unwrap_or(counters).reached().collect();
         let wait = match store.compact(|| Counters { life: config.life, reached: reached() }) {

@@ -199,12 +199,15 @@ impl OldCopies {
     /// replica set does.
     pub(super) fn learn<D: Disk>(&mut self, core: &Core<D>, view: &View) -> Vec<Slot> {
         let mut known = std::mem::take(&mut self.slots);
-        let former = |slot: &Slot| view.ring.partition(*slot).former.contains(&view.me);
         let all = view.ring.partitions.iter().enumerate();
-        let lost = all.filter(|(_, partition)| partition.former.contains(&view.me));
+        let lost = all.clone().filter(|(_, partition)| partition.former.contains(&view.me));
         let lost = lost.flat_map(|(index, _)| view.ring.slots_of(index));
         let lost = lost.filter(|slot| core.mine(*slot) && !core.has_step(*slot));
-        let strays = core.store.occupied().filter(|slot| !view.takes(*slot) && !former(slot));
+        let foreign = all.filter(|(_, it)| !it.is_sent(view.me) && !it.former.contains(&view.me));
+        let strays = foreign.flat_map(|(index, partition)| {
+            let is_in = move |slot: &Slot| view.ring.partition_index(*slot) == index;
+            core.store.occupied_from(partition.first).take_while(is_in)
+        });
         for slot in lost.chain(strays) {
             self.add(view, slot);
             let going = self.slots.get_mut(&slot).zip(known.remove(&slot));

@@ -63,7 +63,7 @@ impl Scrub {
         let (first, after) = self.at.take().unzip();
         let first = first.unwrap_or(leading_slot(0));
         let (mut bytes, mut some) = (0, Vec::new());
-        'walk: for slot in core.store.occupied().skip_while(|slot| *slot < first) {
+        'walk: for slot in core.store.occupied_from(first) {
             for (at, entry) in core.store.walk(slot, after.as_ref().filter(|_| slot == first)) {
                 bytes += entry.values().iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
                 some.push((slot, at.1.clone(), entry));

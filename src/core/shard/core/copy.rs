@@ -113,14 +113,16 @@ impl<D: Disk> Core<D> {
         self.put_entry(slot, key, count, &[], &[], entry.map(|_, place| Body::Kept(place)));
     }
 
-    /// Drops the part of a key's residual context that the clock now covers.
-    pub(in crate::shard) fn strip(&mut self, slot: Slot, key: &Key) {
+    /// Drops the part of a key's residual context that the clock now covers. Returns whether there was one.
+    pub(in crate::shard) fn strip(&mut self, slot: Slot, key: &Key) -> bool {
         let before = self.copy_of(slot, key);
         let count = before.values().len();
         let mut entry = before.map(|_, place| Body::Kept(place));
-        if holds(Rule::StripResidual) && entry.strip(self.store.clock(slot)) {
+        let strips = holds(Rule::StripResidual) && entry.strip(self.store.clock(slot));
+        if strips {
             self.put_entry(slot, key, count, &[], &[], entry);
         }
+        strips
     }
 
     /// The first of these values: as many as are read and sent for one request.

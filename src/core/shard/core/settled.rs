@@ -46,9 +46,9 @@ impl Others {
 
     /// The same, with silent ones last.
     pub(in crate::shard) fn heard_first(mut self, silent: &Silent, now: Duration) -> Self {
-        if self.members().first().is_some_and(|first| silent.has(*first, now)) {
-            // The sort is stable, and false comes first.
-            self.members[..usize::from(self.up)].sort_by_key(|it| silent.has(*it, now));
+        if self.members().first().is_some_and(|first| silent.rank(*first, now) > 0) {
+            // The sort is stable.
+            self.members[..usize::from(self.up)].sort_by_key(|it| silent.rank(*it, now));
         }
         self
     }

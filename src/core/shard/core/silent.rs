@@ -1,7 +1,8 @@
-//! Members that owe this shard an answer for longer than usual: they are asked last.
+//! Members that owe this shard an answer for longer than usual, or that have missed writes: they are asked last.
 //!
 //! The members agree within seconds that a host is gone. A shard that waits for its answer notices within milliseconds, and
-//! need not wait for it again with every read. A node that only pauses, or has much to do, is left alone for as long.
+//! need not wait for it again with every read. A node that only pauses, or has much to do, is left alone for as long. One
+//! that catches up has much to do, too, and each of its old answers would cost a repair.
 //!
 //! Invariant: this is an order, and nothing else. A silent member is still asked where its answer is needed, and one
 //! message from it is enough to make it a replica like any other. Not here: which members are down (`control`), and
@@ -14,16 +15,23 @@ use crate::ring::MemberNumber;
 
 /// A member that was asked and sends nothing for so long is silent.
 const QUIET: Duration = Duration::from_millis(3);
+/// A member that has missed writes is spared for so long. Then a read shows whether it has caught up.
+const SPARED: Duration = Duration::from_millis(100);
 
-/// The members that were asked and have not been heard since. There are few. With each, the time from which it is silent.
+/// The members that are asked last. There are few.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Silent(Vec<(MemberNumber, Duration)>);
+pub(in crate::shard) struct Silent {
+    /// Those that were asked and have not been heard since, each with the time from which it is silent.
+    asked: Vec<(MemberNumber, Duration)>,
+    /// Those that have missed writes, each with the time until which it is spared.
+    behind: Vec<(MemberNumber, Duration)>,
+}
 
 impl Silent {
     /// This member was asked for something that it can answer at once.
     pub(in crate::shard) fn asked(&mut self, member: MemberNumber, now: Duration) {
-        if self.0.iter().all(|(other, _)| *other != member) {
-            self.0.push((member, now + QUIET));
+        if self.asked.iter().all(|(other, _)| *other != member) {
+            self.asked.push((member, now + QUIET));
         }
     }
 
@@ -31,23 +39,54 @@ impl Silent {
     pub(in crate::shard) fn waited_for(&mut self, members: &BTreeSet<MemberNumber>) {
         for member in members {
             self.heard(*member);
-            self.0.push((*member, Duration::ZERO));
+            self.asked.push((*member, Duration::ZERO));
         }
     }
 
     /// A message from this member arrived.
     pub(in crate::shard) fn heard(&mut self, member: MemberNumber) {
-        if let Some(place) = self.0.iter().position(|(other, _)| *other == member) {
-            self.0.swap_remove(place);
+        if let Some(place) = self.asked.iter().position(|(other, _)| *other == member) {
+            self.asked.swap_remove(place);
         }
     }
 
     /// Whether this member is silent.
     pub(in crate::shard) fn has(&self, member: MemberNumber, now: Duration) -> bool {
-        self.0.iter().any(|(other, from)| *other == member && *from <= now)
+        self.asked.iter().any(|(other, from)| *other == member && *from <= now)
     }
 
-    /// The members to be asked in their order, but silent ones last.
+    /// This member's answer showed that it has missed writes.
+    pub(in crate::shard) fn found_behind(&mut self, member: MemberNumber, now: Duration) {
+        self.behind.retain(|(other, until)| *other != member && now < *until);
+        self.behind.push((member, now + SPARED));
+    }
+
+    /// Members are asked in the order of this number, which is 0 for most. One that is behind comes before a silent one only
+    /// once a request has waited for that one in vain.
+    pub(in crate::shard) fn rank(&self, member: MemberNumber, now: Duration) -> u8 {
+        if self.behind.iter().any(|(other, until)| *other == member && now < *until) {
+            return 2 + u8::from(self.has(member, now));
+        }
+        match self.asked.iter().find(|(other, from)| *other == member && *from <= now) {
+            None => 0,
+            Some((_, Duration::ZERO)) => 3,
+            Some(_) => 1,
+        }
+    }
+
+    /// The replicas that a read asks, in their order as far as their rank is the same.
+    pub(in crate::shard) fn ranked<C: FromIterator<MemberNumber>>(
+        &self,
+        now: Duration,
+        members: impl Iterator<Item = MemberNumber>,
+    ) -> C {
+        let mut members = Vec::from_iter(members);
+        members.sort_by_key(|member| self.rank(*member, now));
+        members.into_iter().collect()
+    }
+
+    /// The members in their order, but silent ones last. Forwarded requests change their way no more often than that, because
+    /// they must not overtake each other.
     pub(in crate::shard) fn last<C: FromIterator<MemberNumber>>(
         &self,
         now: Duration,
@@ -78,5 +117,20 @@ mod tests {
         assert_eq!(order(&silent, QUIET * 9), [1, 3, 2].map(MemberNumber));
         silent.heard(second);
         assert_eq!(order(&silent, QUIET * 9), members);
+    }
+
+    #[test]
+    fn a_member_that_is_behind_is_spared_for_a_while_unless_the_other_one_is_late() {
+        let [behind, other] = [1, 2].map(MemberNumber);
+        let first =
+            |silent: &Silent, now| silent.ranked::<Vec<_>>(now, [behind, other].into_iter())[0];
+        let mut silent = Silent::default();
+        silent.found_behind(behind, QUIET);
+        silent.heard(behind);
+        assert_eq!([SPARED, SPARED + QUIET].map(|now| first(&silent, now)), [other, behind]);
+        silent.asked(other, QUIET);
+        assert_eq!(first(&silent, SPARED), other);
+        silent.waited_for(&BTreeSet::from([other]));
+        assert_eq!(first(&silent, SPARED), behind);
     }
 }

@@ -194,7 +194,7 @@ impl Gets {
         }
         let answering = readers(view.ring.partition(slot));
         let others = answering.iter().copied().filter(|owner| *owner != me);
-        let spare = core.silent.last(core.now.elapsed, others.filter(|owner| view.is_up(*owner)));
+        let spare = core.silent.ranked(core.now.elapsed, others.filter(|owner| view.is_up(*owner)));
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.patience_divisor;
         let late = core.pace.late(patience);
@@ -248,6 +248,9 @@ impl Gets {
             return self.waiting.restore(id, get);
         }
         let Fetched { recovering, clock, entry } = fetched;
+        if clock.has_gap_in(core.store.clock(get.slot())) {
+            core.silent.found_behind(from, core.now.elapsed);
+        }
         let recovering = recovering || !core.vouches(get.slot(), from, get.level, get.needed);
         get.answers.insert(from, Seen::of(&entry.clone().map(|_, _| ()), &clock));
         get.note(from, recovering);

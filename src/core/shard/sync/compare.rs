@@ -1,6 +1,6 @@
 //! Comparing copies with a peer: fingerprints of partitions, then of slots, then clocks.
 //!
-//! Invariant: a slot is copied only for dots that the peer had a round ago, and counts as caught up only with what the
+//! Invariant: a slot is copied only for dots that the peer had a round ago or that were skipped here, and counts as caught up only with what the
 //! peer had under the ring that it named.
 
 use std::collections::BTreeMap;
@@ -18,6 +18,9 @@ use crate::shard::core::reply::Head;
 use crate::shard::old::OldCopies;
 use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
+
+/// A node is behind if it lacks dots in this share of the slots that differ. Otherwise the peer is, and hurries itself.
+const BEHIND_SHARE: usize = 4;
 
 impl Sync {
     pub(in crate::shard) fn begin_round<D: Disk>(
@@ -130,16 +133,15 @@ impl Sync {
             }
         }
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
+        differ.retain(|slot| !self.queue.contains_key(slot));
         if differ.is_empty() {
             return;
         }
         // First those checked a round ago, then the others in turn.
         let again = |slot: &Slot| round.clocks_before.contains_key(slot);
         differ.sort_by_key(|slot| (!again(slot), Some(*slot) <= round.upto, *slot));
-        if differ.len() > core.config.clocks_max {
-            differ.truncate(core.config.clocks_max);
-            self.arm_soon(core);
-        }
+        round.is_partial = differ.len() > core.config.clocks_max;
+        differ.truncate(core.config.clocks_max);
         core.send(from, head, PeerMessage::ClocksWanted(ClocksWanted { slots: differ }));
     }
 
@@ -181,7 +183,7 @@ impl Sync {
         self.pull_more(core);
     }
 
-    /// The peer's clocks: copies the slots in which it had more a round ago than is here now.
+    /// The peer's clocks: copies the slots in which it had more a round ago than is here now, or that have a gap here.
     pub(in crate::shard) fn on_clocks<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -190,10 +192,9 @@ impl Sync {
         clocks: Clocks,
     ) {
         let class = head.slot.number();
-        let known = self.rounds.get(&(from, class)).map(|round| round.request);
-        if known != Some(head.request) {
-            return;
-        }
+        let round = self.rounds.get(&(from, class)).filter(|round| round.request == head.request);
+        let Some(is_partial) = round.map(|round| round.is_partial) else { return };
+        let (compared, mut behind) = (clocks.clocks.len(), 0);
         for (slot, clock) in clocks.clocks {
             if !core.mine(slot) {
                 continue;
@@ -205,10 +206,11 @@ impl Sync {
             let before = round.clocks_before.get(&slot);
             let had_more = before.is_some_and(|(_, before)| !before.is_within(own));
             let has_more = !clock.is_within(own);
+            behind += usize::from(has_more);
             // The own copy has all that the peer has now, or had then.
             let then = before.filter(|_| !had_more).map(|(epoch, _)| *epoch);
             let level = if has_more { then } else { Some(head.epoch) };
-            if had_more && !self.under_way.contains(&slot) {
+            if (had_more || own.has_gap_in(&clock)) && !self.under_way.contains(&slot) {
                 self.pull_from(slot, from);
             } else if has_more {
                 round.clocks_now.insert(slot, (head.epoch, clock));
@@ -216,6 +218,9 @@ impl Sync {
             if let Some(epoch) = level {
                 self.caught_up(core, slot, from, epoch);
             }
+        }
+        if is_partial && behind * BEHIND_SHARE >= compared {
+            self.arm_soon(core);
         }
         self.pull_more(core);
     }
@@ -269,6 +274,7 @@ pub(super) fn partition_fingerprints<D: Disk>(
     class: u16,
     classes: u16,
 ) -> BTreeMap<usize, u64> {
+    core.store.expect_fingerprints();
     let mut slots = core.store.slots().filter(|slot| slot.shard(classes) == class).peekable();
     let mut fingerprints = BTreeMap::new();
     while let Some(first) = slots.peek() {

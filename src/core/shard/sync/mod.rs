@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The node that asks copies; the peer copies in rounds of its own. A slot is copied only for dots that the peer had
-//! one round ago already, so that writes under way cause no traffic. (Goncalves et al., *DottedDB*, 2017, for clocks
+//! one round ago already, or that later ones have overtaken, so that writes under way cause no traffic. (Goncalves et al., *DottedDB*, 2017, for clocks
 //! instead of Merkle trees.)
 //!
 //! Invariant: at most one exchange per slot, a bounded number at a time, each given up when it makes no progress. An
@@ -47,6 +47,8 @@ pub(super) use page::{push, send_page};
 
 /// Rounds for ring steps between two ordinary ones.
 const SEAT_ROUNDS: u32 = 4;
+/// So many keys show whether it pays to strip more.
+const STRIPS_TRIED: usize = 256;
 
 /// What the shard remembers between rounds.
 #[derive(Debug, Default)]
@@ -87,6 +89,8 @@ struct Round {
     /// The peer's clocks in the round before, of slots in which it had more, and its epoch then.
     clocks_before: BTreeMap<Slot, (Epoch, DotSet)>,
     clocks_now: BTreeMap<Slot, (Epoch, DotSet)>,
+    /// Whether more slots differ than it takes.
+    is_partial: bool,
     /// The last slot whose clock was received: the next round goes on after it.
     upto: Option<Slot>,
     /// First slots of the partitions in which the peer lost synced data itself, by its last report.
@@ -218,7 +222,7 @@ impl Sync {
         self.arm_within(core, interval);
     }
 
-    /// More slots differ than one round takes, as after an outage. The next one begins soon, because a slot with gaps costs
+    /// This node is behind in more slots than one round takes, as after an outage. The next one begins soon, because a slot with gaps costs
     /// each of its requests the long way.
     fn arm_soon<D: Disk>(&mut self, core: &mut Core<D>) {
         self.arm_within(core, core.config.seat_interval);
@@ -233,16 +237,19 @@ impl Sync {
 
 impl Sync {
     /// Strips a few keys, going round all that have a residual context: a clock also grows by the
-    /// writes of other keys.
+    /// writes of other keys. It ends early where that is of little use, as in slots that have yet to catch up.
     pub(super) fn strip_some<D: Disk>(&mut self, core: &mut Core<D>) {
-        let some = core.counts.residues_from(
-            self.strip_from.unwrap_or(leading_slot(0)),
-            core.config.strips_per_round,
-        );
-        let next = some.last().and_then(|(slot, _)| Slot::new(slot.number() + 1));
-        self.strip_from = next;
-        for (slot, key) in some {
-            core.strip(slot, &key);
+        let mut left = core.config.strips_per_round;
+        while left > 0 {
+            let (from, wanted) =
+                (self.strip_from.unwrap_or(leading_slot(0)), left.min(STRIPS_TRIED));
+            let some = core.counts.residues_from(from, wanted);
+            self.strip_from = some.last().and_then(|(slot, _)| Slot::new(slot.number() + 1));
+            let stripped = some.iter().filter(|(slot, key)| core.strip(*slot, key)).count();
+            if stripped * 2 < wanted || self.strip_from.is_none() {
+                return;
+            }
+            left = left.saturating_sub(some.len());
         }
     }
 }

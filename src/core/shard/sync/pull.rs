@@ -15,6 +15,8 @@ use crate::wire::{Ask, PeerMessage};
 
 /// At most so many slots with small pages are copied in the place of one with full pages.
 const SMALL_FOR_FULL: u64 = 16;
+/// The same while the driver's rounds are long: pages come together, and requests wait until all of them are applied.
+const SMALL_WHEN_BUSY: usize = 4;
 
 impl Sync {
     /// A slot starts over: it must catch up like one that was never here.
@@ -79,7 +81,10 @@ impl Sync {
 
     /// Begins exchanges for queued slots, as many as may be under way.
     pub(in crate::shard) fn pull_more<D: Disk>(&mut self, core: &mut Core<D>) {
-        let at_once = self.at_once(core.config.asks_max, core.config.page_bytes);
+        let mut at_once = self.at_once(core.config.asks_max, core.config.page_bytes);
+        if core.overload.is_busy() {
+            at_once = at_once.min(core.config.asks_max * SMALL_WHEN_BUSY);
+        }
         while self.under_way.len() < at_once && !self.queue.is_empty() {
             let coming = self.under_way.len() as u64 * self.usual_page.unwrap_or(0);
             if !core.pace.may_pull(core.now.elapsed, coming) {

@@ -36,10 +36,26 @@ impl Fingerprints {
         self.stale[group].set(self.stale[group].get() | bit);
     }
 
+    /// The slots whose clocks have changed, in groups.
+    pub(in crate::storage) fn stale(
+        &self,
+    ) -> impl Iterator<Item = impl Iterator<Item = Slot> + Clone> {
+        let groups = self.stale.iter().map(Cell::get).enumerate().filter(|(_, bits)| *bits != 0);
+        groups.map(|(group, bits)| {
+            let without_lowest = |bits: &u64| Some(bits & (bits - 1)).filter(|rest| *rest != 0);
+            let lowest = move |bits: u64| (group * GROUP) as u16 + bits.trailing_zeros() as u16;
+            std::iter::successors(Some(bits), without_lowest).map(lowest).filter_map(Slot::new)
+        })
+    }
+
+    /// A slot's clock is empty again. All other changes make it grow.
+    pub(in crate::storage) fn emptied(&self, slot: Slot) {
+        self.known[usize::from(slot.number())].set(0);
+    }
+
     /// Whether a slot's clock is known not to be empty, without a look at it.
     pub(in crate::storage) fn shows_dots(&self, slot: Slot) -> bool {
-        let (group, bit) = place(slot);
-        self.stale[group].get() & bit == 0 && self.known[usize::from(slot.number())].get() != 0
+        self.known[usize::from(slot.number())].get() != 0
     }
 
     /// The fingerprint of a slot, which is computed if the clock has changed.

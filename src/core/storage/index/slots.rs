@@ -5,6 +5,7 @@
 //! key), the order in which replicas page through a slot. Not here: bytes of values, and which data are durable.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hint::black_box;
 
 use super::expiries::Expiries;
 use super::fingerprints::Fingerprints;
@@ -178,7 +179,7 @@ impl Index {
         }
         before.deletes.values().for_each(|one| self.worth.drop(one.recorded, one.bytes()));
         self.touched.remove(&slot);
-        self.fingerprints.changed(slot);
+        self.fingerprints.emptied(slot);
         self.key_count -= before.key_count;
         self.memory -= before.keys.needs() as u64;
         self.with_deletes.remove(&slot);
@@ -206,6 +207,16 @@ impl Index {
             clock if clock.is_empty() => 0,
             clock => clock.fingerprint(),
         })
+    }
+
+    /// Computes those of all clocks that have changed. The processor fetches the memory of several together.
+    pub(in crate::storage) fn expect_fingerprints(&self) {
+        for slots in self.fingerprints.stale() {
+            let clocks = slots.clone().map(|slot| self.clock(slot));
+            black_box(clocks.clone().map(|clock| clock.rows().len()).sum::<usize>());
+            black_box(clocks.flat_map(DotSet::rows).fold(0, |sum, (actor, _)| sum ^ actor.bits()));
+            black_box(slots.fold(0, |sum, slot| sum ^ self.clock_fingerprint(slot)));
+        }
     }
 
     pub(in crate::storage) fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<Place>> {
@@ -264,8 +275,12 @@ impl Index {
 
     /// The slots that have a clock or a key, ascending.
     pub(in crate::storage) fn occupied(&self) -> impl Iterator<Item = Slot> + '_ {
+        self.touched.iter().copied().filter(|slot| self.is_occupied(*slot))
+    }
+
+    pub(in crate::storage) fn is_occupied(&self, slot: Slot) -> bool {
         let held = |slot: &SlotIndex| !slot.clock.is_empty() || !slot.keys.is_empty();
-        self.touched.iter().copied().filter(move |slot| self.slot(*slot).is_some_and(held))
+        self.fingerprints.shows_dots(slot) || self.slot(slot).is_some_and(held)
     }
 
     pub(in crate::storage) fn deletes(&self, slot: Slot) -> impl Iterator<Item = (Dot, Key)> + '_ {

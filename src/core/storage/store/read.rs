@@ -23,6 +23,11 @@ impl<D: Disk> Store<D> {
         self.index.clock_fingerprint(slot)
     }
 
+    /// Computes the fingerprints of all clocks that have changed, which is faster than one by one.
+    pub fn expect_fingerprints(&self) {
+        self.index.expect_fingerprints();
+    }
+
     /// A key's entry.
     pub fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<Place>> {
         self.index.entry(slot, key)
@@ -45,6 +50,11 @@ impl<D: Disk> Store<D> {
     /// The slots that have a clock or a key, ascending.
     pub fn occupied(&self) -> Box<dyn Iterator<Item = Slot> + '_> {
         Box::new(self.index.occupied())
+    }
+
+    /// The same from a slot on.
+    pub fn occupied_from(&self, first: Slot) -> impl Iterator<Item = Slot> + '_ {
+        self.index.touched_from(first).filter(|slot| self.index.is_occupied(*slot))
     }
 
     /// The deletes of a slot that peers may not know: each one's dot and key, by dot.

@@ -54,8 +54,9 @@ impl<D: Disk> Store<D> {
         let written = self.staging.added - self.moved_bytes;
         let new = written - std::mem::replace(&mut self.written_at_step, written);
         let step = (u64::from(self.segment_bytes) / 1024).max(STEP_LEAST);
-        // Sixteen times as much when there are half as many again as there may be.
-        let over = self.index.worth().dead().saturating_sub(self.spare());
+        // Sixteen times as much when there are half as many again as there may be. One segment of them is no reason to hurry.
+        let over =
+            self.index.worth().dead().saturating_sub(self.spare().max(self.segment_bytes.into()));
         let much = (self.spare() / 2).max(u64::from(self.segment_bytes));
         let work = step * (1 + 15 * over.min(much) / much);
         let is_too_long = self.index.worth().dead() > self.index.worth().live();
