@@ -4,7 +4,8 @@
 #   tools/stress.sh [SECONDS] [ROUNDS]      5 3
 #
 # Three nodes, and a fourth that joins. Each round first measures how many requests the nodes can take, and then has an
-# open loop with half as many. Each line of the tables is the median of all rounds.
+# open loop with half as many. For the overload the client gets a processor of its own, because it would take more and more
+# time from the nodes. Each line of the tables is the median of all rounds.
 #
 # RINGDOVE   the binary of the nodes; an optimised one is built when it is unset
 # CLIENT     the binary that measures (the same)
@@ -22,6 +23,7 @@ PORTS=${PORTS:-7411 7412 7413 7414}
 source tools/peers.sh
 NAMES+=(dan)
 PIDS+=("")
+PROCESSORS=$(taskset -pc $$ | sed 's/.* //' | tr , '\n' | while IFS=- read -r from to; do seq "$from" "${to:-$from}"; done | paste -sd ,)
 RESULTS=$(mktemp)
 MEASURED=$(mktemp)
 trap 'end_peers; rm -f "$RESULTS" "$MEASURED"' EXIT
@@ -33,7 +35,7 @@ field() {
 
 # bench FLAGS ...: measures. Some requests may fail while a node stops, so only a missing result is an error.
 bench() {
-    "$CLIENT" --endpoint "$SEEDS" bench --keys 100000 --seconds "$LENGTH" -o json "$@" >"$MEASURED" \
+    taskset -c "${CLIENT_ON:-$PROCESSORS}" "$CLIENT" --endpoint "$SEEDS" bench --keys 100000 --seconds "$LENGTH" -o json "$@" >"$MEASURED" \
         2>"$HOME_DIR/bench.log" || [ -s "$MEASURED" ] || { cat "$HOME_DIR/bench.log" >&2; exit 1; }
 }
 
@@ -44,10 +46,22 @@ under() {
         "$((($(field failed) + $(field unknown)) * 1000000 / $(field due)))" | tee -a "$RESULTS" >&2
 }
 
-# over TIMES: so many times the capacity.
+# nodes_on PROCESSORS
+nodes_on() {
+    for peer in 0 1 2; do taskset -apc "$1" "${PIDS[$peer]}" >/dev/null; done
+}
+
+# over TIMES: 1 is a closed loop with as many requests under way as are of any use, and others are so many times its rate.
 over() {
-    bench --connections 64 --warm 1 --rate $((CAPACITY * $1))
-    echo "over-$1 $(($(field per_second | cut -d . -f 1) * 1000 / CAPACITY)) $(field p99_us reads) $(field p99_us writes)" \
+    local CLIENT_ON=${PROCESSORS##*,}
+    if [ "$1" = 1 ]; then
+        bench --connections 64 --warm 1 --in-flight 64
+        MOST=$(field per_second | cut -d . -f 1)
+        echo "most $MOST" | tee -a "$RESULTS" >&2
+    else
+        bench --connections 64 --warm 2 --rate $((MOST * $1))
+    fi
+    echo "over-$1 $(($(field per_second | cut -d . -f 1) * 1000 / MOST)) $(field p99_us reads) $(field p99_us writes)" \
         "$(($(field overloaded) * 1000000 / $(field due)))" \
         "$((($(field failed) + $(field unknown) - $(field overloaded)) * 1000000 / $(field due)))" | tee -a "$RESULTS" >&2
 }
@@ -76,6 +90,8 @@ caught_up() {
     return 1
 }
 
+has_copied() { grep '"node_copied":[1-9]' <(at "$1" status -o json); }
+
 round() {
     bench --connections 16 --warm 2
     CAPACITY=$(field per_second | cut -d . -f 1)
@@ -101,14 +117,16 @@ round() {
     all_see_each_other
 
     start_peer 3
-    under joining
+    eventually "the fourth node copies" has_copied 3
+    LENGTH=$((LENGTH * 2)) under joining
     at 0 status --wait 2m -o json >/dev/null
     at 0 apply --wait 2m leave dan -o json >/dev/null
     kill_peer 3
     rm -r "$HOME_DIR/dan"
 
-    over 2
-    over 4
+    nodes_on "${PROCESSORS%,*}"
+    for times in 1 2 4; do over $times; done
+    nodes_on "$PROCESSORS"
 }
 
 # medians CASE: the median of each column of a case.
@@ -125,23 +143,25 @@ all_see_each_other
 for _ in $(seq "$ROUNDS"); do round; done
 
 CAPACITY=$(medians capacity)
-echo "At half of the capacity, which is $((CAPACITY)) requests per second. Goal: each wait within twice that of the quiet nodes."
+echo "At half of the capacity, which is $((CAPACITY)) requests per second. Goal: p99 within twice that of the quiet nodes."
 echo
-echo '| nodes | reads: p50, p99 ms | writes: p50, p99 ms | beside quiet | failed |'
+echo '| nodes | reads: p50, p99 ms | writes: p50, p99 ms | beside quiet: p50, p99 | failed |'
 echo '|---|---|---|---|---|'
 for name in quiet stopped catching-up slow joining; do
     echo "$name $(medians quiet)$(medians $name)"
 done | awk '{
-    worst = 0
-    for (at = 2; at <= 5; at++) if ($(at + 5) / $at > worst) worst = $(at + 5) / $at
-    printf "| %s | %.2f, %.2f | %.2f, %.2f | %.1f x | %.3f %% |\n", $1, $7 / 1000, $8 / 1000, $9 / 1000, $10 / 1000, worst, $11 / 10000
+    for (at = 2; at <= 3; at++) {
+        reads = $(at + 5) / $at; writes = $(at + 7) / $(at + 2)
+        worst[at] = reads > writes ? reads : writes
+    }
+    printf "| %s | %.2f, %.2f | %.2f, %.2f | %.1f, %.1f | %.3f %% |\n", $1, $7 / 1000, $8 / 1000, $9 / 1000, $10 / 1000, worst[2], worst[3], $11 / 10000
 }'
 echo
-echo "With more than the capacity. Goal: as many answers as at the capacity, and quick ones."
+echo "With the client on a processor of its own, the nodes answer at most $(medians most)requests per second. Goal: as many answers as at the capacity, and quick ones."
 echo
 echo '| requests, of the capacity | answered | refused as overloaded | failed otherwise | reads: p99 ms | writes: p99 ms |'
 echo '|---|---|---|---|---|---|'
-for times in 2 4; do
+for times in 1 2 4; do
     echo "$times $(medians over-$times)"
 done | awk '{
     printf "| %d | %.2f | %.1f %% | %.1f %% | %.0f | %.0f |\n", $1, $2 / 1000, $5 / 10000, $6 / 10000, $3 / 1000, $4 / 1000
