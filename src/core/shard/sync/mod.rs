@@ -47,6 +47,10 @@ pub(super) use page::{push, send_page};
 
 /// Rounds for ring steps between two ordinary ones.
 const SEAT_ROUNDS: u32 = 4;
+/// After so many usual frames between two rounds, ring steps make way for clients: their rounds are ...
+const MANY_FRAMES: u64 = 2_000;
+/// ... so many times as far apart.
+const SEATS_SLOWER: u32 = 4;
 /// So many keys show whether it pays to strip more.
 const STRIPS_TRIED: usize = 256;
 
@@ -61,6 +65,9 @@ pub(super) struct Sync {
     last_seat_peer: Option<MemberNumber>,
     /// Rounds for ring steps since the last ordinary one.
     seat_rounds: u32,
+    /// The count of usual frames at the last round, and whether many had come since the one before.
+    frames: u64,
+    serves_many: bool,
     /// The ring that `shared` is made from.
     ring: Option<Arc<Ring>>,
     /// Indexes of the partitions of which this node and a peer both have a copy.
@@ -153,6 +160,8 @@ impl Sync {
     pub(super) fn begins<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) -> bool {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
+            let before = std::mem::replace(&mut self.frames, core.metrics.usual);
+            self.serves_many = self.frames - before >= MANY_FRAMES;
             self.next_round = None;
             self.arm(core, old);
         }
@@ -218,7 +227,11 @@ impl Sync {
     /// Sets when the next round begins, unless one begins sooner.
     fn arm<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) {
         let waits = core.view.as_ref().is_some_and(|view| !old.seat_peers(core, view).is_empty());
-        let interval = if waits { core.config.seat_interval } else { core.config.sync_interval };
+        let interval = match (waits, self.serves_many) {
+            (true, false) => core.config.seat_interval,
+            (true, true) => core.config.seat_interval * SEATS_SLOWER,
+            (false, _) => core.config.sync_interval,
+        };
         self.arm_within(core, interval);
     }
 
