@@ -74,6 +74,17 @@ fn an_older_segment_brings_nothing_back() {
 }
 
 #[test]
+fn the_last_hint_stays_in_an_older_segment() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let (slot, key) = named("k");
+    let hint = store.stage_hint(2, slot, &key, Delta::delete(dot(1), DotSet::EMPTY));
+    fill(&mut store);
+    churn(&mut store, 30..80);
+    assert!(open(&disk).0.hint(hint).is_some());
+}
+
+#[test]
 fn a_directory_of_format_3_opens() {
     let (disk, mut store) = cancelled();
     // If these bytes differ, this release writes another format.
@@ -196,5 +207,6 @@ fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
 #[test]
 fn records_of_deletes_do_not_pile_up_behind_keys_that_never_change() {
     let (space, written) = costs(100, |at, _| (at, Some(at - 100)));
-    assert!(space < 2.0 && written < 2.5, "{space} kept, {written} written");
+    // Twice the live data and three segments. The keys that never change are moved now and then, to let these records go.
+    assert!(space < 2.05 && written < 3.0, "{space} kept, {written} written");
 }

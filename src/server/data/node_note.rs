@@ -12,7 +12,7 @@ use crate::storage::LifeEnd;
 /// The names of the notes.
 pub(in crate::server) const NODE: &str = "node";
 pub(in crate::server) const CONTROL: &str = "control";
-/// Format 2 says that logs may begin with a checkpoint. Earlier releases would take them for damaged.
+/// Format 2 says that logs may begin with a checkpoint, and format 3 that any segment may be removed. Earlier releases would take them for damaged.
 pub(in crate::server) const FORMAT: u16 = 3;
 
 /// The directory's description of itself.

@@ -1,6 +1,6 @@
 //! Sockets and frames: the loop of each shard, and what it does with the bytes of clients and members.
 //!
-//! `redis` → `clients`; `clients`, `members`, `frames`, `posts`, `gather` and `outdated` → `driver` → `appending`, `sockets` →
+//! `redis` → `clients`; `clients`, `members`, `frames`, `posts`, `refusing`, `gather` and `outdated` → `driver` → `appending`, `sockets` →
 //! `connection` → `under_way`.
 
 pub(super) mod appending;

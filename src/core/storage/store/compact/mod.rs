@@ -188,7 +188,11 @@ impl<D: Disk> Store<D> {
                 put(&|scribe| scribe.mark(slot, mark));
             }
         }
-        put(&|scribe| scribe.hint_done(HintId(index.next_hint().0 - 1)));
+        // No ID may be used twice. While the last hint waits, its own record tells, and this one would remove it.
+        let last = HintId(index.next_hint().0 - 1);
+        if index.hint(last).is_none() {
+            put(&|scribe| scribe.hint_done(last));
+        }
         let (removed, made_after) = (self.segments.removed_with(going), self.staging.last_staged());
         Checkpoint { removed, made_after, counters, records }
     }
