@@ -8,12 +8,36 @@ use std::collections::BTreeSet;
 
 use ringdove::causality::Dot;
 use ringdove::ring::Slot;
-use ringdove::storage::{MemoryDisk, Options, Store, StoreError, salvage};
+use ringdove::storage::{Disk, MakeHandle, MemoryDisk, Options, Store, StoreError, salvage};
 
 use crate::checkers::Silent;
 use crate::cluster::Cluster;
 
 impl Cluster {
+    /// Whether a log opens although one of its live values is unreadable: a start does not read segments that have key files.
+    pub(crate) fn has_rotten_value(&self, node: usize) -> bool {
+        let options = Options { segment_bytes: self.mix.disks.segment_bytes, last_life: None };
+        let disks = self.nodes[node].disks.iter().filter(|_| self.counts.flips > 0);
+        disks.filter_map(|disk| Store::open(disk.copy(0), options).ok()).any(|(mut store, _)| {
+            let entries = store.occupied().flat_map(|slot| store.walk(slot, None));
+            let values = Vec::from_iter(entries.flat_map(|(_, entry)| entry.values().to_vec()));
+            values.into_iter().any(|(_, place)| store.read(place).is_err())
+        })
+    }
+
+    /// An operator removes a stopped node's key files, so that its next start finds the damage. Otherwise its repair could come
+    /// at any time, and never if no other node has the value.
+    pub(crate) fn expose_damage(&mut self, node: usize) {
+        self.trace.line(self.now, || {
+            format!("n{} has a rotten value; its key files are removed", node + 1)
+        });
+        for disk in &mut self.nodes[node].disks {
+            let keys = disk.contents().into_keys().filter(|name| name.ends_with(".keys")).collect();
+            disk.trim_handle(Vec::new(), keys).make().expect("the disk has no faults any more");
+        }
+        self.nodes[node].rotten = true;
+    }
+
     /// Replaces each damaged log by its intact part. Returns whether that worked for all.
     pub(crate) fn salvage(&mut self, node: usize) -> bool {
         let options = Options { segment_bytes: self.mix.disks.segment_bytes, last_life: None };

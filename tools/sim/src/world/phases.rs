@@ -121,6 +121,10 @@ impl World {
             if let Some(start) = start {
                 self.cluster.resume(node, start);
             }
+            if self.cluster.has_rotten_value(node) {
+                self.kill(node);
+                self.cluster.expose_damage(node);
+            }
             if self.cluster.mix.restart_all
                 || self.cluster.is_poisoned(node)
                 || self.cluster.nodes[node].rotten

@@ -46,7 +46,7 @@ impl World {
             Err(why) => return self.does_not_start(node, &why),
         };
         if std::mem::take(&mut self.cluster.nodes[node].rotten) {
-            // The logs open, so the flipped bit was in their last batches, and these are cut off.
+            // The logs open, so the flipped bit was in their last batches, and these are cut off; or a key file hides it.
             if !self.cluster.nodes[node].recovers() {
                 self.cluster.unnoticed_at(node);
             }
