@@ -176,7 +176,13 @@ fn golden_status() {
         bytes: 5_000_000,
         node: "a".to_owned(),
         node_hints: HintBooks { created: 9, delivered: 7, superseded: 2, pending: 0 },
-        node_log: LogBooks { bytes: 8 << 20, live: 5 << 20, free: 90 << 30, ..LogBooks::default() },
+        node_log: LogBooks {
+            bytes: 8 << 20,
+            live: 5 << 20,
+            written: 40 << 20,
+            moved: 12 << 20,
+            free: 90 << 30,
+        },
         node_disk_full_in_s: Some(12 * 24 * 3600),
         sentences: says(&[
             "Healthy: all replicas of all 80 partitions answer.",

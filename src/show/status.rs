@@ -22,6 +22,9 @@ pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String
         if status.node_log.bytes > 0 {
             say("disk", disk(status));
         }
+        if status.node_log.written > 0 {
+            say("written", written(status.node_log));
+        }
     }
     say("asked", asked(status));
     let rows = super::columns::folded(&rows, width);
@@ -89,6 +92,15 @@ fn disk(status: &Status) -> String {
         .map(|seconds| format!(", which lasts about {} at the present rate", lasting(seconds)));
     let lasts = lasts.unwrap_or_default();
     format!("a log of {}, {} of it live{free}{lasts}", size(bytes), size(live))
+}
+
+/// The write amplification of that log.
+fn written(LogBooks { written, moved, .. }: LogBooks) -> String {
+    let times = (written + moved) as f64 / written as f64;
+    format!(
+        "{} of new records since the start · {times:.1} times as much with compaction",
+        size(written)
+    )
 }
 
 /// `5 minutes`, `12 hours`, `30 days`.
