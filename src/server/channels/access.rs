@@ -135,7 +135,13 @@ impl Access {
 }
 
 /// Writes who asked for a ring change, and for which, into the log.
-pub(in crate::server) fn audit(access: &Access, from: Option<SocketAddr>, message: &Message) {
+///
+/// `from` may be a system call, so it is asked only then.
+pub(in crate::server) fn audit(
+    access: &Access,
+    from: impl FnOnce() -> Option<SocketAddr>,
+    message: &Message,
+) {
     let what = match message {
         Message::Question(Question::Change { changes, .. }) => {
             format!("[{}]", changes.iter().map(change).collect::<Vec<_>>().join(", "))
@@ -147,7 +153,7 @@ pub(in crate::server) fn audit(access: &Access, from: Option<SocketAddr>, messag
         Some(number) => format!("token {}", number_text(number)),
         None => "a client without a token".to_owned(),
     };
-    let from = from.map_or("this machine".to_owned(), |from| from.to_string());
+    let from = from().map_or("this machine".to_owned(), |from| from.to_string());
     log::info!(target: AUDIT, "{who} at {from} asks for a ring change: {what}");
 }
 

@@ -22,7 +22,7 @@ use crate::wire::{self, Answer, Failure, FailureCode, Frame, Message, WireError}
 impl<D: Disk> Driver<D> {
     /// A whole frame came in from a client.
     pub(in crate::server) fn client_frame(&mut self, at: usize, mut bytes: BytesMut) {
-        self.around.counters.client_frames.one();
+        self.around.counters.client_frames.raise(1);
         let len = bytes.len();
         // If only the body is invalid, the header can be read, and the client can be told which request failed.
         let request = wire::peek(&bytes).ok().flatten().map_or(0, |header| header.request);
@@ -55,7 +55,7 @@ impl<D: Disk> Driver<D> {
             return self.fail(origin, denied.into());
         }
         if let Some(client) = self.sockets.connections.get_mut(at) {
-            audit(&client.access, client.socket.peer_addr().ok(), &frame.message);
+            audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
         }
         match checked(frame) {
             // It was not usual.
@@ -141,7 +141,7 @@ impl<D: Disk> Driver<D> {
     /// An answer to a client's request is in its buffer.
     pub(in crate::server) fn answered(&mut self, at: usize) {
         self.sockets.weigh(at);
-        self.around.counters.frames_out.one();
+        self.around.counters.frames_out.raise(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
         self.report_quiet();

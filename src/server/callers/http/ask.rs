@@ -37,7 +37,7 @@ pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Op
         .access
         .check(&message, wall_ms())
         .map_err(|Denied(why)| Some(Problem::forbidden(why)))?;
-    audit(&context.access, context.from, &message);
+    audit(&context.access, || context.from, &message);
     let (kind, began) = (Kind::of(&message), Instant::now());
     let reply = Desk::ask(context, message).await;
     let end = reply.as_ref().map_or(End::Unknown, End::of);
