@@ -107,7 +107,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.core.store.expect(&tokens[..keys]);
-        places.into_iter().flatten().for_each(|place| self.core.store.expect_value(place));
+        self.core.store.expect_values(&places);
         end
     }
 

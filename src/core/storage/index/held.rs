@@ -55,6 +55,7 @@ impl Held {
     }
 
     /// The size of its values as stored.
+    #[inline]
     pub(in crate::storage) fn bytes(&self) -> u64 {
         match self {
             Held::One(_, place) => place.len.into(),
@@ -106,8 +107,15 @@ pub(in crate::storage) fn weigh(
     before: Option<&Held>,
     now: Option<&Held>,
 ) {
-    let kept = |other: Option<&Held>, place: Place| other.is_some_and(|held| held.has(place));
     let short = worth::short_head(key);
+    // The usual overwrite needs only one search for a segment.
+    if let (Some(Held::One(_, before)), Some(Held::One(_, now))) = (before, now)
+        && before != now
+    {
+        worth.add(short + worth::value(*now));
+        return worth.drop(before.segment, short + worth::value(*before));
+    }
+    let kept = |other: Option<&Held>, place: Place| other.is_some_and(|held| held.has(place));
     let head =
         |held: &Held| if matches!(held, Held::One(..)) { short } else { worth::head(key.len()) };
     if let Some(now) = now {

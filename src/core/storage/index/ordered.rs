@@ -19,6 +19,8 @@ use crate::ring::{Slot, Token};
 const WITHIN_SLOT: u32 = 50;
 /// The cells of a block.
 const BLOCK: usize = 8;
+/// Most keys lie at most so many cells behind their home.
+const NEAR: usize = 5;
 
 /// The token of a free cell. A key may have it, too.
 const FREE: Token = Token(u64::MAX);
@@ -156,6 +158,13 @@ impl<V> Ordered<V> {
         from
     }
 
+    /// The first cell that has no smaller token, if it is near the token's home; otherwise one before it. It takes no
+    /// branch on what it reads, so the processor never guesses wrong and waits for several look-ups together.
+    fn near(&self, token: Token) -> usize {
+        let home = self.home(token);
+        home + (home..home + NEAR).map(|at| usize::from(self.token(at) < token)).sum::<usize>()
+    }
+
     /// Reads the place of the block that a look-up of this token will need. The result means nothing.
     pub(in crate::storage) fn touch_place(&self, token: Token) -> u64 {
         self.blocks
@@ -163,19 +172,26 @@ impl<V> Ordered<V> {
             .map_or(0, |block| std::ptr::from_ref(&**block).addr() as u64)
     }
 
-    /// Reads from that block.
-    pub(in crate::storage) fn touch_block(&self, token: Token) -> u64 {
-        let at = self.home(token);
-        let cell = self.cell(at).map_or(0, |cell| cell.key.heap_bytes() as u64);
-        cell ^ self.token(at).0
+    /// Reads the tokens that it will compare.
+    pub(in crate::storage) fn touch_tokens(&self, token: Token) -> u64 {
+        let home = self.home(token);
+        self.token(home).0 ^ self.token(home + NEAR - 1).0
+    }
+
+    /// The key and the value that it will probably find.
+    pub(in crate::storage) fn likely(&self, token: Token) -> Option<(&PackedKey, &V)> {
+        self.cell(self.near(token)).map(|cell| (&cell.key, &cell.value))
     }
 
     /// The cell of a key.
     pub(in crate::storage) fn find(&self, token: Token, key: &[u8]) -> Spot {
+        let has = |at| self.token(at) == token && self.cell(at).is_some_and(|it| it.key.is(key));
+        let near = self.near(token);
+        if has(near) {
+            return Spot::Taken(near);
+        }
         let at = self.seek(token, key);
-        let same = self.token(at) == token
-            && self.cell(at).is_some_and(|cell| cell.key.order(key).is_eq());
-        if same { Spot::Taken(at) } else { Spot::Free(at) }
+        if has(at) { Spot::Taken(at) } else { Spot::Free(at) }
     }
 
     pub(in crate::storage) fn get(&self, token: Token, key: &[u8]) -> Option<&V> {

@@ -44,11 +44,21 @@ impl PackedKey {
     }
 
     /// The front that is left out, and the rest.
+    #[inline]
     fn parts(&self) -> (&'static [u8], &[u8]) {
         match self {
             PackedKey::Inline { len, bytes } => (&[], &bytes[..usize::from(*len)]),
             PackedKey::InDefault { len, bytes } => (DEFAULT_FRONT, &bytes[..usize::from(*len)]),
             PackedKey::Heap(bytes) => (&[], bytes),
+        }
+    }
+
+    /// Whether it is the key with these bytes.
+    #[inline]
+    pub(in crate::storage) fn is(&self, key: &[u8]) -> bool {
+        match self {
+            PackedKey::InDefault { .. } => key.strip_prefix(DEFAULT_FRONT) == Some(self.parts().1),
+            PackedKey::Inline { .. } | PackedKey::Heap(_) => key == self.parts().1,
         }
     }
 
@@ -69,6 +79,7 @@ impl PackedKey {
         }
     }
 
+    #[inline]
     pub(in crate::storage) fn len(&self) -> usize {
         let (front, rest) = self.parts();
         front.len() + rest.len()
@@ -109,6 +120,7 @@ mod tests {
             prop_assert_eq!(packed.len(), one.len());
             prop_assert_eq!(packed.order(&other), one.cmp(&other));
             prop_assert_eq!(packed.order(&one), Ordering::Equal);
+            prop_assert_eq!((packed.is(&one), packed.is(&other)), (true, one == other));
         }
     }
 }

@@ -226,16 +226,17 @@ impl Index {
     /// Reads memory that requests for these tokens will need. Each step needs what the one before it has read, so all tokens
     /// take a step together. The result means nothing.
     pub(in crate::storage) fn touch(&self, tokens: &[Token]) -> u64 {
-        let each = |read: fn(&SlotIndex, Token) -> u64| -> u64 {
-            let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
-            slots.fold(0, |sum, (slot, token)| sum ^ read(slot, token))
-        };
-        each(|slot, _| slot.bytes ^ slot.clock.rows().len() as u64 ^ slot.keys.memory() as u64)
-            ^ each(|slot, token| {
-                let clock = slot.clock.rows().next().map_or(0, |(_, runs)| runs.base());
-                clock ^ slot.keys.touch_place(token)
-            })
-            ^ each(|slot, token| slot.keys.touch_block(token))
+        let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
+        let heads = slots.clone().map(|(slot, _)| {
+            slot.bytes ^ slot.clock.rows().len() as u64 ^ slot.keys.memory() as u64
+        });
+        let lists = slots.clone().map(|(slot, token)| {
+            slot.clock.rows().fold(slot.keys.touch_place(token), |sum, (_, runs)| sum ^ runs.base())
+        });
+        let near = slots.clone().map(|(slot, token)| slot.keys.touch_tokens(token));
+        let cells = slots.filter_map(|(slot, token)| slot.keys.likely(token));
+        let cells = cells.map(|(key, held)| key.len() as u64 ^ held.bytes());
+        heads.chain(lists).chain(near).chain(cells).fold(0, |sum, read| sum ^ read)
     }
 
     /// So many records of this slot's keys come next.

@@ -30,11 +30,19 @@ impl<D: Disk> Store<D> {
         std::hint::black_box(self.index.touch(tokens));
     }
 
-    /// The same for a value that will be copied soon, if it is in memory.
-    pub fn expect_value(&self, place: Place) {
-        let bytes = self.staging.tail.bytes_at(place).unwrap_or_default();
-        let lines = bytes.iter().step_by(CACHE_LINE).take(LINES_AHEAD).chain(bytes.last());
-        std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
+    /// The same for values that will be copied soon, if they are in memory. All are found first, because the processor looks
+    /// only a few instructions ahead while it waits.
+    pub fn expect_values<const N: usize>(&self, places: &[Option<Place>; N]) {
+        let mut values: [&[u8]; N] = [&[]; N];
+        let found = places.iter().flatten().filter_map(|place| self.staging.tail.bytes_at(*place));
+        let count = values.iter_mut().zip(found).map(|(value, bytes)| *value = bytes).count();
+        let mut sum = 0;
+        for bytes in values[..count].iter().filter(|bytes| !bytes.is_empty()) {
+            for line in 0..LINES_AHEAD {
+                sum ^= bytes[(line * CACHE_LINE).min(bytes.len() - 1)];
+            }
+        }
+        std::hint::black_box(sum);
     }
 
     /// Finds a key. `None` if it has several values or a residual context, or if its slot was never written to.
