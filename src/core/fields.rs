@@ -138,11 +138,15 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
         // Most are small.
-        if let Some((&byte @ 0..0x80, rest)) = self.rest.split_first() {
-            self.rest = rest;
-            return Ok(byte.into());
-        }
-        self.long_varint()
+        let (value, rest) = match self.rest {
+            [only @ 0..0x80, rest @ ..] => (u64::from(*only), rest),
+            [low, high @ 1..0x80, rest @ ..] => {
+                (u64::from(*high) << 7 | u64::from(low & 0x7f), rest)
+            }
+            _ => return self.long_varint(),
+        };
+        self.rest = rest;
+        Ok(value)
     }
 
     fn long_varint(&mut self) -> Result<u64, Malformed> {

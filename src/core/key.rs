@@ -56,7 +56,11 @@ impl Key {
     }
 
     /// Whether these are the [`Key::as_bytes`] of some key.
+    #[inline]
     pub fn check_bytes(bytes: &[u8]) -> Result<(), KeyError> {
+        if let Some(1..=KEY_BYTES_MAX) = bytes.strip_prefix(DEFAULT_FRONT).map(<[u8]>::len) {
+            return Ok(());
+        }
         let Some((&len, rest)) = bytes.split_first() else { return Err(KeyError::Empty) };
         let Some((bucket, key)) = rest.split_at_checked(usize::from(len)) else {
             return Err(KeyError::Empty);

@@ -21,6 +21,7 @@ pub struct Bases<'a> {
 }
 
 /// The next actor of a set, and up to which counter all its dots are in it.
+#[inline(always)]
 fn row(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
     let actor = Actor::from_bits(reader.u64_le().ok()?);
     // One run, which begins at 1.
@@ -32,6 +33,7 @@ fn row(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
 
 impl<'a> Bases<'a> {
     /// Takes a set off the front of a reader. `None` if it has gaps or is malformed; the reader is then of no use.
+    #[inline(always)]
     pub fn read(reader: &mut Reader<'a>) -> Option<Self> {
         let whole = reader.rest();
         let closed = u32::try_from(reader.varint().ok()?).ok()?;
@@ -115,9 +117,11 @@ impl<'a> Bases<'a> {
     }
 }
 
+#[inline]
 fn put_row(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
-    out.put_u64_le(actor.bits());
-    out.extend_from_slice(&[1, 1]);
+    let mut front = [1; 10];
+    front[..8].copy_from_slice(&actor.bits().to_le_bytes());
+    out.extend_from_slice(&front);
     out.put_varint(last - 1);
 }
 
@@ -190,7 +194,13 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
         return Err(Malformed("a value of a later format"));
     }
     let (_operation, stamp) = (reader.u128_le()?, reader.u64_le()?);
-    let (_, ttl_ms) = lifetime::split(reader.text()?);
+    let writer = reader.run()?;
+    // Most names are ASCII and have no lifetime, and that is quicker to see than that they are UTF-8.
+    if writer.iter().all(|byte| (1..0x80).contains(byte)) {
+        return Ok(None);
+    }
+    let writer = str::from_utf8(writer).map_err(|_| Malformed("a name that is not UTF-8"))?;
+    let (_, ttl_ms) = lifetime::split(writer);
     Ok(ttl_ms.map(|ms| stamp.saturating_add(ms)))
 }
 

@@ -30,9 +30,7 @@ impl Token {
 
     /// The token of a key with these [`Key::as_bytes`].
     pub fn of_bytes(key: &[u8]) -> Self {
-        let mut hasher = SipHasher24::new_with_key(&HASH_KEY);
-        hasher.write(key);
-        Token(hasher.finish())
+        Token(SipHasher24::new_with_key(&HASH_KEY).hash(key))
     }
 
     /// The token of a key in a bucket, without a copy of both.
@@ -105,8 +103,10 @@ impl Slot {
     }
 
     /// Which of a node's `shards` (a power of two) holds it.
+    #[inline]
     pub fn shard(self, shards: u16) -> u16 {
-        self.0 % shards.max(1)
+        // Each frame asks several times, and a division takes long.
+        if shards.is_power_of_two() { self.0 & (shards - 1) } else { self.0 % shards.max(1) }
     }
 }
 

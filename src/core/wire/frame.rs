@@ -46,6 +46,7 @@ pub struct Header {
 
 impl Header {
     /// The header of a frame to be sealed by [`seal`], which fills in length and checksum.
+    #[inline]
     pub fn new(kind: Kind) -> Self {
         Header {
             length: 0,
@@ -60,10 +61,12 @@ impl Header {
     }
 
     /// The length of the whole frame.
+    #[inline]
     pub fn frame_bytes(&self) -> usize {
         HEADER_BYTES + self.length as usize
     }
 
+    #[inline]
     fn bytes(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..4].copy_from_slice(&self.length.to_le_bytes());
@@ -76,6 +79,7 @@ impl Header {
         bytes
     }
 
+    #[inline(always)]
     fn take(bytes: &[u8; HEADER_BYTES]) -> Result<Self, WireError> {
         // A length that passes the limit is reported first: these bytes are most likely no header at all.
         let length = u32::from_le_bytes(array(bytes, 0));
@@ -110,6 +114,7 @@ fn array<const N: usize>(bytes: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
 
 impl Kind {
     /// The flags that its frames may carry.
+    #[inline]
     fn flags(self) -> u8 {
         match self {
             Kind::Put | Kind::Get => FLAG_FORWARDED,
@@ -121,6 +126,7 @@ impl Kind {
 
 /// The header at the front of `bytes`, once all of it is there. The body need not be, and is not checked: use this to
 /// route a frame, not to trust it.
+#[inline(always)]
 pub fn peek(bytes: &[u8]) -> Result<Option<Header>, WireError> {
     match bytes.first_chunk::<HEADER_BYTES>() {
         Some(header) => Header::take(header).map(Some),
@@ -132,16 +138,19 @@ pub fn peek(bytes: &[u8]) -> Result<Option<Header>, WireError> {
 ///
 /// # Panics
 /// If it is not one that [`seal`] wrote.
+#[inline]
 pub fn slot_of(frame: &[u8]) -> Slot {
     Slot::new(u16::from_le_bytes([frame[10], frame[11]])).expect("a header names a slot")
 }
 
 /// Whether a frame that [`seal`] wrote says that a request had no effect.
+#[inline]
 pub fn is_failure(frame: &[u8]) -> bool {
     frame[8] == Kind::Failure.number()
 }
 
 /// Whether the checksum of a whole frame is right.
+#[inline]
 pub fn is_intact(header: &Header, frame: &[u8]) -> bool {
     frame.len() == header.frame_bytes() && crc32c::crc32c(&frame[CHECKED_FROM..]) == header.checksum
 }

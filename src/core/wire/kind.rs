@@ -47,10 +47,17 @@ macro_rules! kinds {
             pub const ALL: &[Kind] = &[$(Kind::$name,)*];
 
             /// The kind of this number.
+            #[inline]
             pub fn from_number(number: u8) -> Result<Self, WireError> {
-                match number {
-                    $($number => Ok(Kind::$name),)*
-                    unknown => Err(WireError::UnknownKind(unknown)),
+                // A `match` becomes a jump that the processor often guesses wrong.
+                static KINDS: [Option<Kind>; 256] = {
+                    let mut kinds = [None; 256];
+                    $(kinds[$number] = Some(Kind::$name);)*
+                    kinds
+                };
+                match KINDS[usize::from(number)] {
+                    Some(kind) => Ok(kind),
+                    None => Err(WireError::UnknownKind(number)),
                 }
             }
 

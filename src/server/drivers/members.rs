@@ -125,7 +125,7 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         match connection.queue(&frame) {
             Ok(bytes) => {
-                self.around.counters.frames_out.one();
+                self.around.counters.frames_out.raise(1);
                 if frame.message.is_sync() {
                     self.around.counters.sync_bytes_out.add(bytes);
                 }
@@ -145,7 +145,7 @@ impl<D: Disk> Driver<D> {
         member: MemberNumber,
         mut frame: BytesMut,
     ) {
-        self.around.counters.lane_frames.one();
+        self.around.counters.lane_frames.raise(1);
         if !self.passes(at, member, Way::From) {
             return self.around.counters.frames_lost.one();
         }

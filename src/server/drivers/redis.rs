@@ -131,7 +131,7 @@ impl<D: Disk> Driver<D> {
             }
             let mut requests = Vec::new();
             redis.session.command(arguments, now_ms, &mut requests, out);
-            self.around.counters.client_frames.one();
+            self.around.counters.client_frames.raise(1);
             self.asked.extend(requests.into_iter().map(|request| (id, request)));
             self.replied(at);
             self.ask_for_redis();
@@ -197,7 +197,7 @@ impl<D: Disk> Driver<D> {
     /// Has replies written, and the connection read again or closed when it is time for that.
     pub(in crate::server) fn replied(&mut self, at: usize) {
         self.sockets.weigh(at);
-        self.around.counters.frames_out.one();
+        self.around.counters.frames_out.raise(1);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let ends = connection.as_redis().is_some_and(|(redis, _)| redis.session.is_closing());
         if ends && !connection.closing {

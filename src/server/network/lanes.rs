@@ -67,15 +67,19 @@ impl Lanes {
 
     /// The connection for this member and slot.
     pub(in crate::server) fn to(&self, member: MemberNumber, slot: Slot) -> Option<usize> {
-        let count = self.peers.get(&member)?.count;
-        self.open(member, slot.number() % count)
+        let peer = self.peers.get(&member)?;
+        peer.open[self.place(slot.shard(peer.count))]
     }
 
     /// The connection of this member's lane.
     pub(in crate::server) fn open(&self, member: MemberNumber, lane: u16) -> Option<usize> {
-        let peer = self.peers.get(&member)?;
-        assert_eq!(lane % self.shards, self.shard, "the lane is one of this shard's");
-        peer.open[usize::from(lane / self.shards)]
+        self.peers.get(&member)?.open[self.place(lane)]
+    }
+
+    /// The place of a lane among this shard's lanes to one member. The number of shards is a power of two.
+    fn place(&self, lane: u16) -> usize {
+        assert_eq!(lane & (self.shards - 1), self.shard, "the lane is one of this shard's");
+        usize::from(lane >> self.shards.trailing_zeros())
     }
 
     /// Whether all lanes from this shard to a member are open.

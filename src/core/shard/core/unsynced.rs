@@ -28,6 +28,8 @@ const UNSYNCED: &str = "this node's disk refuses writes, so the node cannot conf
 pub(in crate::shard) struct Unsynced {
     waiting: VecDeque<(Batch, Vec<Due>)>,
     count: usize,
+    /// How many waited for the last batch that had any. The next list begins so long, and need not grow step by step.
+    usual: usize,
     /// The last batch that acknowledgements may go by although it is only written.
     appended: Batch,
     /// The batch of the latest staged data.
@@ -52,6 +54,9 @@ impl Unsynced {
     fn take(&mut self, upto: Batch, ripe: impl Fn(Due) -> bool) -> Vec<Due> {
         let mut taken = Vec::new();
         for (_, dues) in self.waiting.iter_mut().take_while(|(batch, _)| *batch <= upto) {
+            if !dues.is_empty() {
+                self.usual = dues.len();
+            }
             if taken.is_empty() && dues.iter().all(|due| ripe(*due)) {
                 taken = std::mem::take(dues);
             } else {
@@ -85,7 +90,11 @@ impl<D: Disk> Core<D> {
         let waiting = &mut self.unsynced.waiting;
         match waiting.back_mut() {
             Some((last, dues)) if *last == batch => dues.push(due),
-            _ => waiting.push_back((batch, vec![due])),
+            _ => {
+                let mut dues = Vec::with_capacity(self.unsynced.usual);
+                dues.push(due);
+                waiting.push_back((batch, dues));
+            }
         }
         self.unsynced.count += 1;
     }

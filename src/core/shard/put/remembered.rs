@@ -26,20 +26,20 @@ pub(in crate::shard) struct Operations {
     bytes: u64,
 }
 
-/// The writes of one operation.
+/// The writes of one operation. Rare parts are boxed, so that thousands of these fit into the processor's cache.
 #[derive(Debug)]
 struct Written {
     operation: u128,
     bytes: u64,
     first: First,
     /// The second write of an overwrite whose first did not cover everything.
-    second: Option<Delta<Value>>,
+    second: Option<Box<Delta<Value>>>,
 }
 
 /// The first write of an operation.
 #[derive(Debug)]
 enum First {
-    Delta(Key, Delta<Value>),
+    Delta(Box<(Key, Delta<Value>)>),
     /// The frame in which it was sent to the other replicas.
     Frame(Vec<u8>),
 }
@@ -47,7 +47,7 @@ enum First {
 impl First {
     fn delta(&self, dead: &Dead) -> (Key, Delta<Value>) {
         match self {
-            First::Delta(key, delta) => (key.clone(), delta.clone()),
+            First::Delta(both) => (**both).clone(),
             First::Frame(frame) => stored(frame, dead),
         }
     }
@@ -81,7 +81,7 @@ impl Operations {
         let values = delta.values.iter().map(|(_, value)| value.bytes.len());
         let bytes = (key.as_bytes().len() + values.sum::<usize>()) as u64;
         if operation != 0 && bytes <= room.1 && !self.knows(operation) {
-            let first = First::Delta(key.clone(), delta.clone());
+            let first = First::Delta(Box::new((key.clone(), delta.clone())));
             self.push(Written { operation, bytes, first, second: None }, room);
         }
     }
@@ -137,7 +137,7 @@ impl Operations {
         let Some(place) = self.places.get(&operation) else { return };
         let written = &mut self.recent[(place - self.forgotten) as usize];
         if written.first.delta(dead).1.dots().any(|dot| dot == first) {
-            written.second = Some(second.clone());
+            written.second = Some(Box::new(second.clone()));
         }
     }
 
@@ -149,7 +149,7 @@ impl Operations {
     ) -> Vec<(Key, Delta<Value>)> {
         let deltas = self.recent.iter().flat_map(|written| {
             let (key, first) = written.first.delta(dead);
-            let second = written.second.clone().map(|second| (key.clone(), second));
+            let second = written.second.clone().map(|second| (key.clone(), *second));
             [Some((key, first)), second].into_iter().flatten()
         });
         deltas.filter(|(key, _)| slots.contains(&Token::of(key).slot())).collect()
@@ -163,7 +163,7 @@ impl Operations {
         if key != put.key {
             return Found::Nothing;
         }
-        let delta = written.second.clone().unwrap_or(first);
+        let delta = written.second.as_deref().cloned().unwrap_or(first);
         let same = delta.values.first().map(|(_, value)| &value.bytes) == put.value.as_ref();
         if same { Found::Attempt(delta) } else { Found::Another }
     }

@@ -100,6 +100,7 @@ pub enum Usual<'a> {
 
 impl Kind {
     /// Whether a message of this kind can be usual.
+    #[inline]
     pub fn may_be_usual(self) -> bool {
         let of_keys = matches!(self, Kind::Put | Kind::Get | Kind::Store | Kind::Fetch);
         of_keys || matches!(self, Kind::Stored | Kind::Fetched)
@@ -108,6 +109,7 @@ impl Kind {
 
 impl<'a> Usual<'a> {
     /// The message of a frame whose checksum was right. `None` if it is not usual, or malformed.
+    #[inline(always)]
     pub fn read(kind: Kind, body: &'a [u8]) -> Option<Self> {
         let reader = Reader::new(body);
         match kind {
@@ -122,11 +124,13 @@ impl<'a> Usual<'a> {
     }
 
     /// The token of its key, if it names one.
+    #[inline]
     pub fn token(&self) -> Option<Token> {
         self.key().map(Token::of_bytes)
     }
 
     /// Its key, if it names one: as in [`Key::as_bytes`].
+    #[inline]
     pub fn key(&self) -> Option<&'a [u8]> {
         match self {
             Usual::Put(UsualPut { key, .. })
@@ -138,6 +142,7 @@ impl<'a> Usual<'a> {
     }
 }
 
+#[inline]
 fn level(reader: &mut Reader<'_>) -> Option<Level> {
     match (reader.byte().ok()?, reader.byte().ok()?) {
         (0, 0) => Some(Level::One),
@@ -148,10 +153,12 @@ fn level(reader: &mut Reader<'_>) -> Option<Level> {
     }
 }
 
+#[inline]
 fn key(bytes: &[u8]) -> Option<&[u8]> {
     Key::check_bytes(bytes).is_ok().then_some(bytes)
 }
 
+#[inline]
 fn dot(reader: &mut Reader<'_>) -> Option<Dot> {
     let dot = || Ok::<_, Malformed>((reader.u64_le()?, reader.u64_le()?));
     let (actor, counter) = { dot }().ok()?;
@@ -159,6 +166,7 @@ fn dot(reader: &mut Reader<'_>) -> Option<Dot> {
 }
 
 impl<'a> UsualPut<'a> {
+    #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let level = level(&mut reader)?;
         let options = reader.byte().ok()?;
@@ -180,6 +188,7 @@ impl<'a> UsualPut<'a> {
 }
 
 impl<'a> UsualGet<'a> {
+    #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let level = level(&mut reader)?;
         let timeout_ms = reader.u32_le().ok()?;
@@ -190,6 +199,7 @@ impl<'a> UsualGet<'a> {
 }
 
 impl<'a> UsualStore<'a> {
+    #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         // The reason: a client writes.
         if reader.byte().ok()? != 0 {
@@ -216,6 +226,7 @@ impl<'a> UsualStore<'a> {
 }
 
 impl<'a> UsualFetch<'a> {
+    #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let key = key(reader.run().ok()?)?;
         let have = match reader.byte().ok()? {
@@ -237,6 +248,7 @@ impl<'a> UsualFetch<'a> {
 }
 
 impl<'a> UsualFetched<'a> {
+    #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         // Whether the replica is catching up.
         if reader.byte().ok()? != 0 {
