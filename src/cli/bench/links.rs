@@ -224,6 +224,7 @@ impl Links {
             if link.tries.is_multiple_of(node.addrs.len()) { AGAIN } else { Duration::ZERO };
         link.dials = now + pause;
         link.why = why.to_owned();
+        self.quickest.lost(link.node, now);
         for (asked, sent) in link.connection.close(now) {
             if let Asked::Request(request) = asked {
                 let outcome = Outcome::Broken(format!("{}: {why}", node.name));

@@ -4,6 +4,9 @@
 //! pauses, is slow or refuses requests gets few of them, and a node that is as quick as the others gets as many. Now and
 //! then a request goes to the next node in turn, because only an answer can show that a node has become quicker.
 //!
+//! The usual wait counts twice, because a node that is slower than the others, as while it catches up, has far longer waits now
+//! and then. A node that was unreachable begins as a slow one, and gets its part within two seconds if it is not.
+//!
 //! The usual wait is a mean over time, not over answers: a node that stands still for a while gives few answers then, and a
 //! request that comes at that moment waits all the same. It changes slowly, because an estimate that one long wait changes
 //! much would send nearly all requests to one node after another.
@@ -17,6 +20,8 @@ use std::time::{Duration, Instant};
 const PROBE: usize = 128;
 /// The mean is over about so long.
 const AVERAGE: Duration = Duration::from_millis(500);
+/// One answer stands for at most so long: a node that was not asked has not stood still.
+const ALONE: Duration = Duration::from_millis(100);
 /// A refusal comes quickly, but it is no answer: it counts as one that took so long.
 const REFUSED: Duration = Duration::from_millis(100);
 
@@ -52,7 +57,7 @@ impl Quickest {
         let node = &mut self.nodes[node];
         node.under_way -= 1;
         let part = node.answered.map_or(1.0, |last| {
-            let alone = now.saturating_duration_since(last).as_secs_f64();
+            let alone = now.saturating_duration_since(last).min(ALONE).as_secs_f64();
             alone / (alone + AVERAGE.as_secs_f64())
         });
         node.usual += (after.as_secs_f64() - node.usual) * part;
@@ -62,6 +67,12 @@ impl Quickest {
     /// A node refused a request, or it was lost there.
     pub(super) fn failed(&mut self, node: usize, now: Instant) {
         self.answered(node, REFUSED, now);
+    }
+
+    /// A connection to a node broke, or could not be opened.
+    pub(super) fn lost(&mut self, node: usize, now: Instant) {
+        let node = &mut self.nodes[node];
+        (node.usual, node.answered) = (node.usual.max(REFUSED.as_secs_f64()), Some(now));
     }
 
     /// The node, of those with something that fits, that will probably answer first. Equal ones take turns.
@@ -79,7 +90,7 @@ impl Quickest {
         }
         let wait = |node: usize| {
             let Node { under_way, usual, .. } = self.nodes[node];
-            (under_way + 1) as f64 * usual
+            (under_way + 1) as f64 * usual * usual
         };
         let first = fitting.min_by(|(one, _), (other, _)| wait(*one).total_cmp(&wait(*other)));
         first.map(|(_, found)| found)
@@ -146,6 +157,20 @@ mod tests {
         send(&mut quickest, 20_000, |now| now + MS * 2);
         let again = send(&mut quickest, 10_000, |now| now + MS * 2);
         assert!(again[1] > 2_500, "{again:?}");
+    }
+
+    #[test]
+    fn a_node_that_was_unreachable_gets_its_part_bit_by_bit_and_only_if_it_is_quick() {
+        for (wait, least, most) in [(2, 2_500, 3_700), (6, 0, 500)] {
+            let mut quickest = three();
+            send(&mut quickest, 1_000, |now| now + MS * 2);
+            quickest.lost(1, quickest.nodes[0].answered.expect("it answered"));
+            let parts = [10_000, 30_000, 10_000].map(|count| {
+                let got = send(&mut quickest, count, |now| now + MS * wait);
+                got[1]
+            });
+            assert!(parts[0] < 100 && (least..most).contains(&parts[2]), "{wait} ms: {parts:?}");
+        }
     }
 
     #[test]
