@@ -16,6 +16,7 @@ use super::core::{Core, PULL, Phase, READY, change};
 use super::event::{Effect, Now};
 use super::leading::Leading;
 use super::register::{Output, quorum};
+use super::tempo::Tempo;
 use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
     plan_around,
@@ -32,9 +33,6 @@ const RETRY_DOUBLED: u32 = 4;
 /// new nodes at once move only once.
 const GATHER: Duration = Duration::from_secs(1);
 const GATHER_MOST: Duration = Duration::from_secs(4);
-/// The least time between two rings while partitions move. Each ring costs every node several syncs, which its clients wait for,
-/// so the reports of this time share one.
-const STEPS_APART: Duration = Duration::from_millis(200);
 
 /// What a member remembers about rings, besides its register.
 #[derive(Debug, Default)]
@@ -42,6 +40,7 @@ pub(super) struct Deciding {
     next_attempt: Now,
     /// Attempts since the ring last changed, or there was nothing to change.
     attempts: u32,
+    pub(super) tempo: Tempo,
     next_pull: Now,
     next_told: Now,
     /// What members have reported about changing partitions.
@@ -55,7 +54,8 @@ impl Deciding {
     pub(super) fn learnt(&mut self, core: &Core, ring: &Ring) {
         self.forget_reports(core, ring);
         let moves = ring.partitions.iter().any(|it| it.change.is_some() || !it.former.is_empty());
-        let pause = if moves { STEPS_APART } else { Duration::ZERO };
+        let pause = self.tempo.pause(core.me.now);
+        let pause = if moves { pause } else { Duration::ZERO };
         (self.attempts, self.next_attempt) = (0, core.me.now + pause);
     }
 

@@ -56,6 +56,7 @@ mod since;
 mod state;
 mod status;
 mod succession;
+mod tempo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -212,6 +213,11 @@ impl Control {
     /// After how long this node's disk will be full at the present rate, if that is known, for the next answers.
     pub fn set_disk_full_in(&mut self, time: Option<Duration>) {
         self.core.disk_full_in = time;
+    }
+
+    /// How many frames of requests this node's shards have handled since the start. Rebalancing makes way for many.
+    pub fn set_request_frames(&mut self, frames: u64) {
+        self.deciding.tempo.frames = frames;
     }
 
     /// The secrets that protect this node from now on.

@@ -16,7 +16,7 @@ use crate::wire::{
 };
 
 /// The error for a request that would have to wait for too long.
-const BUSY: &str = "this node is overloaded and could not answer soon; nothing was done; try again later, or try another node";
+const BUSY: &str = "this node is overloaded; nothing was done; try later, or another node";
 /// The error when a forwarded request reaches no replica.
 const NOT_MINE: &str = "this node has no replica of the key any more, because data is \
                                    rebalancing; nothing was done; try again";
@@ -90,15 +90,19 @@ impl<D: Disk> Shard<D> {
 
     /// Appends the frame that refuses a client's request because of that. A node without time must spend little on it.
     pub fn turn_away(&mut self, asked: &Header, out: &mut Vec<u8>) {
-        static FAILURE: LazyLock<Failure> =
-            LazyLock::new(|| Failure::new(FailureCode::Overloaded, BUSY));
+        static BODY: LazyLock<Vec<u8>> = LazyLock::new(|| {
+            let mut body = Vec::new();
+            Failure::new(FailureCode::Overloaded, BUSY).put(&mut body);
+            body
+        });
         self.core.metrics.overloads += 1;
         self.core.metrics.failures += 1;
         self.core.overload.refused();
         let (request, token, epoch) = (asked.request, asked.token, self.core.epoch());
         let header =
             Header { slot: token.slot(), epoch, request, token, ..Header::new(Kind::Failure) };
-        wire::seal(header, out, |out| FAILURE.put(out)).expect("a few words fit into a frame");
+        wire::seal(header, out, |out| out.extend_from_slice(&BODY))
+            .expect("a few words fit into a frame");
     }
 
     /// The driver has worked for so long since it last waited for anything. `left` says whether it left requests in its

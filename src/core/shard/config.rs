@@ -67,7 +67,7 @@ pub struct ShardConfig {
     /// The same while a ring step waits for this node to copy or drop data: such rounds go to the members that it waits
     /// for.
     pub seat_interval: Duration,
-    /// Clocks of slots compared in a round with one peer.
+    /// Clocks of slots compared in a round with one peer. Requests wait meanwhile, about two microseconds for each.
     pub clocks_max: usize,
     /// Deletes kept in the log for replicas that may not have heard of them. Beyond that the oldest slots are trimmed:
     /// a replica that lacks one of their deletes is sent a full list.
@@ -131,7 +131,7 @@ impl Default for ShardConfig {
             row_retry: Duration::from_millis(100),
             sync_interval: Duration::from_secs(1),
             seat_interval: Duration::from_millis(200),
-            clocks_max: 4_096,
+            clocks_max: 1_024,
             delete_log_max: 1 << 18,
             asks_max: 8,
             ask_timeout: Duration::from_secs(5),

@@ -167,7 +167,7 @@ impl<D: Disk> Shard<D> {
     pub fn next_deadline(&self) -> Option<Duration> {
         let view = self.core.view.as_ref()?;
         let hints = self.hints.next_retry(view, self.core.now.elapsed);
-        let pull = self.sync.waits_for_pace().then(|| self.core.pace.due());
+        let pull = self.sync.next_pull(&self.core);
         let (round, look) = (self.sync.next_round(self.old.goes()), self.listing.due());
         let wake = self.next_wake().map(|(wake, _)| wake);
         let compaction = self.compactor.due(&self.core);
@@ -211,6 +211,11 @@ impl<D: Disk> Shard<D> {
     /// How many bytes were copied from others: see [`Metrics::bytes_copied`].
     pub fn copied(&self) -> u64 {
         self.core.metrics.bytes_copied
+    }
+
+    /// How many frames of reads and writes it has handled, from clients and from members.
+    pub fn request_frames(&self) -> u64 {
+        self.core.request_frames()
     }
 
     /// The memory that the keys take, and the memory that they may take, in bytes.

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::Shard;
+use super::core::replicas::Replicas;
 use super::core::reply::{Asker, Head};
-use super::core::settled::Settled;
 use super::core::steps::Ready;
 use super::event::{Effect, Event, Now, Origin};
 use super::gather::{on_count, on_inspect};
@@ -187,7 +187,7 @@ impl<D: Disk> Shard<D> {
 
     fn on_view(&mut self, view: View) {
         self.make_all_general();
-        self.core.settled = Settled::of(&view);
+        self.core.replicas = Replicas::of(&view);
         self.learn_dead(&view);
         let before = self.core.view.replace(view.clone());
         self.core.recover();

@@ -60,7 +60,7 @@ pub(super) fn store_usual<D: Disk>(
     let Head { slot, token, epoch, .. } = head;
     let UsualStore { key, seen, dot, value } = *store;
     let bytes = (key.len() + value.as_bytes().len()) as u64;
-    let fits = core.settled.others(slot).is_some_and(|others| others.since == epoch)
+    let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
         && core.unsynced.len() < core.config.unsynced_max
         && !core.takes_no_new_keys()
         && core.check_disk(bytes, true).is_ok()

@@ -11,7 +11,8 @@
 //!
 //! | usual | otherwise |
 //! |---|---|
-//! | the partition has settled, this node is a replica, enough others are up | a replica changes, or a write leaves a hint |
+//! | this node is a replica that counts, and enough others are up | this node is new to the partition, or a write leaves a hint |
+//! | no replica settles, or the level is quorum | the general path decides whether that replica counts |
 //! | a write of up to 16 KiB that replaces what is there, not a retry | any other write |
 //! | a read at level one or quorum of three, without a floor | any other read |
 //! | the key has one value or none, and no clock involved has a gap | siblings; a read of an expired value; a write was missed, or overtook another |
@@ -154,7 +155,9 @@ impl<D: Disk> Shard<D> {
                     || !self.puts.waiting.has(request) && !self.hints.deliveries.has(request)
             }
             Usual::Fetched(fetched) => {
-                let is_behind = epoch < newest || epoch < core.epoch();
+                let folded = |(actor, _)| core.store.clock(slot).covers_all_of(actor);
+                let is_behind =
+                    epoch < newest || epoch < core.epoch() && fetched.clock.rows().any(folded);
                 !is_behind && self.gets.fetched_usual(core, request, from, &fetched)
             }
         }

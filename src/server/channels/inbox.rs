@@ -148,6 +148,8 @@ pub(in crate::server) struct Books {
     /// The number of bytes that it has copied from other members.
     pub(in crate::server) copied: u64,
     pub(in crate::server) log: LogBooks,
+    /// The number of frames of reads and writes that it has handled.
+    pub(in crate::server) frames: u64,
 }
 
 #[derive(Debug)]

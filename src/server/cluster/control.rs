@@ -140,6 +140,7 @@ impl ControlLoop {
                     }
                 }
                 self.forecast();
+                self.count_requests();
                 self.renew_secrets();
                 self.try_silent();
                 let now: Vec<u64> =
@@ -190,6 +191,11 @@ impl ControlLoop {
         self.growth.note(now, log.bytes);
         let free = free_bytes(self.directory.path());
         self.control.set_disk_full_in(free.and_then(|free| self.growth.lasts(free)));
+    }
+
+    fn count_requests(&mut self) {
+        let frames = self.context.drivers.iter().map(|driver| driver.books().frames);
+        self.control.set_request_frames(frames.sum());
     }
 
     async fn next(&self) -> Next {

@@ -134,7 +134,7 @@ impl<D: Disk> Driver<D> {
 
     fn tell_books(&self) {
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
-        self.inbox.tell_books(Books { hints, copied, log });
+        self.inbox.tell_books(Books { hints, copied, log, frames: self.shard.request_frames() });
     }
 
     #[cfg(feature = "http")]

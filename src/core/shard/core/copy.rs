@@ -43,6 +43,7 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn mint(&mut self, slot: Slot) -> Dot {
         let dot = self.next_dot(slot);
         self.counters.next(slot);
+        self.counters.doubt(slot);
         dot
     }
 

@@ -1,16 +1,22 @@
-//! How many dots this shard's actor has minted in each slot.
+//! How many dots this shard's actor has minted in each slot, and where the own copy may lack some of them.
+//!
+//! Invariant: the clock of a slot that is not doubted has all of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ring::{SLOTS, Slot};
 
 /// One counter for each slot. Every write looks one up, so they lie side by side.
 #[derive(Debug)]
-pub(in crate::shard) struct Counters(Box<[u64]>);
+pub(in crate::shard) struct Counters {
+    last: Box<[u64]>,
+    /// Each new view asks for gaps, and a look at all clocks would hold up requests for milliseconds.
+    doubted: BTreeSet<Slot>,
+}
 
 impl Default for Counters {
     fn default() -> Self {
-        Counters(vec![0; usize::from(SLOTS)].into())
+        Counters { last: vec![0; usize::from(SLOTS)].into(), doubted: BTreeSet::new() }
     }
 }
 
@@ -19,23 +25,57 @@ impl Counters {
     pub(in crate::shard) fn of(reached: BTreeMap<Slot, u64>) -> Self {
         let mut counters = Counters::default();
         for (slot, reached) in reached {
-            counters.0[usize::from(slot.number())] = reached;
+            counters.last[usize::from(slot.number())] = reached;
+            counters.doubt(slot);
         }
         counters
     }
 
     /// The last dot in a slot, or 0.
     pub(in crate::shard) fn last(&self, slot: Slot) -> u64 {
-        self.0[usize::from(slot.number())]
+        self.last[usize::from(slot.number())]
     }
 
-    /// Counts one more dot in a slot.
+    /// Counts one more dot in a slot. Unless the clock gets it at once, the slot must be doubted.
     pub(in crate::shard) fn next(&mut self, slot: Slot) {
-        self.0[usize::from(slot.number())] += 1;
+        self.last[usize::from(slot.number())] += 1;
+    }
+
+    /// The clock of a slot may lack dots that were minted here.
+    pub(in crate::shard) fn doubt(&mut self, slot: Slot) {
+        self.doubted.insert(slot);
+    }
+
+    /// The slots whose clocks lack some. `base` tells up to which counter a slot's clock has all.
+    pub(in crate::shard) fn gaps(&mut self, base: impl Fn(Slot) -> u64) -> &BTreeSet<Slot> {
+        self.doubted.retain(|slot| self.last[usize::from(slot.number())] > base(*slot));
+        &self.doubted
     }
 
     /// The slots with a dot, and the last one in each.
     pub(in crate::shard) fn reached(&self) -> impl Iterator<Item = (Slot, u64)> + '_ {
-        Slot::all().zip(self.0.iter().copied()).filter(|(_, last)| *last > 0)
+        Slot::all().zip(self.last.iter().copied()).filter(|(_, last)| *last > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_doubted_slots_are_looked_at_until_their_clocks_are_whole() {
+        let [whole, lacking, sure] = [1, 2, 3].map(|number| Slot::new(number).expect("a slot"));
+        let mut counters = Counters::of([(whole, 5), (lacking, 6)].into());
+        counters.next(sure);
+        let up_to = |base: u64, allowed: Vec<Slot>| {
+            move |slot: Slot| {
+                assert!(allowed.contains(&slot), "slot {slot} is looked at");
+                base
+            }
+        };
+        assert_eq!(counters.gaps(up_to(5, vec![whole, lacking])), &[lacking].into());
+        assert!(counters.gaps(up_to(6, vec![lacking])).is_empty());
+        counters.doubt(sure);
+        assert_eq!(counters.gaps(up_to(0, vec![sure])), &[sure].into());
     }
 }

@@ -69,9 +69,9 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn retire_if_over(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.life);
         let over = self.store.refuses(own) || self.store.dead().contains(own);
-        let gap =
-            |(slot, last): (Slot, u64)| view.owns(slot) && last > self.store.clock(slot).base(own);
-        let gaps = !self.store.dead().is_empty() && self.counters.reached().any(gap);
+        let base = |slot: Slot| self.store.clock(slot).base(own);
+        let gaps = !self.store.dead().is_empty()
+            && self.counters.gaps(base).iter().any(|slot| view.owns(*slot));
         let gaps = gaps && holds(Rule::Retire);
         if !over && !gaps {
             return;

@@ -16,10 +16,10 @@ pub(super) mod overload;
 pub(super) mod pace;
 mod posting;
 pub(super) mod recovery;
+pub(super) mod replicas;
 pub(super) mod reply;
 mod room;
 pub(super) mod seats;
-pub(super) mod settled;
 pub(super) mod silent;
 pub(super) mod steps;
 mod tokens;
@@ -47,8 +47,8 @@ use loads::Loads;
 use overload::Overload;
 use pace::Pace;
 use recovery::Recovery;
+use replicas::Replicas;
 use seats::Seats;
-use settled::Settled;
 use silent::Silent;
 use steps::{Ready, Then};
 use unsynced::Unsynced;
@@ -82,8 +82,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
     pub(super) posts: Posts,
-    /// The partitions of the view that are settled.
-    pub(super) settled: Settled,
+    /// The other replicas of the partitions in which this node counts.
+    pub(super) replicas: Replicas,
     /// Memory for bytes that are needed for a moment.
     pub(super) scratch: Vec<u8>,
 }
@@ -112,7 +112,7 @@ impl<D: Disk> Core<D> {
             metrics: Metrics::default(),
             effects: Vec::new(),
             posts: Posts::default(),
-            settled: Settled::default(),
+            replicas: Replicas::default(),
             scratch: Vec::new(),
             store,
             config,
@@ -148,5 +148,10 @@ impl<D: Disk> Core<D> {
     pub(super) fn load(&mut self, wanted: Vec<(Dot, Place)>, then: Then) {
         let load = self.loads.begin(&mut self.store, wanted, then);
         self.ready.extend(load.map(Ready::Loaded));
+    }
+
+    /// How many frames of reads and writes were handled.
+    pub(super) fn request_frames(&self) -> u64 {
+        self.metrics.usual + self.metrics.unusual
     }
 }

@@ -19,6 +19,9 @@ const BEARABLE: (f64, f64) = (2.0, 0.002);
 /// A member is late after this many times the usual wait, and at least this long. One needless extra request costs
 /// little, but many at once, when all nodes are busy, would be a burden: then the usual wait is longer, too.
 const LATE: (f64, Duration) = (4.0, Duration::from_millis(5));
+/// For so many reads under way a member has so much longer. When it stalls, all of them are late together, and to ask others
+/// would take about that long: a node with much to do would only fall further behind.
+const CROWD: (usize, Duration) = (8, Duration::from_millis(1));
 /// How fast averages follow: of the usual waits, and of those during copying.
 const FOLLOWS: (f64, f64) = (1.0 / 64.0, 1.0 / 8.0);
 /// The factors for the rate: when clients are slowed, and when they are not.
@@ -82,11 +85,12 @@ impl Pace {
         self.reads = Some(self.reads.map_or(waited, |reads| reads + (waited - reads) * FOLLOWS.0));
     }
 
-    /// When a replica that was asked to read is late: after a few times the usual wait for a read, and after `patience` at
-    /// the latest.
-    pub(in crate::shard) fn late(&self, patience: Duration) -> Duration {
+    /// When a replica that was asked to read is late: after a few times the usual wait for a read, later if many are under
+    /// way, and after `patience` at the latest.
+    pub(in crate::shard) fn late(&self, under_way: usize, patience: Duration) -> Duration {
+        let crowd = CROWD.1.saturating_mul(u32::try_from(under_way / CROWD.0).unwrap_or(u32::MAX));
         let usual = self.reads.map(|usual| Duration::from_secs_f64(usual * LATE.0).max(LATE.1));
-        usual.map_or(patience, |usual| usual.min(patience))
+        usual.map_or(patience, |usual| (usual + crowd).min(patience))
     }
 
     /// Whether more may be copied now, when so many bytes are on their way.
@@ -168,13 +172,21 @@ mod tests {
         let after = |usual: Duration| {
             let mut pace = Pace::new(MB, MB);
             (0..200).for_each(|_| pace.read(usual));
-            pace.late(patience)
+            pace.late(0, patience)
         };
-        assert_eq!(Pace::new(MB, MB).late(patience), patience, "nothing is known yet");
+        assert_eq!(Pace::new(MB, MB).late(0, patience), patience, "nothing is known yet");
         assert_eq!(after(Duration::from_millis(1)), Duration::from_millis(5));
         let slow = after(Duration::from_millis(20));
         assert!(slow > Duration::from_millis(75) && slow < Duration::from_millis(85), "{slow:?}");
         assert_eq!(after(Duration::from_secs(1)), patience);
+    }
+
+    #[test]
+    fn many_reads_under_way_wait_longer_before_others_are_asked() {
+        let (ms, mut pace) = (Duration::from_millis, Pace::new(MB, MB));
+        pace.read(ms(1));
+        let late = [7, 80, 2_000, 60_000].map(|under_way| pace.late(under_way, ms(2_000)));
+        assert_eq!(late, [5, 15, 255, 2_000].map(ms));
     }
 
     #[test]

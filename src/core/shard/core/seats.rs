@@ -132,7 +132,7 @@ impl<D: Disk> Core<D> {
 
     /// Whether a write that is stored here does not count.
     pub(in crate::shard) fn has_no_vote(&self, slot: Slot) -> bool {
-        if self.settled.others(slot).is_some() {
+        if self.replicas.others(slot).is_some() {
             return false;
         }
         let owns = self.view.as_ref().is_some_and(|view| view.owns(slot));
@@ -263,9 +263,13 @@ impl<D: Disk> Core<D> {
     }
 }
 
-/// The members whose answers to a read count: the replicas.
+/// The members whose answers to a read count: the replicas. One that settles comes last, because it may not count yet.
 pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
-    partition.row.iter().copied().chain(seated_early(partition)).collect()
+    let mut readers = Vec::from_iter(partition.row.iter().copied().chain(seated_early(partition)));
+    if let Some((settling, _)) = partition.settling() {
+        readers.sort_by_key(|member| *member == settling);
+    }
+    readers
 }
 
 /// Whether a member answers reads.

@@ -56,7 +56,7 @@ pub(in crate::shard) fn fetch_usual<D: Disk>(
     fetch: &UsualFetch<'_>,
 ) -> bool {
     let Head { slot, token, request, epoch } = head;
-    let fits = core.settled.others(slot).is_some_and(|others| others.since == epoch)
+    let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
         && core.loads.len() < core.config.loads_max
         && !core.recovers();
     let found = core.store.find(slot, token, fetch.key);

@@ -197,7 +197,7 @@ impl Gets {
         let spare = core.silent.ranked(core.now.elapsed, others.filter(|owner| view.is_up(*owner)));
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.patience_divisor;
-        let late = core.pace.late(patience);
+        let late = self.late(core, patience);
         let mut request = GetRequest {
             asker: Some(asker),
             token,
@@ -233,6 +233,11 @@ impl Gets {
         let wake = core.now.elapsed + late;
         self.waiting.begin(id, wake, bytes);
         self.advance(core, id, request);
+    }
+
+    /// When the replica that a new read asks will be late.
+    fn late<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
+        core.pace.late(self.usual.len() + self.waiting.len(), patience)
     }
 
     /// A replica answered with its copy.

@@ -16,8 +16,8 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::loads::Values;
+use crate::shard::core::replicas::Others;
 use crate::shard::core::reply::Asker;
-use crate::shard::core::settled::Others;
 use crate::shard::posts::To;
 use crate::storage::{Disk, Going, Place};
 use crate::wire::{Header, Kind, Level, UsualFetch, UsualFetched, UsualGet};
@@ -78,7 +78,8 @@ impl Gets {
         get: &UsualGet<'_>,
     ) -> bool {
         let slot = token.slot();
-        let Some(others) = core.settled.others(slot).copied() else { return false };
+        let others = core.replicas.others(slot).filter(|others| others.count_for(get.level));
+        let Some(others) = others.copied() else { return false };
         let needed = get.level.needed(others.copies());
         if !(1..=2).contains(&needed) || needed > others.members().len() + 1 || core.recovers() {
             return false;
@@ -133,7 +134,7 @@ impl Gets {
         core.silent.asked(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
-        let late = core.pace.late(timeout / core.config.patience_divisor);
+        let late = self.late(core, timeout / core.config.patience_divisor);
         while let Some(first) = self.usual.crowded(id) {
             self.make_general(core, first);
         }

@@ -13,14 +13,14 @@ use crate::causality::{Bases, Dot, DotSet, UsualValue, open_usual, put_token};
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
+use crate::shard::core::replicas::Others;
 use crate::shard::core::reply::Asker;
-use crate::shard::core::settled::Others;
 use crate::shard::core::steps::Due;
 use crate::shard::core::written::stored;
 use crate::shard::posts::To;
 use crate::shard::quorum::Acks;
 use crate::storage::{Disk, Found};
-use crate::wire::{FLAG_OVERWRITES, Header, Kind, Level, UsualPut, UsualStore};
+use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, UsualPut, UsualStore};
 
 /// Keys and values up to this size are copied; larger ones are shared.
 const BYTES_MAX: usize = 16 << 10;
@@ -71,7 +71,8 @@ fn plan<D: Disk>(
     seen: &mut Vec<u8>,
 ) -> Option<Plan> {
     let (slot, bytes) = (token.slot(), put.key.len() + put.value.len());
-    let others = core.settled.others(slot).filter(|others| others.needs_no_hints()).copied()?;
+    let others = core.replicas.others(slot).copied();
+    let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
     let needed = put.level.needed(others.copies());
     let room = !core.takes_no_new_keys() && core.check_disk(bytes as u64, true).is_ok();
     if !(1..=others.members().len() + 1).contains(&needed) || bytes > BYTES_MAX || !room {
@@ -116,6 +117,17 @@ fn store<D: Disk>(
     frame
 }
 
+/// Sends the frame of a write to the member that will be a replica, under an ID for which nothing waits.
+#[cold]
+fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u8]) {
+    let header = wire::peek(frame).ok().flatten().expect("it was written just now");
+    let frame = core.posts.write(Header { request: core.ids.draw(), ..header }, |out| {
+        out.extend_from_slice(&frame[wire::HEADER_BYTES..]);
+        Some(())
+    });
+    core.post(To::Member(incoming), frame.expect("it is as long as the first"));
+}
+
 impl Puts {
     /// Writes a value if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
     pub(in crate::shard) fn write_usual<D: Disk>(
@@ -148,7 +160,9 @@ impl Puts {
         seen: &[u8],
     ) {
         let (slot, dot, overwrites) = (token.slot(), plan.dot, put.context.is_none());
-        assert_eq!(core.mint(slot), dot);
+        // The dot follows the clock, which gets it now.
+        core.counters.next(slot);
+        assert_eq!(core.minted(slot), dot.counter);
         let id = core.ids.draw();
         let frame = store(core, (id, token), put, plan, seen);
         let (written, size) = (core.posts.bytes(&frame), put.key.len() + put.value.len());
@@ -166,6 +180,9 @@ impl Puts {
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
         for member in others.members() {
             core.post(To::Member(*member), frame.clone());
+        }
+        if let Some(incoming) = others.incoming {
+            send_incoming(core, incoming, &bytes[..frame.len()]);
         }
         core.metrics.puts += 1;
         let timeout = core.config.timeout(put.timeout_ms);
@@ -253,7 +270,7 @@ impl Puts {
     /// Goes on with a usual write as with any other. Nothing happens if there is no such write.
     pub(in crate::shard) fn make_general<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((put, patience_at)) = self.usual.remove(id) else { return };
-        let view = core.view.as_ref().expect("a partition has settled only in a ring");
+        let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame as usize);
         let (key, delta) = stored(frame, core.store.dead());
         let mut acks = Acks::new(put.needed.into(), put.strict);

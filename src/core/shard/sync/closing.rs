@@ -43,7 +43,7 @@ use std::collections::BTreeMap;
 
 use super::Sync;
 use crate::causality::{Actor, DotSet, Resolve, Unresolved};
-use crate::ring::{Epoch, MemberNumber, Slot, View};
+use crate::ring::{Epoch, MemberNumber, SLOTS, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::shard::core::Core;
@@ -60,7 +60,10 @@ const SLOTS_PER_ROUND: usize = 1_024;
 #[derive(Debug, Default)]
 pub(in crate::shard) struct RetiredDots {
     /// What other replicas have of listed actors, for slots that are behind the list.
-    pub(in crate::shard) reports: BTreeMap<Slot, BTreeMap<MemberNumber, DotSet>>,
+    reports: BTreeMap<Slot, BTreeMap<MemberNumber, DotSet>>,
+    /// How many actors each slot's clock has closed at least, by slot number. Each round asks, and a look at all clocks would hold
+    /// up requests for milliseconds.
+    closed: Vec<u32>,
     /// The last question to each peer, for one class of slots, and the last slot in it.
     asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
     /// Reports that wait until they are durable.
@@ -76,6 +79,25 @@ pub(in crate::shard) struct RetiredDots {
 const LATEST: usize = 4;
 
 impl RetiredDots {
+    /// A slot starts over.
+    pub(super) fn forget(&mut self, slot: Slot) {
+        self.reports.remove(&slot);
+        if let Some(closed) = self.closed.get_mut(usize::from(slot.number())) {
+            *closed = 0;
+        }
+    }
+
+    /// Whether the clock of a slot has yet to close some listed actors.
+    fn is_behind<D: Disk>(&mut self, core: &Core<D>, slot: Slot) -> bool {
+        self.closed.resize(usize::from(SLOTS), 0);
+        let listed = core.store.dead().count();
+        let closed = &mut self.closed[usize::from(slot.number())];
+        if *closed < listed {
+            *closed = core.store.clock(slot).closed();
+        }
+        *closed < listed
+    }
+
     /// The newest ring that a member is known to have in a class, given its current message. The first message in a
     /// class is compared with what the member said in other classes.
     fn newest(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
@@ -170,20 +192,20 @@ impl Sync {
         class: u16,
         classes: u16,
     ) {
-        let listed = core.store.dead().count();
-        if listed == 0 {
+        if core.store.dead().is_empty() {
             return;
         }
         let upto = self.closing.asked.get(&(peer, class)).map(|(_, upto)| *upto);
         let behind = |slot: &Slot| {
             slot.shard(classes) == class
+                && self.closing.is_behind(core, *slot)
                 && view.takes(*slot)
                 && view.share(*slot, peer)
-                && core.store.clock(*slot).closed() < listed
         };
-        let mut slots: Vec<Slot> = core.store.slots().filter(behind).collect();
-        slots.sort_by_key(|slot| (Some(*slot) <= upto, *slot));
-        slots.truncate(SLOTS_PER_ROUND);
+        let all = Vec::from_iter(core.store.slots());
+        let (before, after) = all.split_at(all.partition_point(|slot| Some(*slot) <= upto));
+        let in_turn = after.iter().chain(before).copied();
+        let slots: Vec<Slot> = in_turn.filter(behind).take(SLOTS_PER_ROUND).collect();
         if let Some(last) = slots.last().copied() {
             let request = core.ids.draw();
             self.closing.asked.insert((peer, class), (request, last));

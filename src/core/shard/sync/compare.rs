@@ -1,7 +1,7 @@
 //! Comparing copies with a peer: fingerprints of partitions, then of slots, then clocks.
 //!
-//! Invariant: a slot is copied only for dots that the peer had a round ago or that were skipped here, and counts as caught up only with what the
-//! peer had under the ring that it named.
+//! Invariant: unless this node is far behind, a slot is copied only for dots that the peer had a round ago or that were skipped here.
+//! It counts as caught up only with what the peer had under the ring that it named.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
@@ -10,7 +10,8 @@ use siphasher::sip::SipHasher24;
 
 use super::Sync;
 use super::sizes::set_bytes;
-use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
+use crate::causality::DotSet;
+use crate::ring::{Epoch, MemberNumber, Ring, SLOTS, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::classes::leading_slot;
@@ -98,7 +99,6 @@ impl Sync {
     ) {
         let Some(view) = core.view.clone() else { return };
         let SlotHashes { slots, partitions, class, classes, equal, recovering } = hashes;
-        let theirs: BTreeMap<Slot, u64> = slots.into_iter().collect();
         let answers_for = core.answers_for(class, classes);
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
         if !answers_for || round.request != head.request {
@@ -112,11 +112,13 @@ impl Sync {
         }
         // A peer with another ring may mean another partition by the same first slot.
         let same_ring = head.epoch == view.ring.epoch;
-        let mut differ = Vec::new();
+        let (mut differ, mut theirs) = (Vec::new(), vec![0; usize::from(SLOTS)]);
+        slots.into_iter().for_each(|(slot, hash)| theirs[usize::from(slot.number())] = hash);
+        core.store.expect_fingerprints();
         let shared = partitions.iter().filter_map(|first| core.shared_with(from, &view, *first));
         for index in shared.collect::<Vec<_>>() {
             for slot in view.ring.slots_of(index).filter(|slot| slot.shard(classes) == class) {
-                let theirs = theirs.get(&slot).copied().unwrap_or(0);
+                let theirs = theirs[usize::from(slot.number())];
                 let equal = theirs == core.store.clock_fingerprint(slot);
                 // There is nothing to copy from a peer that has nothing.
                 if !equal && theirs != 0 {
@@ -132,6 +134,17 @@ impl Sync {
                 self.caught_up(core, slot, from, head.epoch);
             }
         }
+        self.ask_for_clocks(core, (from, class), head, differ);
+    }
+
+    /// Asks the peer of a round for its clocks of as many of these slots as a round takes.
+    fn ask_for_clocks<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        (from, class): (MemberNumber, u16),
+        head: Head,
+        mut differ: Vec<Slot>,
+    ) {
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
         differ.retain(|slot| !self.queue.contains_key(slot));
         if differ.is_empty() {
@@ -139,9 +152,8 @@ impl Sync {
         }
         // First those checked a round ago, then the others in turn.
         let again = |slot: &Slot| round.clocks_before.contains_key(slot);
-        differ.sort_by_key(|slot| (!again(slot), Some(*slot) <= round.upto, *slot));
-        round.is_partial = differ.len() > core.config.clocks_max;
-        differ.truncate(core.config.clocks_max);
+        differ.sort_by_cached_key(|slot| (!again(slot), Some(*slot) <= round.upto, *slot));
+        round.left_out = differ.split_off(differ.len().min(core.config.clocks_max));
         core.send(from, head, PeerMessage::ClocksWanted(ClocksWanted { slots: differ }));
     }
 
@@ -192,9 +204,10 @@ impl Sync {
         clocks: Clocks,
     ) {
         let class = head.slot.number();
-        let round = self.rounds.get(&(from, class)).filter(|round| round.request == head.request);
-        let Some(is_partial) = round.map(|round| round.is_partial) else { return };
-        let (compared, mut behind) = (clocks.clocks.len(), 0);
+        let round = self.rounds.get_mut(&(from, class));
+        let Some(round) = round.filter(|round| round.request == head.request) else { return };
+        let (left_out, is_first) = (std::mem::take(&mut round.left_out), !round.again);
+        let (compared, mut behind, mut missed) = (clocks.clocks.len(), Vec::new(), 0);
         for (slot, clock) in clocks.clocks {
             if !core.mine(slot) {
                 continue;
@@ -206,11 +219,14 @@ impl Sync {
             let before = round.clocks_before.get(&slot);
             let had_more = before.is_some_and(|(_, before)| !before.is_within(own));
             let has_more = !clock.is_within(own);
-            behind += usize::from(has_more);
+            let must_copy = had_more || own.has_gap_in(&clock);
+            behind.extend(has_more.then_some(slot));
+            // The first round with a peer shows the writes from before the start.
+            missed += usize::from((must_copy || is_first) && lacks_writes(own, &clock));
             // The own copy has all that the peer has now, or had then.
             let then = before.filter(|_| !had_more).map(|(epoch, _)| *epoch);
             let level = if has_more { then } else { Some(head.epoch) };
-            if (had_more || own.has_gap_in(&clock)) && !self.under_way.contains(&slot) {
+            if must_copy && !self.under_way.contains(&slot) {
                 self.pull_from(slot, from);
             } else if has_more {
                 round.clocks_now.insert(slot, (head.epoch, clock));
@@ -219,7 +235,11 @@ impl Sync {
                 self.caught_up(core, slot, from, epoch);
             }
         }
-        if is_partial && behind * BEHIND_SHARE >= compared {
+        let are_many = |some: usize| !left_out.is_empty() && some * BEHIND_SHARE >= compared.max(1);
+        if are_many(missed) {
+            // As after an outage. To compare the others first would cost more than the few needless pages.
+            behind.into_iter().chain(left_out).for_each(|slot| self.pull_from(slot, from));
+        } else if are_many(behind.len()) {
             self.arm_soon(core);
         }
         self.pull_more(core);
@@ -264,6 +284,11 @@ impl Sync {
             self.caught_up(core, slot, with, epoch);
         }
     }
+}
+
+/// Whether a peer's clock names dots that the own one lacks. That it has closed more retired actors does not count.
+fn lacks_writes(own: &DotSet, theirs: &DotSet) -> bool {
+    theirs.rows().any(|(actor, runs)| !own.covers_all_of(actor) && own.base(actor) < runs.base())
 }
 
 /// For each partition a hash of the clocks of its slots of one class. Partitions without any are

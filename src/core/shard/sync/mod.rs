@@ -12,12 +12,13 @@
 //!
 //! The node that asks copies; the peer copies in rounds of its own. A slot is copied only for dots that the peer had
 //! one round ago already, or that later ones have overtaken, so that writes under way cause no traffic. (Goncalves et al., *DottedDB*, 2017, for clocks
-//! instead of Merkle trees.)
+//! instead of Merkle trees.) A node that has missed writes in many slots copies all that differ, without further comparison.
 //!
 //! Invariant: at most one exchange per slot, a bounded number at a time, each given up when it makes no progress. An
 //! exchange lives in memory: it ends with the process that began it.
 
 mod absorb;
+mod bursts;
 mod closing;
 mod compare;
 mod deletes;
@@ -39,6 +40,7 @@ use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 use crate::storage::Disk;
 
+use bursts::Bursts;
 use closing::RetiredDots;
 use deletes::Deletes;
 use page::Exchange;
@@ -47,10 +49,12 @@ pub(super) use page::{push, send_page};
 
 /// Rounds for ring steps between two ordinary ones.
 const SEAT_ROUNDS: u32 = 4;
-/// After so many usual frames between two rounds, ring steps make way for clients: their rounds are ...
+/// After so many frames of requests between two rounds, ring steps make way for clients: their rounds are ...
 const MANY_FRAMES: u64 = 2_000;
 /// ... so many times as far apart.
 const SEATS_SLOWER: u32 = 4;
+/// After so many, slots are copied a few at a time. A node that joins gets few requests while its peers serve many.
+const SOME_FRAMES: u64 = 200;
 /// So many keys show whether it pays to strip more.
 const STRIPS_TRIED: usize = 256;
 
@@ -65,9 +69,10 @@ pub(super) struct Sync {
     last_seat_peer: Option<MemberNumber>,
     /// Rounds for ring steps since the last ordinary one.
     seat_rounds: u32,
-    /// The count of usual frames at the last round, and whether many had come since the one before.
+    /// The count of the frames of requests at the last round, and how many had come since the one before.
     frames: u64,
-    serves_many: bool,
+    frames_lately: u64,
+    bursts: Bursts,
     /// The ring that `shared` is made from.
     ring: Option<Arc<Ring>>,
     /// Indexes of the partitions of which this node and a peer both have a copy.
@@ -96,8 +101,8 @@ struct Round {
     /// The peer's clocks in the round before, of slots in which it had more, and its epoch then.
     clocks_before: BTreeMap<Slot, (Epoch, DotSet)>,
     clocks_now: BTreeMap<Slot, (Epoch, DotSet)>,
-    /// Whether more slots differ than it takes.
-    is_partial: bool,
+    /// The slots that differ, and for which it has no room.
+    left_out: Vec<Slot>,
     /// The last slot whose clock was received: the next round goes on after it.
     upto: Option<Slot>,
     /// First slots of the partitions in which the peer lost synced data itself, by its last report.
@@ -111,9 +116,10 @@ impl Sync {
         self.next_round.filter(|_| !self.shared.is_empty() || goes)
     }
 
-    /// Whether slots wait to be copied only because copying is paced.
-    pub(super) fn waits_for_pace(&self) -> bool {
-        !self.queue.is_empty() && self.under_way.is_empty()
+    /// When more slots are copied, if they wait only because copying is paced.
+    pub(super) fn next_pull<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        let paced = || self.under_way.is_empty().then(|| core.pace.due());
+        if self.queue.is_empty() { None } else { self.bursts.awaited().or_else(paced) }
     }
 
     /// Whether anything is being copied, or waits to be.
@@ -160,8 +166,8 @@ impl Sync {
     pub(super) fn begins<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) -> bool {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
-            let before = std::mem::replace(&mut self.frames, core.metrics.usual);
-            self.serves_many = self.frames - before >= MANY_FRAMES;
+            let frames = core.request_frames();
+            self.frames_lately = frames - std::mem::replace(&mut self.frames, frames);
             self.next_round = None;
             self.arm(core, old);
         }
@@ -227,7 +233,7 @@ impl Sync {
     /// Sets when the next round begins, unless one begins sooner.
     fn arm<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) {
         let waits = core.view.as_ref().is_some_and(|view| !old.seat_peers(core, view).is_empty());
-        let interval = match (waits, self.serves_many) {
+        let interval = match (waits, self.frames_lately >= MANY_FRAMES) {
             (true, false) => core.config.seat_interval,
             (true, true) => core.config.seat_interval * SEATS_SLOWER,
             (false, _) => core.config.sync_interval,
@@ -235,7 +241,7 @@ impl Sync {
         self.arm_within(core, interval);
     }
 
-    /// This node is behind in more slots than one round takes, as after an outage. The next one begins soon, because a slot with gaps costs
+    /// This node may be behind in more slots than one round takes. The next one begins soon, because a slot with gaps costs
     /// each of its requests the long way.
     fn arm_soon<D: Disk>(&mut self, core: &mut Core<D>) {
         self.arm_within(core, core.config.seat_interval);

@@ -4,8 +4,8 @@
 
 use rand::RngExt;
 
-use super::Sync;
 use super::page::Exchange;
+use super::{SOME_FRAMES, Sync};
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
@@ -43,8 +43,9 @@ impl Sync {
         core.store.stage_start_over(slot);
         core.staged();
         core.counts.forget(slot);
+        core.counters.doubt(slot);
         self.forget_heard(slot);
-        self.closing.reports.remove(&slot);
+        self.closing.forget(slot);
     }
 
     /// Ends the exchanges about some slots: an answer belongs to the copy that asked for it.
@@ -85,9 +86,14 @@ impl Sync {
         if core.overload.is_busy() {
             at_once = at_once.min(core.config.asks_max * SMALL_WHEN_BUSY);
         }
+        self.bursts.begin(core.now.elapsed);
         while self.under_way.len() < at_once && !self.queue.is_empty() {
             let coming = self.under_way.len() as u64 * self.usual_page.unwrap_or(0);
             if !core.pace.may_pull(core.now.elapsed, coming) {
+                return;
+            }
+            let page = self.usual_page.unwrap_or(core.config.page_bytes);
+            if self.frames_lately >= SOME_FRAMES && !self.bursts.take(page) {
                 return;
             }
             let Some((slot, peer)) = self.queue.pop_first() else { return };

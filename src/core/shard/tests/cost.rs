@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::cluster::{Cluster, Plan};
 use crate::histories;
 use crate::key::Key;
-use crate::ring::{Epoch, Token};
+use crate::ring::{Epoch, Slot, Token};
 use crate::wire::{Basis, Frame, Level, Message, Put};
 
 fn cluster(filled: u32) -> Cluster {
@@ -120,6 +120,37 @@ fn rounds_follow_each_other_until_all_slots_were_compared() {
         cluster.shard(2, slot).store().entry(slot, &key).is_some()
     };
     assert_eq!(keys.iter().filter(has).count(), keys.len());
+}
+
+#[test]
+fn a_node_that_is_far_behind_copies_all_that_differs_and_its_peer_copies_nothing() {
+    let mut plan = Plan { nodes: 2, row: vec![1, 2], partitions: 32, ..Plan::default() };
+    plan.config.sync_interval = Duration::from_secs(1);
+    plan.config.clocks_max = 8;
+    let mut cluster = Cluster::new(plan);
+    let write_all = |cluster: &mut Cluster, first: u64| {
+        for number in 0..100 {
+            write(cluster, 1, first + number, (&format!("k{number}"), "cake"), Level::One);
+        }
+    };
+    write_all(&mut cluster, 1);
+    cluster.stop(2);
+    write_all(&mut cluster, 101);
+    cluster.start(2);
+    cluster.all_up();
+    let shard = |cluster: &Cluster, node| cluster.shard(node, Slot::FIRST).metrics();
+    for _ in 0..200 {
+        cluster.wait(Duration::from_millis(10));
+        cluster.settle();
+        if shard(&cluster, 2).sync_rounds > 0 {
+            break;
+        }
+    }
+    let (ahead, behind) = (cluster.shard(1, Slot::FIRST), cluster.shard(2, Slot::FIRST));
+    let differs = |slot: &Slot| ahead.store().clock(*slot) != behind.store().clock(*slot);
+    assert_eq!(ahead.store().slots().filter(differs).count(), 0);
+    assert_eq!((behind.metrics().sync_rounds, ahead.metrics().asks), (1, 0));
+    assert!(behind.metrics().asks > 90, "{} asks", behind.metrics().asks);
 }
 
 /// How many of 600 missing keys a node copies in ten seconds, while writes of its own client take this long.

@@ -13,6 +13,20 @@ use crate::ring::{Epoch, Token};
 use crate::shard::usual::GENERAL_ONLY;
 use crate::wire::{Basis, Frame, Get, Level, Message, Put};
 
+/// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is added.
+const STEPS: [&str; 10] = [
+    "prepare n4 for n3",
+    "switch",
+    "whole",
+    "forget n3",
+    "lose n4",
+    "whole",
+    "forget n4",
+    "prepare n3",
+    "switch",
+    "whole",
+];
+
 /// The messages and replies of a history, and how many of its frames were usual.
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -20,6 +34,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     plan.config.sync_interval = Duration::from_secs(3);
     let mut cluster = Cluster::new(plan);
     let mut contexts = std::collections::BTreeMap::new();
+    let mut steps = STEPS.iter().cycle().take(if seed % 2 == 1 { usize::MAX } else { 0 });
     for request in 1..400 {
         let node = rng.random_range(1..=4);
         // Few enough that requests for one key, and for one slot, meet.
@@ -67,7 +82,15 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 cluster.wait(Duration::from_millis(rng.random_range(1..2_000)));
             }
             // Several requests are under way at a time.
-            20..50 => {}
+            20..44 => {}
+            44..47 => cluster.all_learn(),
+            47..50 => {
+                if let Some(step) = steps.next() {
+                    let words = Vec::from_iter(step.split(' ').map(str::to_owned));
+                    let late = [rng.random_range(1..=4)];
+                    cluster.step_rows(&words, &late).expect("each step follows the one before");
+                }
+            }
             _ => cluster.settle(),
         }
         match cluster.reply(request).map(|frame| &frame.message) {

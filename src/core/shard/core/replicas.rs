@@ -1,16 +1,17 @@
-//! The partitions about which there is nothing to consider: this node is a replica, and no replica changes.
+//! The partitions in which this node is a replica that counts, and their other replicas. Usual requests need no more of the ring.
 //!
 //! Invariant: it is made anew from each view, so it says what the view says. Not here: all other partitions (`seats`).
 
 use std::time::Duration;
 
 use super::silent::Silent;
-use crate::ring::{Epoch, Member, MemberNumber, Slot, View};
+use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
+use crate::wire::Level;
 
 /// The most other replicas. A partition with more is none of these.
 const OTHERS: usize = 6;
 
-/// The other replicas of a settled partition.
+/// The other replicas of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) struct Others {
     /// The epoch of the replica set.
@@ -21,9 +22,43 @@ pub(in crate::shard) struct Others {
     count: u8,
     /// Whether another member could keep hints for those that are down.
     has_fallbacks: bool,
+    /// The member that will be a replica, if it is up. It gets writes, and has no vote.
+    pub(in crate::shard) incoming: Option<MemberNumber>,
+    /// The replica that may not count yet.
+    settling: Option<MemberNumber>,
 }
 
 impl Others {
+    /// Those of a partition, if this node is one of its replicas and counts for sure.
+    fn of(view: &View, partition: &Partition) -> Option<Self> {
+        let others = partition.row.iter().copied().filter(|member| *member != view.me);
+        let count = others.clone().count();
+        let settling = partition.settling().map(|(member, _)| member);
+        if count == partition.row.len() || count > OTHERS || settling == Some(view.me) {
+            return None;
+        }
+        let mut members = [view.me; OTHERS];
+        members.iter_mut().zip(others).for_each(|(place, other)| *place = other);
+        members[..count].sort_by_key(|member| !view.is_up(*member));
+        let up = members[..count].iter().filter(|member| view.is_up(**member)).count();
+        let is_fallback =
+            |member: &Member| !member.leaving && !partition.row.contains(&member.number);
+        Some(Others {
+            since: partition.since,
+            members,
+            up: up as u8,
+            count: count as u8,
+            has_fallbacks: view.ring.members.iter().any(is_fallback),
+            incoming: partition.incoming().filter(|member| view.is_up(*member)),
+            settling,
+        })
+    }
+
+    /// Whether each of them counts for this level if it says so. A replica that settles may count for a quorum only.
+    pub(in crate::shard) fn count_for(&self, level: Level) -> bool {
+        self.settling.is_none() || level == Level::Quorum
+    }
+
     /// The numbers of those that are up, in the order in which they are asked.
     pub(in crate::shard) fn members(&self) -> &[MemberNumber] {
         &self.members[..usize::from(self.up)]
@@ -44,8 +79,11 @@ impl Others {
         self.up == self.count || !self.has_fallbacks
     }
 
-    /// The same, with silent ones last.
+    /// The same in the order in which a read asks them: silent ones last, and before those the one that settles.
     pub(in crate::shard) fn heard_first(mut self, silent: &Silent, now: Duration) -> Self {
+        if let Some(settling) = self.settling {
+            self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
+        }
         if self.members().first().is_some_and(|first| silent.rank(*first, now) > 0) {
             // The sort is stable.
             self.members[..usize::from(self.up)].sort_by_key(|it| silent.rank(*it, now));
@@ -61,39 +99,22 @@ impl Others {
 
 /// The partitions of a ring.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Settled {
+pub(in crate::shard) struct Replicas {
     firsts: Vec<Slot>,
     partitions: Vec<Option<Others>>,
 }
 
-impl Settled {
+impl Replicas {
     /// The partitions as this view has them.
     pub(in crate::shard) fn of(view: &View) -> Self {
-        let others = |partition: &crate::ring::Partition| {
-            let others = partition.row.iter().copied().filter(|member| *member != view.me);
-            let count = others.clone().count();
-            let is_replica = count < partition.row.len();
-            if !is_replica || count > OTHERS || partition.change.is_some() {
-                return None;
-            }
-            let mut members = [view.me; OTHERS];
-            members.iter_mut().zip(others).for_each(|(place, other)| *place = other);
-            members[..count].sort_by_key(|member| !view.is_up(*member));
-            let up = members[..count].iter().filter(|member| view.is_up(**member)).count();
-            let is_fallback =
-                |member: &Member| !member.leaving && !partition.row.contains(&member.number);
-            let has_fallbacks = view.ring.members.iter().any(is_fallback);
-            let (up, count) = (up as u8, count as u8);
-            Some(Others { since: partition.since, members, up, count, has_fallbacks })
-        };
         let partitions = &view.ring.partitions;
-        Settled {
+        Replicas {
             firsts: partitions.iter().map(|partition| partition.first).collect(),
-            partitions: partitions.iter().map(others).collect(),
+            partitions: partitions.iter().map(|partition| Others::of(view, partition)).collect(),
         }
     }
 
-    /// The other replicas of a slot, if it is in a settled partition of which this node is a replica.
+    /// The other replicas of a slot, if this node is a replica that counts.
     pub(in crate::shard) fn others(&self, slot: Slot) -> Option<&Others> {
         let after = self.firsts.partition_point(|first| *first <= slot);
         self.partitions.get(after.checked_sub(1)?)?.as_ref()
