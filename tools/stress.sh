@@ -26,7 +26,8 @@ PIDS+=("")
 PROCESSORS=$(taskset -pc $$ | sed 's/.* //' | tr , '\n' | while IFS=- read -r from to; do seq "$from" "${to:-$from}"; done | paste -sd ,)
 RESULTS=$(mktemp)
 MEASURED=$(mktemp)
-trap 'end_peers; rm -f "$RESULTS" "$MEASURED"' EXIT
+SPINNING=""
+trap '[ -z "$SPINNING" ] || kill "$SPINNING"; end_peers; rm -f "$RESULTS" "$MEASURED"' EXIT
 
 # field NAME [reads|writes]: a number of the last measurement.
 field() {
@@ -92,8 +93,22 @@ caught_up() {
 
 has_copied() { grep '"node_copied":[1-9]' <(at "$1" status -o json); }
 
+# New nodes with all keys. Each round has its own: after a node has left, the others are busy with its actor ID for a minute.
+begin() {
+    for peer in 0 1 2; do start_peer $peer; done
+    all_see_each_other
+    bench --connections 16 --read-share 0
+}
+
+end() {
+    for peer in 0 1 2 3; do
+        kill_peer $peer
+        rm -r "${HOME_DIR:?}/${NAMES[$peer]}"
+    done
+}
+
 round() {
-    bench --connections 16 --warm 2
+    bench --connections 16 --warm 1
     CAPACITY=$(field per_second | cut -d . -f 1)
     echo "capacity $CAPACITY" | tee -a "$RESULTS" >&2
     under quiet
@@ -116,17 +131,18 @@ round() {
     kill -CONT "${PIDS[1]}"
     all_see_each_other
 
+    nodes_on "${PROCESSORS%,*}"
+    # The client's processor is equally busy in all three cases: processors share caches, and virtual ones a quota.
+    timeout $((LENGTH * 3 + 60)) chrt --idle 0 taskset -c "${PROCESSORS##*,}" sh -c 'while :; do :; done' &
+    SPINNING=$!
+    for times in 1 2 4; do over $times; done
+    kill "$SPINNING"
+    SPINNING=""
+    nodes_on "$PROCESSORS"
+
     start_peer 3
     eventually "the fourth node copies" has_copied 3
     LENGTH=$((LENGTH * 2)) under joining
-    at 0 status --wait 2m -o json >/dev/null
-    at 0 apply --wait 2m leave dan -o json >/dev/null
-    kill_peer 3
-    rm -r "$HOME_DIR/dan"
-
-    nodes_on "${PROCESSORS%,*}"
-    for times in 1 2 4; do over $times; done
-    nodes_on "$PROCESSORS"
 }
 
 # medians CASE: the median of each column of a case.
@@ -138,9 +154,11 @@ medians() {
     done
 }
 
-for peer in 0 1 2; do start_peer $peer; done
-all_see_each_other
-for _ in $(seq "$ROUNDS"); do round; done
+for _ in $(seq "$ROUNDS"); do
+    begin
+    round
+    end
+done
 
 CAPACITY=$(medians capacity)
 echo "At half of the capacity, which is $((CAPACITY)) requests per second. Goal: p99 within twice that of the quiet nodes."
