@@ -10,7 +10,7 @@ use super::event::Now;
 /// The pause after a ring, ...
 const APART: Duration = Duration::from_millis(200);
 /// ... and while the node handles so many frames of requests in a second.
-const APART_WHEN_BUSY: Duration = Duration::from_secs(1);
+const APART_WHEN_BUSY: Duration = Duration::from_secs(2);
 const BUSY: f64 = 2_000.0;
 
 /// How much the node has had to do since the last ring.
@@ -44,8 +44,8 @@ mod tests {
             tempo.pause(Duration::from_millis(ms)).as_millis()
         };
         assert_eq!(pause(60_000, 50_000), 200);
-        assert_eq!(pause(60_200, 500), 1_000);
-        assert_eq!(pause(61_200, 2_000), 1_000);
+        assert_eq!(pause(60_200, 500), 2_000);
+        assert_eq!(pause(61_200, 2_000), 2_000);
         assert_eq!(pause(62_200, 1_999), 200);
         assert_eq!(pause(62_200, 10), 200, "no time has passed");
     }

@@ -14,6 +14,8 @@ const APART: Duration = Duration::from_millis(5);
 const BYTES: u64 = 8 << 10;
 /// A page counts for so many more, because even an empty one must be asked for and answered.
 const PAGE_BYTES: u64 = 512;
+/// Pages for a ring step count so many times. Nothing is slower while they wait, unlike at a replica that has missed writes.
+const STEP_WEIGHT: u64 = 3;
 
 /// The present burst.
 #[derive(Debug, Default)]
@@ -35,9 +37,10 @@ impl Bursts {
     }
 
     /// Whether a page of about this size may be asked for now.
-    pub(super) fn take(&mut self, bytes: u64) -> bool {
+    pub(super) fn take(&mut self, bytes: u64, is_for_step: bool) -> bool {
+        let weight = if is_for_step { STEP_WEIGHT } else { 1 };
         self.is_awaited = self.room == 0;
-        self.room = self.room.saturating_sub(bytes + PAGE_BYTES);
+        self.room = self.room.saturating_sub((bytes + PAGE_BYTES) * weight);
         !self.is_awaited
     }
 
@@ -56,7 +59,7 @@ mod tests {
         let mut bursts = Bursts::default();
         let mut pages = |now: Duration, bytes: u64| {
             bursts.begin(now);
-            ((0..99).take_while(|_| bursts.take(bytes)).count(), bursts.awaited())
+            ((0..99).take_while(|_| bursts.take(bytes, false)).count(), bursts.awaited())
         };
         assert_eq!(pages(APART, 0), (16, Some(APART * 2)));
         assert_eq!(pages(APART * 3 / 2, 0), (0, Some(APART * 2)));
@@ -64,5 +67,6 @@ mod tests {
         assert_eq!(pages(APART * 9, 1 << 20), (1, Some(APART * 10)));
         bursts.begin(APART * 10);
         assert_eq!(bursts.awaited(), None, "nothing is due that has passed");
+        assert_eq!((0..99).take_while(|_| bursts.take(1_536, true)).count(), 2);
     }
 }

@@ -93,7 +93,8 @@ impl Sync {
                 return;
             }
             let page = self.usual_page.unwrap_or(core.config.page_bytes);
-            if self.frames_lately >= SOME_FRAMES && !self.bursts.take(page) {
+            let is_for_step = self.queue.keys().next().is_some_and(|slot| core.comes_in(*slot));
+            if self.frames_lately >= SOME_FRAMES && !self.bursts.take(page, is_for_step) {
                 return;
             }
             let Some((slot, peer)) = self.queue.pop_first() else { return };
