@@ -4,8 +4,8 @@
 //! pauses, is slow or refuses requests gets few of them, and a node that is as quick as the others gets as many. Now and
 //! then a request goes to the next node in turn, because only an answer can show that a node has become quicker.
 //!
-//! The usual wait counts twice, because a node that is slower than the others, as while it catches up, has far longer waits now
-//! and then. A node that was unreachable begins as a slow one, and gets its part within two seconds if it is not.
+//! The usual wait is squared, because a node that is slower than the others, as while it catches up, has far longer waits now
+//! and then. A node that was unreachable begins as a slow one, and gets its part back over a few seconds if it is quick.
 //!
 //! The usual wait is a mean over time, not over answers: a node that stands still for a while gives few answers then, and a
 //! request that comes at that moment waits all the same. It changes slowly, because an estimate that one long wait changes

@@ -3,7 +3,7 @@
 //! A small page costs both nodes far more time than its bytes suggest, so the rate of bytes does not hold them back: thousands
 //! would come at once, and requests would wait behind them.
 //!
-//! Invariant: a burst has at least one page, so all slots together are delayed by less than a minute and a half. Not here: the
+//! Invariant: a burst has at least one page, so one copy of all slots is delayed by less than a minute and a half. Not here: the
 //! rate of bytes (`core::pace`), and how many slots are under way (`pull`).
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ const APART: Duration = Duration::from_millis(5);
 const BYTES: u64 = 8 << 10;
 /// A page counts for so many more, because even an empty one must be asked for and answered.
 const PAGE_BYTES: u64 = 512;
-/// Pages for a ring step count so many times. Nothing is slower while they wait, unlike at a replica that has missed writes.
+/// Pages for a ring step count so many times. Other pages are more urgent: a slot that has missed writes slows its requests.
 const STEP_WEIGHT: u64 = 3;
 
 /// The present burst.
