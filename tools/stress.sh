@@ -93,6 +93,8 @@ caught_up() {
 
 has_copied() { grep '"node_copied":[1-9]' <(at "$1" status -o json); }
 
+nothing_moves() { grep -q '"moves":\[\]' <(at 0 status -o json); }
+
 # New nodes with all keys. Each round has its own: after a node has left, the others are busy with its actor ID for a minute.
 begin() {
     for peer in 0 1 2; do start_peer $peer; done
@@ -105,6 +107,18 @@ end() {
         kill_peer $peer
         rm -r "${HOME_DIR:?}/${NAMES[$peer]}"
     done
+}
+
+# A fourth node joins. The measurement is repeated until rebalancing ends, so that it has each step of the ring.
+join() {
+    start_peer 3
+    eventually "the fourth node copies" has_copied 3
+    local since=$SECONDS
+    until nothing_moves; do
+        [ $((SECONDS - since)) -lt 600 ] || { echo "gave up: the fourth node joins" >&2; exit 1; }
+        under joining
+    done
+    echo "joined $((SECONDS - since))" | tee -a "$RESULTS" >&2
 }
 
 round() {
@@ -140,9 +154,7 @@ round() {
     SPINNING=""
     nodes_on "$PROCESSORS"
 
-    start_peer 3
-    eventually "the fourth node copies" has_copied 3
-    LENGTH=$((LENGTH * 2)) under joining
+    join
 }
 
 # medians CASE: the median of each column of a case.
@@ -174,6 +186,8 @@ done | awk '{
     }
     printf "| %s | %.2f, %.2f | %.2f, %.2f | %.1f, %.1f | %.3f %% |\n", $1, $7 / 1000, $8 / 1000, $9 / 1000, $10 / 1000, worst[2], worst[3], $11 / 10000
 }'
+echo
+echo "The join took $(medians joined)seconds."
 echo
 echo "With the client on a processor of its own, the nodes answer at most $(medians most)requests per second. Goal: as many answers as at the capacity, and quick ones."
 echo
