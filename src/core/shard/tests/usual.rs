@@ -106,25 +106,34 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     (cluster.trace, usual)
 }
 
+/// Plays a history on both paths and compares them. Returns how many frames were usual.
+fn on_both_paths(seed: u64) -> u64 {
+    let short = history(seed);
+    GENERAL_ONLY.set(true);
+    let general = history(seed);
+    GENERAL_ONLY.set(false);
+    let different = short.0.iter().zip(&general.0).position(|(a, b)| a != b);
+    if let Some(at) = different {
+        let near = at.saturating_sub(6)..at + 1;
+        panic!(
+            "seed {seed}:\n{:#?}\nbut generally\n{:#?}",
+            &short.0[near.clone()],
+            &general.0[near]
+        );
+    }
+    assert_eq!((short.0.len(), general.1), (general.0.len(), 0), "seed {seed}");
+    short.1
+}
+
 #[test]
 fn the_short_path_and_the_general_one_do_the_same() {
-    let mut usual = 0;
-    for seed in 0..if histories::all() { 60 } else { 4 } {
-        let short = history(seed);
-        GENERAL_ONLY.set(true);
-        let general = history(seed);
-        GENERAL_ONLY.set(false);
-        let different = short.0.iter().zip(&general.0).position(|(a, b)| a != b);
-        if let Some(at) = different {
-            let near = at.saturating_sub(6)..at + 1;
-            panic!(
-                "seed {seed}:\n{:#?}\nbut generally\n{:#?}",
-                &short.0[near.clone()],
-                &general.0[near]
-            );
-        }
-        assert_eq!((short.0.len(), general.1), (general.0.len(), 0), "seed {seed}");
-        usual += short.1;
-    }
+    // In one thread, this would still run long after all other tests have ended.
+    const THREADS: usize = 4;
+    let seeds = 0..if histories::all() { 60 } else { 4 };
+    let play = |first| seeds.clone().skip(first).step_by(THREADS).map(on_both_paths).sum::<u64>();
+    let usual: u64 = std::thread::scope(|scope| {
+        let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));
+        threads.into_iter().map(|thread| thread.join().expect("both paths did the same")).sum()
+    });
     assert!(usual > 500, "{usual} frames were usual");
 }
