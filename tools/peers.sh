@@ -3,6 +3,7 @@
 # RINGDOVE   the binary (built when unset)
 # PORTS      three free ports on loopback (7411 7412 7413, so that the nodes of the pages may run beside)
 # Everything started here is ended here, by process id, and its data directory goes with it.
+# shellcheck shell=bash
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 if [ -z "${RINGDOVE:-}" ]; then
@@ -33,9 +34,9 @@ at() {
 
 # eventually WHAT COMMAND ...: repeats a command until it succeeds, for at most a minute.
 eventually() {
-    local what=$1 try
+    local what=$1
     shift
-    for try in $(seq 300); do
+    for _ in $(seq 300); do
         if "$@" >/dev/null 2>&1; then return 0; fi
         sleep 0.2
     done

@@ -1,26 +1,17 @@
 //! How many random histories the tests play.
 //!
-//! Invariant: `RINGDOVE_TESTS=all`, which `.ci/run` sets, plays all of them, and checks that together they met every
-//! case they are meant to. An ordinary `cargo test` plays the first few, so that it ends within minutes without
-//! optimised code. Integration tests and the simulator include this file by its path.
+//! Invariant: `RINGDOVE_TESTS=all`, which `.ci/soak` sets, plays all of them, and checks that together they met every
+//! case they are meant to. `cargo test` and `.ci/run` play the first few. Scripts, regression seeds and tests with real
+//! processes always run. Integration tests and the simulator include this file by its path.
 
 use std::ops::Range;
 
-/// An ordinary run plays 1 in 40.
-const PART: u64 = 40;
+/// An ordinary run plays 1 in 20.
+const PART: u64 = 20;
 
 /// Whether every history is played.
 pub(crate) fn all() -> bool {
     std::env::var("RINGDOVE_TESTS").is_ok_and(|tests| tests == "all")
-}
-
-/// Whether a test that takes long is left to `RINGDOVE_TESTS=all`, because shorter ones show most of it.
-#[allow(dead_code, reason = "not every test that includes this file has such a story")]
-pub(crate) fn is_left_out() -> bool {
-    if !all() {
-        println!("left to RINGDOVE_TESTS=all, because it takes long");
-    }
-    !all()
 }
 
 /// All these histories, or the first few.

@@ -1,21 +1,17 @@
 //! Commands that are interrupted, or whose output is not read on.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove};
 use super::stable::Three;
 
-fn signal(child: &Child, name: &str) -> bool {
-    let id = child.id().to_string();
-    Command::new("kill")
-        .args([name, &id])
-        .stderr(Stdio::null())
-        .status()
-        .expect("it runs")
-        .success()
+fn signal(child: &Child, signal: Signal) -> bool {
+    kill_process(Pid::from_child(child), signal).is_ok()
 }
 
 #[test]
@@ -28,7 +24,7 @@ fn an_import_that_is_interrupted_says_how_much_is_written() {
     let mut node = port.accept();
     let requests = [node.request(), node.request()];
     // The command waits for pending writes and sends no more, though the pipe stays open.
-    assert!(signal(&put, "-INT"));
+    assert!(signal(&put, Signal::INT));
     requests.iter().for_each(|request| node.reply(request, written()));
     let told = Ended::of(put.wait_with_output().expect("it ends")).with(130);
     assert!(told.out.starts_with("2 lines: 2 written, 0 unknown, 0 failed"), "{}", told.out);
@@ -73,7 +69,7 @@ fn a_second_interrupt_ends_a_stop_that_waits() {
     let mut put = put.expect("it runs");
     while first.run(&["get", "k", "-r", "one"]).code != 0 {}
     let code = loop {
-        signal(&first.child, "-INT");
+        signal(&first.child, Signal::INT);
         if let Some(status) = first.child.try_wait().expect("its child") {
             break status.code();
         }

@@ -11,6 +11,7 @@ mod files;
 mod interrupts;
 mod keys;
 mod lines;
+mod logs;
 mod played;
 mod process;
 mod resolve;

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -137,7 +138,6 @@ impl Peer {
 
     /// Stops it, so that it neither runs nor ends, and returns when none of its threads runs any more.
     pub fn freeze(&self) {
-        use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
         let id = Pid::from_child(&self.child);
         kill_process(id, Signal::STOP).expect("its child");
         // On a busy machine the signal reaches the threads later than this call returns.
@@ -147,9 +147,7 @@ impl Peer {
 
     /// Asks it to stop, as a service manager does, and returns its exit code.
     pub fn stop(mut self) -> i32 {
-        let id = self.child.id().to_string();
-        let asked = Command::new("kill").args(["-TERM", &id]).status().expect("kill runs");
-        assert!(asked.success());
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("its child");
         self.says("stopped; ");
         self.child.wait().expect("it ends").code().expect("it ended by itself")
     }

@@ -28,6 +28,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn three_nodes_with_one_file_are_safe_and_write_no_secret_down() {
     let home = directory();
     let at = |name: &str| home.path().join(name);

@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{free_ports, root, text_of_success, tools};
+use super::{free_ports, output_of, root};
 
 /// Why a block may be left out. All others on a page run.
 const NOT_RUN: [&str; 7] = [
@@ -28,6 +28,9 @@ const NOT_RUN: [&str; 7] = [
     "needs the address of the repository",
     "runs the tests themselves",
 ];
+
+/// Programs on the pages that a minimal Linux system lacks.
+const OTHER_PROGRAMS: [&str; 2] = ["curl", "redis-cli"];
 
 /// A fenced block of a page.
 struct Block {
@@ -152,12 +155,13 @@ impl Script {
     }
 }
 
-/// Runs all of a page.
-pub fn play(name: &str) {
+/// Runs all of a page. `needs` is the reason for which its test is ignored, or empty.
+pub fn play(name: &str, needs: &str) {
     let page = root().join(name);
     let script = Script::of(&blocks(&page));
-    if script.text.contains("redis-cli") {
-        tools::redis_tools();
+    // Otherwise the page would pass here and fail for someone who lacks the program.
+    for program in OTHER_PROGRAMS.into_iter().filter(|program| script.text.contains(program)) {
+        assert!(needs.contains(program), "{name} uses {program}: mark its test as needing that");
     }
     let home = tempfile::tempdir().expect("a directory");
     let here = home.path().display().to_string();
@@ -177,22 +181,17 @@ pub fn play(name: &str) {
     let text = text.replace(" &\n", " >>nodes.log 2>&1 &\n");
     let binaries = Path::new(env!("CARGO_BIN_EXE_ringdove")).parent().expect("a folder");
     let path = std::env::var("PATH").expect("a path");
-    let output = Command::new("bash")
+    let mut shell = Command::new("bash");
+    shell
         .arg("-euc")
         .arg(format!("{}\n{text}", include_str!("shell.sh")))
-        .env("PATH", format!("{here}/.cargo/bin:{}:{path}", binaries.display()))
-        .env("PAGE", name)
-        .env("ROOT", root())
-        .env("TARGET", binaries.parent().expect("a target directory"))
-        .env("EXAMPLES", binaries.join("examples"))
+        .env("PATH", format!("{}:{path}", binaries.display()))
         .env("RINGDOVE_LISTEN", format!("127.0.0.1:{}", ports[0]))
         .env("RINGDOVE_ENDPOINT", format!("127.0.0.1:{}", ports[0]))
         .env("RINGDOVE_PAGES", &here)
         .current_dir(home.path())
-        .stdin(Stdio::null())
-        .output()
-        .expect("bash runs");
-    let printed = text_of_success(&page.display().to_string(), output);
+        .stdin(Stdio::null());
+    let printed = output_of(&mut shell);
     // `cargo test --test first_light -- --nocapture` shows what a reader would see.
     println!("{printed}");
     script.check(&page, &printed);

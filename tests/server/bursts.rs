@@ -4,7 +4,7 @@ use ringdove::client::Client;
 use ringdove::rt;
 use ringdove::wire::{Answer, Level, Question, Status};
 
-use super::{Cluster, eventually, histories, key};
+use super::{Cluster, eventually, key};
 
 /// Values, each of nearly the largest size, and each in its own slot.
 const VALUES: usize = 16;
@@ -24,9 +24,6 @@ fn copies(client: &Client, name: &str) -> Result<usize, String> {
 
 #[test]
 fn who_was_away_pulls_many_large_values_over_lanes_that_stay() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.nodes[2].take().unwrap().kill();
     (0..2).for_each(|node| cluster.wait_for_up(node, 2));

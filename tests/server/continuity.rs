@@ -8,6 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use ringdove::causality::Dot;
 use ringdove::client::{Client, ClientOptions};
 use ringdove::rt;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{eventually, key};
 
@@ -56,8 +57,7 @@ impl Peer {
 
     /// Asks it to stop, and waits until it has.
     fn stop(mut self) {
-        let asked = Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status();
-        assert!(asked.unwrap().success());
+        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
         assert!(self.child.wait().unwrap().success());
     }
 }

@@ -6,7 +6,7 @@ use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::rt;
 use ringdove::wire::{Answer, FailureCode, Level, PartitionShown, Question};
 
-use super::{Cluster, eventually, get, histories, key, put, values};
+use super::{Cluster, eventually, get, key, put, values};
 
 #[test]
 fn the_first_client_of_a_restarted_member_is_served() {
@@ -46,9 +46,6 @@ fn who_has_little_time_hears_in_it_what_a_member_alone_can_do() {
 
 #[test]
 fn who_was_away_while_rows_moved_serves_its_first_client() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.nodes[2].take().unwrap().stop();
     for node in 3..6 {

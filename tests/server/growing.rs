@@ -89,6 +89,10 @@ impl Worker {
             if self.shared.stop.load(Ordering::Acquire) {
                 return;
             }
+            // At full speed these clients take all the CPU time that other tests could use meanwhile.
+            if !histories::all() {
+                std::thread::sleep(Duration::from_millis(20));
+            }
             let began = Instant::now();
             if let Err((what, error)) = self.request(client) {
                 let what = format!("{what} that took {} ms", began.elapsed().as_millis());
@@ -379,9 +383,6 @@ fn told(
 
 #[test]
 fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
-    if histories::is_left_out() {
-        return;
-    }
     let keys = std::env::var("RINGDOVE_GROW_KEYS").map_or(KEYS, |keys| keys.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
     let mut farm = Farm {

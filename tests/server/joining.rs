@@ -6,13 +6,10 @@ use ringdove::rt;
 use ringdove::wire::{Answer, Level, MemberLine, Question};
 
 use super::peers::Peer;
-use super::{eventually, free_addr, get, histories, put, values};
+use super::{eventually, free_addr, get, put, values};
 
 #[test]
 fn a_fourth_process_joins_though_the_leader_is_killed() {
-    if histories::is_left_out() {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let addrs: Vec<SocketAddr> = (0..4).map(|_| free_addr()).collect();
     let (founders, names) = (&addrs[..3], ["n0", "n1", "n2", "n3"]);

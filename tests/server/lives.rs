@@ -5,7 +5,7 @@ use std::fs;
 use ringdove::rt;
 use ringdove::wire::{Answer, Level, Question};
 
-use super::{Cluster, eventually, get, histories, key, values};
+use super::{Cluster, eventually, get, key, values};
 
 impl Cluster {
     /// All nodes lose power, data in memory and restore-detection files.
@@ -47,9 +47,6 @@ fn overwrite(cluster: &Cluster, node: usize, value: &str) {
 
 #[test]
 fn lives_that_are_over_leave_all_clocks_and_their_values_stay() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[2, 1, 2]);
     for life in 0..3 {
         if life > 0 {

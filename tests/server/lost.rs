@@ -6,7 +6,7 @@ use ringdove::rt;
 use ringdove::server::{Node, NodeConfig};
 use ringdove::wire::{Answer, Level, Proposed, Question};
 
-use super::{Cluster, eventually, get, histories, put, values};
+use super::{Cluster, eventually, get, put, values};
 
 fn change(cluster: &Cluster, node: usize, changes: &[Proposed]) -> Result<(), String> {
     let (basis, changes) = (String::new(), changes.to_vec());
@@ -23,9 +23,6 @@ fn leave(name: &str, lost: bool) -> Proposed {
 
 #[test]
 fn what_two_lost_disks_leave_of_a_row_is_made_whole_again_when_an_operator_says_so() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 1, 2, 1]);
     for number in 0..60 {
         put(&cluster.client(0), &format!("k{number}"), &format!("v{number}"), Level::All);
@@ -131,9 +128,6 @@ fn who_was_to_leave_and_stays_after_all_can_leave_later() {
 
 #[test]
 fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 2, 1, 1, 1]);
     for number in 0..60 {
         put(&cluster.client(0), &format!("k{number}"), &format!("v{number}"), Level::All);

@@ -9,6 +9,7 @@ mod disks;
 mod door;
 mod expiry;
 mod fronts;
+mod full_disk;
 mod growing;
 mod hints;
 #[path = "../../src/core/histories.rs"]
@@ -31,7 +32,7 @@ mod restored;
 mod rollback;
 mod secret;
 mod split;
-#[path = "../tools.rs"]
+#[path = "../tools/mod.rs"]
 mod tools;
 
 use std::collections::BTreeSet;

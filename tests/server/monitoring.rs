@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::Cluster;
 use super::http::Http;
+use super::tools::{installed, output_of};
 
 /// The metrics that a text names, without the suffixes of a histogram's parts.
 fn named(text: &str) -> BTreeSet<String> {
@@ -29,12 +30,13 @@ fn monitoring_uses_metrics_that_exist() {
             assert!(exported.contains(name.as_str()), "{file} names {name}, which is not exported");
         }
     }
-    // The tool of Prometheus knows more, where it is installed.
-    if let Ok(output) =
-        Command::new("promtool").arg("check").arg("rules").arg(folder.join("alerts.yml")).output()
-    {
-        assert!(output.status.success(), "{output:?}");
-    }
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn monitoring_has_alert_rules_that_prometheus_accepts() {
+    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/monitoring/alerts.yml");
+    output_of(Command::new(installed("promtool")).args(["check", "rules"]).arg(rules));
 }
 
 #[test]

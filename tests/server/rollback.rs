@@ -8,7 +8,7 @@ use ringdove::rt;
 use ringdove::server::{Node, NodeConfig, StartError};
 use ringdove::wire::{Answer, FailureCode, Level, Question};
 
-use super::{Cluster, eventually, get, histories, put, values};
+use super::{Cluster, eventually, get, put, values};
 
 impl Cluster {
     pub(super) fn kill(&mut self, node: usize) {
@@ -32,9 +32,6 @@ fn number_of(cluster: &Cluster, node: usize, name: &str) -> u16 {
 
 #[test]
 fn who_came_back_with_less_answers_no_quorum_before_it_has_heard_who_has_more() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[2, 1, 2]);
     put(&cluster.client(0), "early", "tea", Level::All);
     cluster.kill(2);
@@ -81,9 +78,6 @@ fn who_came_back_with_less_answers_no_quorum_before_it_has_heard_who_has_more() 
 /// boot of it.
 #[test]
 fn who_hears_that_its_disk_went_back_is_somebody_new_with_its_next_start() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 1]);
     put(&cluster.client(0), "early", "tea", Level::All);
     cluster.kill(2);
@@ -118,9 +112,6 @@ fn who_hears_that_its_disk_went_back_is_somebody_new_with_its_next_start() {
 /// A copy from when it had only asked to join lacks the votes that it gave since, even if no data were written.
 #[test]
 fn a_copy_from_before_its_node_was_a_member_is_somebody_new() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.kill(1);
     cluster.kill(2);
@@ -145,9 +136,6 @@ fn a_copy_from_before_its_node_was_a_member_is_somebody_new() {
 
 #[test]
 fn a_wiped_directory_takes_its_own_place_by_itself() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 2]);
     for number in 0..50 {
         put(&cluster.client(0), &format!("k{number}"), &format!("v{number}"), Level::All);
@@ -171,9 +159,6 @@ fn a_wiped_directory_takes_its_own_place_by_itself() {
 
 #[test]
 fn a_damaged_log_is_salvaged_when_that_is_asked_for_and_the_peers_bring_the_rest() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut cluster = Cluster::start(&[1, 1, 1]);
     let client = cluster.client(0);
     for number in 0..20 {

@@ -159,7 +159,7 @@ impl Drop for Town {
 }
 
 #[test]
-#[ignore = "network namespaces take root"]
+#[ignore = "needs root, ip and iptables, to make network namespaces"]
 fn a_split_during_a_join_is_survived_by_both_sides() {
     let directory = tempfile::tempdir().unwrap();
     let mut town = Town::new(4);
@@ -223,7 +223,7 @@ fn a_split_during_a_join_is_survived_by_both_sides() {
 }
 
 #[test]
-#[ignore = "network namespaces take root"]
+#[ignore = "needs root, ip and iptables, to make network namespaces"]
 fn connections_that_a_firewall_forgot_are_made_anew_though_no_split_is_seen() {
     let directory = tempfile::tempdir().unwrap();
     let mut town = Town::new(3);
@@ -245,7 +245,7 @@ fn connections_that_a_firewall_forgot_are_made_anew_though_no_split_is_seen() {
 }
 
 #[test]
-#[ignore = "network namespaces take root"]
+#[ignore = "needs root, ip and iptables, to make network namespaces"]
 fn a_client_whose_machine_vanished_leaves_no_connection_behind() {
     let directory = tempfile::tempdir().unwrap();
     let mut town = Town::new(4);
@@ -270,7 +270,7 @@ fn a_client_whose_machine_vanished_leaves_no_connection_behind() {
 }
 
 #[test]
-#[ignore = "network namespaces take root"]
+#[ignore = "needs root, ip and iptables, to make network namespaces"]
 fn a_node_whose_interface_went_away_in_a_split_of_its_own_is_back_with_it() {
     let directory = tempfile::tempdir().unwrap();
     let mut town = Town::new(3);

@@ -138,8 +138,7 @@ fn a_seed_replays_byte_for_byte() {
 /// Seeds that once broke a promise: `SEED [nodes N] [profile NAME] [disks stay]  # what it found`.
 #[test]
 fn what_was_found_once_stays_away() {
-    let every = if count::all() { 1 } else { 10 };
-    for line in include_str!("../seeds.txt").lines().skip(2).step_by(every) {
+    for line in include_str!("../seeds.txt").lines().skip(2) {
         let line = line.split('#').next().unwrap_or_default();
         let mut words = line.split_whitespace();
         let Some(seed) = words.next() else { continue };

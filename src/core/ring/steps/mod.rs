@@ -2,7 +2,7 @@
 //!
 //! [`apply_changes`] takes in requests and sets goals; [`advance`] takes partitions step by step to their goals, as
 //! members report progress; [`rows_follow`] says whether replica sets of one ring may come after those of another. The
-//! steps and their numbers are those of the model in `tests/moves`.
+//! steps and their numbers are those of the model in `tests/core/moves`.
 //!
 //! Invariant: every function is pure, and returns a ring that passes [`Ring::check`] and [`rows_follow`]. A partition
 //! changes one replica at a time. Not here: planning replica sets (`planner`), and decisions (`control`).

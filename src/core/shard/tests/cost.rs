@@ -49,9 +49,6 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, (key, value): (&str, &s
 
 #[test]
 fn one_key_among_a_million_costs_little_and_none_costs_the_same_as_for_a_thousand() {
-    if histories::is_left_out() {
-        return;
-    }
     let minute = Duration::from_secs(60);
     let million = if histories::all() { 1_000_000 } else { 30_000 };
     let (mut few, mut many) = (cluster(1_000), cluster(million));
@@ -191,9 +188,6 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
 
 #[test]
 fn copies_are_pulled_slowly_while_clients_wait_longer_than_usual() {
-    if histories::is_left_out() {
-        return;
-    }
     let free = pulled_beside_writes_of(Duration::from_millis(1));
     let noticed = pulled_beside_writes_of(Duration::from_millis(50));
     println!("{free} keys beside quick writes, {noticed} beside slow ones");

@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, Plan};
-use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::rules::{Rule, without};
@@ -26,11 +25,8 @@ enum Crash {
     PowerLoss,
 }
 
-/// All ways to fail, or one where only some histories are played.
-fn crashes() -> &'static [Crash] {
-    let all = &[Crash::Kill, Crash::FailOnce, Crash::PowerLoss];
-    if histories::all() { all } else { &all[..1] }
-}
+/// All ways to fail.
+const CRASHES: &[Crash] = &[Crash::Kill, Crash::FailOnce, Crash::PowerLoss];
 
 /// Three keys share a slot, so that it takes several pages; the others have one each.
 const KEYS: [&str; 6] = ["k", "k97223", "k81216", "ann", "bob", "eve"];
@@ -167,7 +163,7 @@ fn sync_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
 #[test]
 fn whatever_disk_call_of_a_sync_fails_the_copies_become_equal() {
     for (node, least) in [(BEHIND, 8), (AHEAD, 3)] {
-        for crash in crashes().iter().copied() {
+        for crash in CRASHES.iter().copied() {
             let calls = (1..).find(|n| !sync_with_a_failure(node, *n, crash));
             let calls = calls.expect("a sync takes so many calls and no more") - 1;
             println!("{calls} calls at n{node}, {crash:?}");
@@ -189,9 +185,8 @@ fn restart_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
 
 #[test]
 fn whatever_disk_call_of_a_restart_fails_nothing_is_lost() {
-    for (node, crash) in [AHEAD, BEHIND]
-        .into_iter()
-        .flat_map(|node| crashes().iter().map(move |crash| (node, *crash)))
+    for (node, crash) in
+        [AHEAD, BEHIND].into_iter().flat_map(|node| CRASHES.iter().map(move |crash| (node, *crash)))
     {
         let calls = (1..).find(|n| !restart_with_a_failure(node, *n, crash));
         let calls = calls.expect("a restart takes so many calls and no more") - 1;
@@ -262,7 +257,7 @@ fn writes_with_failures() {
     let levels = [Level::One, Level::Quorum, Level::All];
     for write in levels.into_iter().flat_map(|level| [("put", level), ("delete", level)]) {
         for node in [AHEAD, BEHIND] {
-            for crash in crashes().iter().copied() {
+            for crash in CRASHES.iter().copied() {
                 let calls = (1..).find(|n| !write_with_a_failure(node, *n, crash, write));
                 let calls = calls.expect("a write takes so many calls and no more") - 1;
                 println!("{calls} calls at n{node}, {crash:?}, {write:?}");
@@ -280,7 +275,7 @@ fn whatever_disk_call_of_a_write_fails_its_outcome_is_told_right() {
 #[test]
 fn outcomes_that_are_told_wrong_are_found_out() {
     let rules = [Rule::AckAfterSync, Rule::FailureIsSaid, Rule::UnknownIsSaid];
-    for rule in rules.into_iter().filter(|_| histories::all()) {
+    for rule in rules {
         let broken = || without(rule, writes_with_failures);
         assert!(std::panic::catch_unwind(broken).is_err(), "the loop would not see {rule:?}");
     }

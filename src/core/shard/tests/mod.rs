@@ -19,7 +19,6 @@ mod usual;
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 
-use crate::histories;
 use crate::rules::{Rule, without};
 
 use story::Story;
@@ -125,8 +124,7 @@ fn play(path: &Path) {
 
 #[test]
 fn every_rule_is_needed_by_its_script() {
-    let every = if histories::all() { 1 } else { 8 };
-    for (rule, name) in GUARDED.into_iter().step_by(every) {
+    for (rule, name) in GUARDED {
         assert!(ends_as_told(name), "{name}");
         // A log that does not open any more ends it with a panic.
         let broken = || catch_unwind(|| ends_as_told(name)).unwrap_or(false);

@@ -2,7 +2,7 @@
 //!
 //! Datagrams are lost, doubled and late; links are cut one way, or the network splits; processes are killed while they
 //! write, and paused. The caller decides which faults happen when, and a [`Watch`] judges what machines do. The tests of
-//! control (`tests/control`) include this folder by its path.
+//! control (`tests/core/control`) include this folder by its path.
 //!
 //! Invariant: everything follows from the dice. Not here: shards, and the promises.
 

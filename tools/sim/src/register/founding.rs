@@ -6,7 +6,7 @@
 //! disks; `fork`: no node is in two foundings, and the first epoch of a cluster is one ring.
 //!
 //! Invariant: everything follows from the seed. Not here: that the machines finish once all is healed
-//! (`tests/control`), and later rings (`world`).
+//! (`tests/core/control`), and later rings (`world`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

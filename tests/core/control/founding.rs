@@ -55,9 +55,6 @@ fn a_node_that_never_had_others_waits_for_its_disk_alone() {
 
 #[test]
 fn who_is_missing_is_named_and_time_alone_changes_nothing() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut net = Net::empty(2);
     net.add_all(3, &[0, 1, 2]);
     net.start(0);
@@ -165,9 +162,6 @@ fn one_name_for_several_nodes_founds_nothing() {
 /// vote, for longer than any answer counts.
 #[test]
 fn nobody_gives_way_while_its_vote_may_still_count() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut counted_late = 0;
     for seed in 0..60 {
         let mut net = Net::empty(seed);
@@ -218,9 +212,6 @@ fn a_slow_disk_makes_nobody_give_way() {
 /// heals there is one, with all nodes except those that lost their disk too late.
 #[test]
 fn founding_survives_everything() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut founded_in_storm = 0;
     let mut gave_way = 0;
     let mut left_out = 0;

@@ -429,9 +429,6 @@ fn who_joins_by_hand_owns_nothing_until_rows_are_planned_anew() {
 /// A wiped node has a new node ID, with the name and address of a known member.
 #[test]
 fn a_wiped_directory_takes_the_place_of_what_it_was() {
-    if crate::histories::is_left_out() {
-        return;
-    }
     let mut net = five(48);
     change(&mut net, 1, &[Proposed::Weight { member: "n5".to_owned(), weight: 2 }])
         .expect("decided");

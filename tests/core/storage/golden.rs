@@ -75,7 +75,7 @@ fn written() -> (MemoryDisk, State) {
 
 /// Compares with a file beside the tests. `RINGDOVE_BLESS=1` writes it anew.
 pub fn golden(path: &str, found: &[u8]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(path);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     if std::env::var_os("RINGDOVE_BLESS").is_some() {
         std::fs::create_dir_all(path.parent().expect("it lies somewhere")).expect("a directory");
         std::fs::write(&path, found).expect("it can be written");
@@ -114,7 +114,7 @@ fn a_torn_segment_in_words() {
 /// The contents of the fixture of a version, whose files must be printed as they were then.
 pub fn fixture(version: u16) -> State {
     let kept =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/storage-v{version}"));
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../fixtures/storage-v{version}"));
     let files = std::fs::read_dir(kept).expect("the fixture").map(|file| file.expect("a file"));
     let files = BTreeMap::from_iter(files.map(|file| (file.file_name(), file.path())));
     let (dir, mut words) = (tempfile::tempdir().expect("a directory"), Vec::new());

@@ -34,7 +34,7 @@
 //!
 //! Not here: hints, slots, actors, many keys. The real shards are tested in the simulator.
 
-#[path = "../../src/core/histories.rs"]
+#[path = "../../../src/core/histories.rs"]
 mod histories;
 mod outcomes;
 mod rows;

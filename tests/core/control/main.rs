@@ -22,42 +22,26 @@
 //! | 16 | frequent changes are gossiped | `traps::hot_soft_state` |
 //! | 17 | a bad value hangs its reader | `gossip::hostile_members`: effects are handed back, nothing is called |
 
-#[path = "control/apart.rs"]
 mod apart;
-#[path = "control/asking.rs"]
 mod asking;
-#[path = "control/changes.rs"]
 mod changes;
-#[path = "control/closing.rs"]
 mod closing;
-#[path = "control/datagrams.rs"]
 mod datagrams;
-#[path = "control/detector.rs"]
 mod detector;
 #[allow(dead_code, reason = "the simulator throws them in more ways")]
-#[path = "../tools/sim/src/dice.rs"]
+#[path = "../../../tools/sim/src/dice.rs"]
 mod dice;
-#[path = "control/founding.rs"]
 mod founding;
-#[path = "control/gossip.rs"]
 mod gossip;
-#[path = "../src/core/histories.rs"]
+#[path = "../../../src/core/histories.rs"]
 mod histories;
-#[path = "control/joining.rs"]
 mod joining;
-#[path = "control/liveness.rs"]
 mod liveness;
-#[path = "../tools/sim/src/machines/mod.rs"]
+#[path = "../../../tools/sim/src/machines/mod.rs"]
 mod machines;
-#[path = "control/net.rs"]
 mod net;
-#[path = "control/outages.rs"]
 mod outages;
-#[path = "control/planning.rs"]
 mod planning;
-#[path = "control/restored.rs"]
 mod restored;
-#[path = "control/traps.rs"]
 mod traps;
-#[path = "control/voting.rs"]
 mod voting;

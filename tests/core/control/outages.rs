@@ -9,7 +9,6 @@ use super::changes::{
     change, five, go_on_until, held, leave, number, rests, ring, settle, shards_report, some_report,
 };
 use super::net::{Net, seconds};
-use crate::histories;
 
 fn is_there(at: &Partition) -> bool {
     at.change.is_none() && at.goal.is_none()
@@ -60,9 +59,6 @@ fn who_joins_while_two_of_five_are_down_gets_what_can_move() {
 
 #[test]
 fn a_member_leaves_or_is_replaced_while_another_is_down() {
-    if histories::is_left_out() {
-        return;
-    }
     for replaced in [false, true] {
         let mut net = five(71);
         let late = net.add(&[0, 1]);
@@ -153,9 +149,6 @@ fn a_member_leaves_when_only_who_is_down_could_have_its_seats() {
 
 #[test]
 fn who_dies_as_it_settles_keeps_nobody_from_leaving() {
-    if histories::is_left_out() {
-        return;
-    }
     for count in [4, 5] {
         let mut net = Net::cluster(75, count);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -207,9 +200,6 @@ fn who_left_while_down_is_given_up_by_its_id() {
 /// The last two replicas stay where they are when no other node can take them.
 #[test]
 fn who_leaves_keeps_its_copies_while_too_few_others_have_them() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut net = five(77);
     [3, 4].into_iter().for_each(|place| goes_down(&mut net, place));
     change(&mut net, 0, &[leave("n2", false), leave("n3", false)]).expect("decided");
@@ -244,9 +234,6 @@ fn rows_go_elsewhere_when_who_was_to_own_them_was_never_heard() {
 /// A leaving member stays while its vote is needed, and does not block other changes.
 #[test]
 fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
-    if histories::is_left_out() {
-        return;
-    }
     // The oldest member is one of those that go down: without it half of the members decide nothing.
     let founded = |seed| {
         let mut net = Net::cluster(seed, 7);
@@ -365,9 +352,6 @@ fn advice(net: &Net) -> Vec<String> {
 /// operator declares one of them lost. `doctor` says so, and its advice resolves the problem.
 #[test]
 fn who_follows_the_doctor_gets_out_when_two_owners_of_a_row_are_wiped() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut net = three_of_five_settle(84);
     for wiped in [2, 3] {
         net.wipe(wiped);
@@ -396,9 +380,6 @@ fn who_follows_the_doctor_gets_out_when_two_owners_of_a_row_are_wiped() {
 /// The same, but the other replica is only stopped: to start it is enough.
 #[test]
 fn who_is_only_stopped_is_to_be_started_though_another_owner_is_wiped() {
-    if histories::is_left_out() {
-        return;
-    }
     let mut net = three_of_five_settle(85);
     net.kill(2);
     net.wipe(3);

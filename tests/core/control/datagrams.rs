@@ -169,7 +169,7 @@ fn annotate(name: &str, bytes: &[u8]) -> String {
 }
 
 fn frozen(name: &str, bytes: &[u8]) -> Vec<u8> {
-    let file = format!("tests/vectors/datagram/{name}.txt");
+    let file = format!("../vectors/datagram/{name}.txt");
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(file);
     if std::env::var_os("RINGDOVE_WRITE_VECTORS").is_some() {
         std::fs::write(&path, annotate(name, bytes)).expect("written");
@@ -207,7 +207,7 @@ fn the_control_file_keeps_its_bytes() {
 /// The file of the first release, which knew no votes.
 #[test]
 fn a_control_file_without_votes_is_read() {
-    let text = include_str!("../vectors/datagram/control-state.txt");
+    let text = include_str!("../../vectors/datagram/control-state.txt");
     let digits = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
     let bytes = HEXLOWER.decode(digits.collect::<String>().as_bytes()).expect("hex");
     let read = ControlState::decode(&bytes).expect("a state");

@@ -1,14 +1,9 @@
 //! The protocol's bytes: frozen vectors, random messages, and invalid input.
 
-#[path = "wire/broken.rs"]
 mod broken;
-#[path = "wire/handshake.rs"]
 mod handshake;
-#[path = "wire/random.rs"]
 mod random;
-#[path = "wire/samples.rs"]
 mod samples;
-#[path = "wire/vectors.rs"]
 mod vectors;
 
 use bytes::{Bytes, BytesMut};

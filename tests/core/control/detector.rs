@@ -108,9 +108,6 @@ fn on_a_fast_network_relays_are_asked_sooner() {
 /// A node in trouble probes others more slowly for a while: after others suspected it, and after a pause.
 #[test]
 fn who_has_troubles_takes_its_time() {
-    if histories::is_left_out() {
-        return;
-    }
     for paused in [false, true] {
         let count = 40;
         let mut net = Net::members(11, count, count);

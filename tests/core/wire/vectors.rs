@@ -30,7 +30,7 @@ const HEADER: [(&str, usize); 8] = [
 
 fn path(kind: Kind) -> PathBuf {
     let name = format!("{:03}-{}.txt", kind.number(), kind.name());
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/wire").join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../vectors/wire").join(name)
 }
 
 /// The bytes in hex, one annotated field a line.
@@ -139,7 +139,7 @@ fn an_explanation_has_its_dots_as_text_like_the_first_release() {
     let Spoken::Message(frame) = sample(Kind::Answer).spoken else { panic!("a message") };
     let message = Message::Answer(Answer::Explain(explanation));
     let sample = Sample { spoken: Spoken::Message(Frame { message, ..frame }), fields: vec![] };
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/explanation.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../vectors/explanation.txt");
     check(&path, &sample);
 }
 
@@ -184,7 +184,7 @@ fn an_earlier_release_is_told_what_it_understands() {
 
 #[test]
 fn there_is_no_vector_without_a_kind() {
-    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/wire");
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../vectors/wire");
     let known: Vec<PathBuf> = Kind::ALL.iter().map(|kind| path(*kind)).collect();
     for file in std::fs::read_dir(dir).expect("the folder is there") {
         let path = file.expect("readable").path();

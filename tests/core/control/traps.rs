@@ -29,9 +29,6 @@ use crate::histories;
 /// or by it.
 #[test]
 fn ghosts() {
-    if histories::is_left_out() {
-        return;
-    }
     let (count, cut_off, dead) = (20, 16, [17, 18, 19]);
     let mut net = Net::members(1, count, count);
     assert!(net.run_slices(5.0, all_up));
@@ -97,9 +94,6 @@ fn ghosts() {
 /// Trap 6, clocks: a node's clock does not affect other nodes, and its first value has no effect at all.
 #[test]
 fn clock_chaos() {
-    if histories::is_left_out() {
-        return;
-    }
     let run = |years: [u64; 5]| {
         let mut net = Net::empty(6);
         net.add_all(5, &[0, 1, 2, 3, 4]);
@@ -212,9 +206,6 @@ fn answers_that_came_in_a_pause_count() {
 /// them, and they follow when they are back. Those three share a zone, so each partition has at most one replica there.
 #[test]
 fn ring_ops() {
-    if histories::is_left_out() {
-        return;
-    }
     for seed in 0..if histories::all() { 3 } else { 1 } {
         let mut net = Net::empty(seed);
         net.add_all(7, &[0, 1, 2, 3, 4, 5, 6]);
@@ -313,9 +304,6 @@ fn hot_soft_state() {
 /// A clean stop is announced: others see it at once, without probes.
 #[test]
 fn who_stops_in_order_is_missed_at_once() {
-    if histories::is_left_out() {
-        return;
-    }
     for (count, within) in [(2, 0.1), (3, 0.1), (10, 0.3), (60, 1.0)] {
         for loss in [0.0, 0.2] {
             let mut net = Net::members(count as u64, count, count);
@@ -398,9 +386,6 @@ proptest! {
 /// in the datagrams of the answer. To leave that empty would bring no address sooner.
 #[test]
 fn essentials_before_bulk() {
-    if histories::is_left_out() {
-        return;
-    }
     let count = if histories::all() { 300 } else { 150 };
     for only_told in [false, true] {
         let mut net = three_of(12, count);

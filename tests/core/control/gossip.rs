@@ -89,9 +89,6 @@ fn everybody_learns_everything_and_then_it_is_quiet() {
 /// Trap 2. A restart takes precedence over all claims about the previous boot, even late ones.
 #[test]
 fn mass_restart() {
-    if histories::is_left_out() {
-        return;
-    }
     let count = 60;
     let mut net = Net::members(1, count, count);
     assert!(net.run_slices(5.0, all_up));
@@ -144,9 +141,6 @@ pub fn split(net: &mut Net, left: usize) {
 /// Trap 3. In a split of any length no member is given up.
 #[test]
 fn long_split() {
-    if histories::is_left_out() {
-        return;
-    }
     for restarted in [false, true] {
         let count = 12;
         let mut net = Net::members(3, count, count);
@@ -172,9 +166,6 @@ fn long_split() {
 /// Trap 3. Halves of a larger cluster find each other, all of them.
 #[test]
 fn a_split_of_sixty_heals() {
-    if histories::is_left_out() {
-        return;
-    }
     let count = 60;
     let mut net = Net::members(4, count, count);
     assert!(net.run_slices(5.0, all_up));
@@ -226,9 +217,6 @@ fn quiesce() {
 /// Trap 7. After a pause of any length a node marks none as down for it, and is back at once.
 #[test]
 fn pause_sweep() {
-    if histories::is_left_out() {
-        return;
-    }
     for (seed, length) in [0.2, 0.6, 0.9, 1.1, 2.0, 5.0, 20.0, 60.0].into_iter().enumerate() {
         let count = 20;
         let mut net = Net::members(seed as u64, count, count);
@@ -259,9 +247,6 @@ fn pause_sweep() {
 /// Trap 8. Addresses are values: they are swapped, reused and taken over, and each member is found where it is.
 #[test]
 fn addr_chaos() {
-    if histories::is_left_out() {
-        return;
-    }
     let count = 8;
     for seed in 0..6 {
         let mut net = Net::members(seed, count, count);
@@ -390,9 +375,6 @@ pub fn placed_and_named(net: &Net, place: usize) -> (usize, usize) {
 /// Trap 4. Only the number of datagrams grows with the cluster. The net checks their lengths in all tests.
 #[test]
 fn size_5000() {
-    if histories::is_left_out() {
-        return;
-    }
     let count = if histories::all() { 5000 } else { 1000 };
     let mut net = three_of(7, count);
     let knows = |net: &Net, place: usize| placed_and_named(net, place) == (count - 3, count - 3);

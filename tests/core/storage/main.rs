@@ -6,7 +6,7 @@ mod damage;
 mod deadest;
 mod full;
 mod golden;
-#[path = "../../src/core/histories.rs"]
+#[path = "../../../src/core/histories.rs"]
 mod histories;
 mod keys;
 mod oracle;

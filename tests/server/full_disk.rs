@@ -1,0 +1,225 @@
+//! A real file system that fills up: what a node refuses, and how it recovers.
+
+use std::io::Write;
+use std::process::Command;
+
+use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::rt;
+use ringdove::server::{Node, NodeConfig, back_up};
+use ringdove::storage::{BackupError, lacks_room};
+use ringdove::wire::{Answer, FailureCode, Level, Question};
+
+use super::tools::output_of;
+use super::{Cluster, eventually, free_addr, get, key, put, values};
+
+/// A small file system, removed on drop.
+struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    fn mount(bytes: u32) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let size = format!("size={bytes}");
+        let mut mount = Command::new("mount");
+        output_of(mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(directory.path()));
+        SmallDisk(directory)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let unmounted = Command::new("umount").arg("-l").arg(self.0.path()).status();
+        assert!(unmounted.is_ok_and(|status| status.success()), "it was mounted");
+    }
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
+    let disk = SmallDisk::mount(10 << 20);
+    let listen = free_addr();
+    let data = disk.0.path().join("node");
+    let ballast = disk.0.path().join("ballast");
+    std::fs::write(&ballast, vec![1; 4 << 20]).unwrap();
+    let pages = Some(disk.0.path().to_owned());
+    let (segment_bytes, shards) = (1 << 20, Some(1));
+    let config = NodeConfig { listen, segment_bytes, shards, pages, ..NodeConfig::new(data) };
+    let node = Node::start(config.clone()).unwrap();
+    let endpoint = [listen.to_string()];
+    let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap();
+    put(&client, "first", "v", Level::Quorum);
+    let (mut written, mut waits) = (0, false);
+    let refused = loop {
+        let name = key(&format!("k{written}"));
+        match rt::block_on(client.put(&name, "x".repeat(50_000)).send()) {
+            // A write staged before the thread finds the disk full waits for space: its outcome is reported as unknown,
+            // and it is there once there is space.
+            Ok(_) => written += 1,
+            Err(ClientError::Unknown(_)) => (written, waits) = (written + 1, true),
+            Err(ClientError::Refused(failure)) => break failure,
+            Err(other) => panic!("after {written}: {other}"),
+        }
+        assert!(written < 200, "four megabytes hold no more");
+    };
+    assert!(written > 20);
+    assert_eq!(refused.code, FailureCode::DiskFull);
+    assert!(refused.message.contains("nothing was written"), "{}", refused.message);
+    let is_so = |health: &str, words: &str| {
+        eventually("the node says how its disk is", || {
+            let answer = rt::block_on(client.ask(Question::Status)).map_err(|e| e.to_string())?;
+            let Answer::Status(status) = answer else { return Err("no status".to_owned()) };
+            let said = status.sentences.iter().any(|line| line.contains(words));
+            if status.health == health && said { Ok(()) } else { Err(format!("{status:?}")) }
+        });
+    };
+    is_so("degraded", "is read-only: disk full");
+    let gone = get(&client, &format!("k{written}"), Level::Quorum).unwrap();
+    assert!(gone.values.is_empty(), "and nothing was");
+    let last = format!("k{}", written - 1);
+    assert_eq!(get(&client, &last, Level::Quorum).unwrap().values.len(), 1);
+    // A waiting write, if any, takes the space reserved for deletes.
+    if waits {
+        std::fs::remove_file(&ballast).unwrap();
+    }
+    eventually("a delete succeeds", || {
+        let deleted = rt::block_on(client.delete(&key("first")).send());
+        let refused = deleted.as_ref().is_err_and(|error| error.to_string().contains("no room"));
+        assert!(waits || !refused, "there is room for a delete: {deleted:?}");
+        deleted.map_err(|error| error.to_string())
+    });
+    assert!(get(&client, "first", Level::Quorum).unwrap().values.is_empty());
+
+    if !waits {
+        std::fs::remove_file(&ballast).unwrap();
+    }
+    put(&client, "after", &"y".repeat(50_000), Level::Quorum);
+    is_so("healthy", "Healthy: all replicas");
+    node.kill();
+    let node = Node::start(config).unwrap();
+    let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap();
+    for (name, values) in [("first", 0), (last.as_str(), 1), ("after", 1)] {
+        let got = eventually("a get succeeds", || {
+            get(&client, name, Level::Quorum).map_err(|error| error.to_string())
+        });
+        assert_eq!(got.values.len(), values, "{name}");
+    }
+    node.stop();
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
+    let disk = SmallDisk::mount(24 << 20);
+    let elsewhere = tempfile::tempdir().unwrap();
+    let ballast = disk.0.path().join("ballast");
+    std::fs::write(&ballast, vec![1; 18 << 20]).unwrap();
+    let listen = free_addr();
+    let config = NodeConfig {
+        listen,
+        segment_bytes: 1 << 20,
+        shards: Some(1),
+        pages: Some(elsewhere.path().to_owned()),
+        ..NodeConfig::new(disk.0.path().join("node"))
+    };
+    let node = Node::start(config).unwrap();
+    let file = elsewhere.path().join("lines.tsv");
+    // More than twice what there is room for, in values so small that those under way fit into the reserve: a node looks
+    // at its free space beside its writes.
+    let value = "x".repeat(5_000);
+    let all = 3_000;
+    let lines: String = (1..=all).map(|line| format!("k{line}\t{value}\n")).collect();
+    std::fs::write(&file, lines).unwrap();
+    let load = |from: u64, patience: &str| {
+        let mut put = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        put.args(["put", "-o", "json", "--timeout", patience]);
+        put.args(["--endpoint", &listen.to_string()]);
+        put.arg("--lines").arg(&file).args(["--from-line", &from.to_string()]).output().unwrap()
+    };
+    let stopped = load(1, "2s");
+    assert_eq!(stopped.status.code(), Some(1), "{stopped:?}");
+    let said = String::from_utf8_lossy(&stopped.stderr);
+    assert!(said.contains("the node refuses writes because its disk is full"), "{said}");
+    let summary: serde_json::Value = serde_json::from_slice(&stopped.stdout).unwrap();
+    let next = summary["next_line"].as_u64().expect("the first line that may be missing");
+    assert!(next > 200 && next < all, "{summary}");
+
+    std::fs::remove_file(&ballast).unwrap();
+    // The node needs a few seconds to see the space.
+    let rest = load(next, "20s");
+    assert!(rest.status.success(), "{rest:?}");
+    let client = rt::block_on(Client::connect(&[listen.to_string()], ClientOptions::default()));
+    let client = client.unwrap();
+    for line in 1..=all {
+        assert_eq!(values(&get(&client, &format!("k{line}"), Level::One).unwrap()), [&*value]);
+    }
+    node.stop();
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_backup_without_room_names_the_disk_that_is_full() {
+    let disk = SmallDisk::mount(1 << 20);
+    let cluster = Cluster::start(&[1]);
+    for number in 0..30 {
+        put(&cluster.client(0), &format!("k{number}"), &"x".repeat(60_000), Level::Quorum);
+    }
+    let backup = disk.0.path().join("backup");
+    let failed = back_up(&cluster.directory.path().join("n0"), &backup).unwrap_err();
+    let BackupError::Io { path, why } = &failed else { panic!("{failed:?}") };
+    assert!(*path == backup && lacks_room(why), "{failed}");
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
+    let disk = SmallDisk::mount(8 << 20);
+    let elsewhere = tempfile::tempdir().unwrap();
+    let listen = free_addr();
+    let config = NodeConfig {
+        listen,
+        segment_bytes: 1 << 20,
+        shards: Some(1),
+        pages: Some(elsewhere.path().to_owned()),
+        ..NodeConfig::new(disk.0.path().join("node"))
+    };
+    let connect = || {
+        let endpoint = [listen.to_string()];
+        rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap()
+    };
+    let node = Node::start(config.clone()).unwrap();
+    put(&connect(), "before", "v", Level::Quorum);
+    node.stop();
+
+    // The first release set no space aside for notes.
+    for spare in ["notes.spare", "shard-0/notes.spare"] {
+        std::fs::remove_file(disk.0.path().join("node").join(spare)).unwrap();
+    }
+    let mut ballast = std::fs::File::create(disk.0.path().join("ballast")).unwrap();
+    let mut fill = || {
+        for len in [1 << 16, 1] {
+            while ballast.write_all(&vec![1; len]).is_ok() {}
+        }
+    };
+    fill();
+    // Each start is recorded on disk.
+    for start in 0..3 {
+        let node = Node::start(config.clone()).unwrap();
+        let client = connect();
+        assert_eq!(values(&get(&client, "before", Level::Quorum).unwrap()), ["v"]);
+        eventually("a new value is refused", || {
+            match rt::block_on(client.put(&key("new"), "too much").send()) {
+                Err(ClientError::Refused(why)) if why.code == FailureCode::DiskFull => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        });
+        rt::block_on(client.delete(&key(&format!("k{start}"))).send()).expect("a delete is taken");
+        if start == 1 {
+            node.kill();
+        } else {
+            node.stop();
+        }
+    }
+    fill();
+    let new = NodeConfig { data: disk.0.path().join("new"), listen: free_addr(), ..config };
+    let refused = Node::start(new).unwrap_err().to_string();
+    assert!(refused.contains("No space left"), "{refused}");
+}
