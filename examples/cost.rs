@@ -1,7 +1,7 @@
 //! Measures the cost of an operation: throughput, latency, system calls and hand-offs between threads.
 //!
 //! ```text
-//! cargo run --release --example cost [-- --seconds 1 --runs 3 --bytes 100 --beside 'COMMAND']
+//! cargo run --profile dist --example cost [-- --seconds 1 --runs 3 --bytes 100 --beside 'COMMAND']
 //! ```
 //!
 //! Three nodes in this process on loopback, N = 3, W = R = quorum, all requests to one of them. One thread keeps

@@ -137,11 +137,15 @@ impl<T> Future for Task<T> {
 
 /// Starts a task on the runtime's threads. It must not block; see [`blocking`].
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> Task<T> {
+    // Boxed, so that the runtime's task code is compiled once for each result type and not for each caller.
+    let future: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(future);
     Task(Some(runtime::spawn(future)))
 }
 
 /// Runs blocking work (files, names) on a thread for such work.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    // Boxed for the same reason as in `spawn`.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     runtime::blocking(work).await
 }
 

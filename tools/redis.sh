@@ -9,8 +9,8 @@ cd "$(dirname "$0")/.."
 REQUESTS=${1:-200000}
 ROUNDS=${2:-3}
 if [ -z "${RINGDOVE:-}" ]; then
-    cargo build --quiet --release --bin ringdove
-    export RINGDOVE=${CARGO_TARGET_DIR:-target}/release/ringdove
+    cargo build --quiet --profile dist --bin ringdove
+    export RINGDOVE=${CARGO_TARGET_DIR:-target}/dist/ringdove
 fi
 source tools/peers.sh
 RESULTS=$(mktemp)
@@ -25,9 +25,10 @@ start_redis() {
     [ "$1" = no ] || fsync=always
     for port in "${REDIS_PORTS[@]}"; do
         mkdir -p "$HOME_DIR/redis-$port"
+        local replica=()
+        [ "$port" = "${REDIS_PORTS[0]}" ] || replica=(--replicaof 127.0.0.1 "${REDIS_PORTS[0]}")
         redis-server --bind 127.0.0.1 --port "$port" --dir "$HOME_DIR/redis-$port" --save '' --appendonly yes \
-            --appendfsync "$fsync" $([ "$port" = "${REDIS_PORTS[0]}" ] || echo "--replicaof 127.0.0.1 ${REDIS_PORTS[0]}") \
-            >"$HOME_DIR/redis-$port.log" 2>&1 &
+            --appendfsync "$fsync" "${replica[@]}" >"$HOME_DIR/redis-$port.log" 2>&1 &
         REDIS_PIDS+=($!)
     done
     eventually "two replicas follow" sh -c \
@@ -50,11 +51,11 @@ bench() {
 }
 
 for synced in yes no; do
-    export RINGDOVE_SYNC=$([ "$synced" = yes ] && echo always || echo os)
+    if [ "$synced" = yes ]; then export RINGDOVE_SYNC=always; else export RINGDOVE_SYNC=os; fi
     for peer in 0 1 2; do start_peer $peer; done
     all_see_each_other
     start_redis $synced
-    for round in $(seq "$ROUNDS"); do
+    for _ in $(seq "$ROUNDS"); do
         for pipeline in 1 16; do
             bench ringdove $synced "${PORT[0]}" $pipeline >>"$RESULTS"
             bench redis $synced "${REDIS_PORTS[0]}" $pipeline >>"$RESULTS"

@@ -15,8 +15,8 @@ cd "$(dirname "$0")/.."
 LENGTH=${1:-5}
 ROUNDS=${2:-3}
 if [ -z "${RINGDOVE:-}" ]; then
-    cargo build --quiet --release --bin ringdove
-    export RINGDOVE=${CARGO_TARGET_DIR:-target}/release/ringdove
+    cargo build --quiet --profile dist --bin ringdove
+    export RINGDOVE=${CARGO_TARGET_DIR:-target}/dist/ringdove
 fi
 CLIENT=${CLIENT:-$RINGDOVE}
 PORTS=${PORTS:-7411 7412 7413 7414}

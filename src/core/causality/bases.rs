@@ -63,11 +63,13 @@ impl<'a> Bases<'a> {
     }
 
     /// Whether it names this dot. (It may cover more: every dot of the retired actors that it closes.)
+    #[inline]
     pub fn names(&self, dot: Dot) -> bool {
         self.rows().any(|(actor, last)| actor == dot.actor && dot.counter <= last)
     }
 
     /// Whether a clock has all of it, without a gap.
+    #[inline]
     pub fn is_below(&self, clock: &DotSet) -> bool {
         self.closed <= clock.closed() && self.rows().all(|(actor, last)| last <= clock.base(actor))
     }
@@ -127,6 +129,7 @@ fn put_row(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
 
 impl DotSet {
     /// Appends the encoding of this set if it has no gaps. Otherwise it appends nothing, and returns `false`.
+    #[inline]
     pub fn put_without_gaps(&self, out: &mut Vec<u8>) -> bool {
         if self.rows().any(|(_, runs)| runs.has_gap() || runs.base() == 0) {
             return false;
@@ -147,6 +150,7 @@ pub struct UsualValue<'a> {
 
 impl<'a> UsualValue<'a> {
     /// All of `bytes`, if they are such a value, whose writer had seen this.
+    #[inline]
     pub fn read(bytes: &'a [u8], seen: Bases<'_>) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let expires_at = expiry(&mut reader).ok()?;
@@ -157,6 +161,7 @@ impl<'a> UsualValue<'a> {
     }
 
     /// The bytes that [`UsualValue::put`] appended.
+    #[inline]
     pub fn written(bytes: &'a [u8]) -> Self {
         let expires_at = expiry(&mut Reader::new(bytes)).expect("it was written as a value");
         UsualValue { bytes, expires_at }
@@ -173,6 +178,7 @@ impl<'a> UsualValue<'a> {
     }
 
     /// Appends a value of these parts.
+    #[inline]
     pub fn put(
         out: &mut Vec<u8>,
         (operation, stamp, writer): (u128, u64, &str),
@@ -189,6 +195,7 @@ impl<'a> UsualValue<'a> {
 }
 
 /// Reads a value up to its context. Returns when it expires, if it does.
+#[inline]
 fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
     if reader.byte()? != VALUE_FORMAT {
         return Err(Malformed("a value of a later format"));
@@ -205,6 +212,7 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
 }
 
 /// Whether these stored bytes are a value that has not expired at this time.
+#[inline]
 pub fn is_live(bytes: &[u8], now_ms: u64) -> bool {
     expiry(&mut Reader::new(bytes)).is_ok_and(|at| at.is_none_or(|at| at > now_ms))
 }

@@ -25,6 +25,7 @@ pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
 }
 
 /// The writer's name in a text, and the lifetime in milliseconds if there is one.
+#[inline]
 pub fn split(text: &str) -> (&str, Option<u64>) {
     // Each replica asks this of each value, and most have none.
     if !matches!(text.as_bytes(), [.., b'0'..=b'9']) {

@@ -177,6 +177,7 @@ impl Ring {
     }
 
     /// The member of this number.
+    #[inline]
     pub fn member(&self, number: MemberNumber) -> Option<&Member> {
         let at = self.members.binary_search_by_key(&number, |member| member.number).ok()?;
         self.members.get(at)

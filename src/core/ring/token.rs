@@ -29,6 +29,7 @@ impl Token {
     }
 
     /// The token of a key with these [`Key::as_bytes`].
+    #[inline]
     pub fn of_bytes(key: &[u8]) -> Self {
         Token(SipHasher24::new_with_key(&HASH_KEY).hash(key))
     }

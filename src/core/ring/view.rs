@@ -53,6 +53,7 @@ impl View {
     }
 
     /// Whether this node is still in the ring.
+    #[inline]
     pub fn is_member(&self) -> bool {
         self.ring.member(self.me).is_some()
     }

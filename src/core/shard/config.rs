@@ -152,6 +152,7 @@ impl Default for ShardConfig {
 
 impl ShardConfig {
     /// How long a request waits. A `timeout_ms` of 0 asks for the default.
+    #[inline]
     pub(super) fn timeout(&self, timeout_ms: u32) -> Duration {
         match timeout_ms {
             0 => self.timeout_default,

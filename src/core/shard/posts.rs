@@ -44,11 +44,13 @@ impl Posts {
     }
 
     /// The frames in order: the receiver, the bytes, and how many effects of the step come before.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (To, &[u8], usize)> {
         self.posts.iter().map(|post| (post.to, &self.bytes[post.frame.clone()], post.after))
     }
 
     /// Forgets all frames. Their memory is used again.
+    #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.posts.clear();
@@ -71,11 +73,13 @@ impl Posts {
     }
 
     /// The bytes of a frame.
+    #[inline]
     pub(super) fn bytes(&self, frame: &Range<usize>) -> &[u8] {
         &self.bytes[frame.clone()]
     }
 
     /// Has a frame sent.
+    #[inline]
     pub(super) fn send(&mut self, to: To, frame: Range<usize>, after: usize) {
         self.posts.push(Post { to, frame, after });
     }

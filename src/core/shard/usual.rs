@@ -51,6 +51,7 @@ const FRAME_BYTES: usize = 512;
 
 /// Whether usual requests are handled here at all. Always, but for tests: they break rules of the general path, or compare
 /// the two.
+#[inline]
 fn is_on() -> bool {
     #[cfg(test)]
     if GENERAL_ONLY.get() {

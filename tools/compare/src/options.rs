@@ -42,7 +42,7 @@ pub struct Options {
     #[arg(long, value_name = "S", default_value = "1", value_parser = seconds)]
     pub seconds: f64,
     /// The program of Ringdove
-    #[arg(long, value_name = "PATH", env = "RINGDOVE", default_value = "target/release/ringdove")]
+    #[arg(long, value_name = "PATH", env = "RINGDOVE", default_value = "target/dist/ringdove")]
     pub ringdove: PathBuf,
     /// Where the files of Cassandra are kept for the next time
     #[arg(long, value_name = "DIR", default_value = "target/cassandra")]

@@ -131,7 +131,7 @@ fn names_the_command_that_installs_a_store() {
     };
     let (code, message) = run(&[]);
     assert_eq!(code, Some(1));
-    assert!(message.contains("`cargo build --release --bin ringdove`"), "{message}");
+    assert!(message.contains("`cargo build --profile dist --bin ringdove`"), "{message}");
     let (code, message) = run(&["--skip-missing"]);
     assert_eq!(code, Some(1));
     assert!(message.contains("no store is left to measure"), "{message}");

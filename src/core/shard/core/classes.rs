@@ -6,6 +6,7 @@ use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::Disk;
 
 /// The classes of slots that two nodes tell apart: the larger of their shard counts.
+#[inline]
 pub(in crate::shard) fn classes(own_shards: u16, view: &View, peer: MemberNumber) -> u16 {
     own_shards.max(view.peers.get(&peer).map_or(1, |peer| peer.shards)).max(1)
 }

@@ -71,6 +71,7 @@ impl Overload {
     }
 
     /// Whether one more request can be answered soon. So many have begun since the start, and so many are under way.
+    #[inline]
     pub(in crate::shard) fn admits(&mut self, now: Duration, begun: u64, under_way: usize) -> bool {
         if now >= self.looked + LOOK {
             self.look(now, begun.saturating_sub(under_way as u64));

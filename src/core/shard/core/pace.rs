@@ -66,6 +66,7 @@ impl Pace {
     }
 
     /// A client's request was answered after this time.
+    #[inline]
     pub(in crate::shard) fn answered(&mut self, waited: Duration) {
         let waited = waited.as_secs_f64();
         let follow = |average: Option<f64>, part: f64| {
@@ -79,6 +80,7 @@ impl Pace {
     }
 
     /// The same for a read.
+    #[inline]
     pub(in crate::shard) fn read(&mut self, waited: Duration) {
         self.answered(waited);
         let waited = waited.as_secs_f64();
@@ -87,6 +89,7 @@ impl Pace {
 
     /// When a replica that was asked to read is late: after a few times the usual wait for a read, later if many are under
     /// way, and after `patience` at the latest.
+    #[inline]
     pub(in crate::shard) fn late(&self, under_way: usize, patience: Duration) -> Duration {
         let crowd = CROWD.1.saturating_mul(u32::try_from(under_way / CROWD.0).unwrap_or(u32::MAX));
         let usual = self.reads.map(|usual| Duration::from_secs_f64(usual * LATE.0).max(LATE.1));

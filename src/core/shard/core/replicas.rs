@@ -60,6 +60,7 @@ impl Others {
     }
 
     /// The numbers of those that are up, in the order in which they are asked.
+    #[inline]
     pub(in crate::shard) fn members(&self) -> &[MemberNumber] {
         &self.members[..usize::from(self.up)]
     }
@@ -80,6 +81,7 @@ impl Others {
     }
 
     /// The same in the order in which a read asks them: silent ones last, and before those the one that settles.
+    #[inline]
     pub(in crate::shard) fn heard_first(mut self, silent: &Silent, now: Duration) -> Self {
         if let Some(settling) = self.settling {
             self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
@@ -115,6 +117,7 @@ impl Replicas {
     }
 
     /// The other replicas of a slot, if this node is a replica that counts.
+    #[inline]
     pub(in crate::shard) fn others(&self, slot: Slot) -> Option<&Others> {
         let after = self.firsts.partition_point(|first| *first <= slot);
         self.partitions.get(after.checked_sub(1)?)?.as_ref()

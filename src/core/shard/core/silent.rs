@@ -29,6 +29,7 @@ pub(in crate::shard) struct Silent {
 
 impl Silent {
     /// This member was asked for something that it can answer at once.
+    #[inline]
     pub(in crate::shard) fn asked(&mut self, member: MemberNumber, now: Duration) {
         if self.asked.iter().all(|(other, _)| *other != member) {
             self.asked.push((member, now + QUIET));
@@ -44,6 +45,7 @@ impl Silent {
     }
 
     /// A message from this member arrived.
+    #[inline]
     pub(in crate::shard) fn heard(&mut self, member: MemberNumber) {
         if let Some(place) = self.asked.iter().position(|(other, _)| *other == member) {
             self.asked.swap_remove(place);
@@ -63,6 +65,7 @@ impl Silent {
 
     /// Members are asked in the order of this number, which is 0 for most. One that is behind comes before a silent one only
     /// once a request has waited for that one in vain.
+    #[inline]
     pub(in crate::shard) fn rank(&self, member: MemberNumber, now: Duration) -> u8 {
         if self.behind.iter().any(|(other, until)| *other == member && now < *until) {
             return 2 + u8::from(self.has(member, now));

@@ -52,6 +52,7 @@ struct Read {
 }
 
 impl Usual {
+    #[inline]
     fn key_and_clock(&self) -> (&[u8], Bases<'_>) {
         let (key, clock) = self.bytes.split_at(self.key as usize);
         (key, Bases::read(&mut Reader::new(clock)).expect("it was written without gaps"))

@@ -66,6 +66,7 @@ pub(super) enum Found {
 
 impl Operations {
     /// Whether a write of this operation is remembered.
+    #[inline]
     pub(in crate::shard) fn knows(&self, operation: u128) -> bool {
         self.places.contains_key(&operation)
     }
@@ -87,6 +88,7 @@ impl Operations {
     }
 
     /// Remembers a write that it does not know by the frame in which it was sent. Its key and value have so many bytes.
+    #[inline]
     pub(in crate::shard) fn note_frame(
         &mut self,
         operation: u128,
@@ -110,6 +112,7 @@ impl Operations {
         self.push(Written { operation, bytes, first: First::Frame(copy), second: None }, room);
     }
 
+    #[inline]
     fn push(&mut self, written: Written, (count_max, bytes_max): (usize, u64)) {
         self.bytes += written.bytes;
         self.places.insert(written.operation, self.forgotten + self.recent.len() as u64);
@@ -119,6 +122,7 @@ impl Operations {
         }
     }
 
+    #[inline]
     fn forget(&mut self) -> Option<First> {
         let oldest = self.recent.pop_front()?;
         self.places.remove(&oldest.operation);

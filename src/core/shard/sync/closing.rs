@@ -100,6 +100,7 @@ impl RetiredDots {
 
     /// The newest ring that a member is known to have in a class, given its current message. The first message in a
     /// class is compared with what the member said in other classes.
+    #[inline]
     fn newest(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
         let known = self.latest.iter().find(|latest| (latest.0, latest.1) == (from, class));
         if let Some((_, _, newest)) = known.filter(|(_, _, newest)| epoch <= *newest) {

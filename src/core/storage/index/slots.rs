@@ -186,6 +186,7 @@ impl Index {
         self.delete_count -= before.deletes.len() as u64;
     }
 
+    #[inline]
     pub(super) fn slot(&self, slot: Slot) -> Option<&SlotIndex> {
         self.slots[usize::from(slot.number())].as_deref()
     }
@@ -198,6 +199,7 @@ impl Index {
         })
     }
 
+    #[inline]
     pub(in crate::storage) fn clock(&self, slot: Slot) -> &DotSet {
         self.slot(slot).map_or(&NO_CLOCK, |slot| &slot.clock)
     }
@@ -225,6 +227,7 @@ impl Index {
 
     /// Reads memory that requests for these tokens will need. Each step needs what the one before it has read, so all tokens
     /// take a step together. The result means nothing.
+    #[inline]
     pub(in crate::storage) fn touch(&self, tokens: &[Token]) -> u64 {
         let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
         let heads = slots.clone().map(|(slot, _)| {
@@ -263,6 +266,7 @@ impl Index {
     }
 
     /// The keys of a slot, if it was ever touched.
+    #[inline]
     pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&Ordered<Held>> {
         self.slot(slot).map(|slot| &slot.keys)
     }
@@ -325,6 +329,7 @@ impl Index {
     }
 
     /// The memory that all keys need with what is kept for them.
+    #[inline]
     pub(in crate::storage) fn memory(&self) -> u64 {
         self.memory + self.expiries.memory()
     }

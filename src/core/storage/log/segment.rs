@@ -118,6 +118,7 @@ impl Segments {
         self.files.last().map_or(0, |file| file.number)
     }
 
+    #[inline]
     pub(in crate::storage) fn get(&self, segment: u32) -> Option<&SegmentFile> {
         self.position(segment).map(|at| &self.files[at])
     }
@@ -126,6 +127,7 @@ impl Segments {
         self.position(segment).map(|at| &mut self.files[at])
     }
 
+    #[inline]
     fn position(&self, segment: u32) -> Option<usize> {
         // Each write asks for one of the last ones, between which none is removed.
         let behind = self.last().checked_sub(segment)? as usize;

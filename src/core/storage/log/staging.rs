@@ -120,6 +120,7 @@ impl Staging {
 
     /// Whether the open batch, with the record that is being staged, fits into its place. A record that is alone at the
     /// start of a segment that does not exist yet gets a segment of its size.
+    #[inline]
     fn open_fits(&self, segments: &Segments) -> bool {
         let alone = self.open.records == 0 && self.open.offset == 0;
         match segments.room(self.open.segment) {

@@ -78,6 +78,7 @@ impl Tail {
     }
 
     /// The bytes at a place, if it is near enough to the end.
+    #[inline]
     pub(in crate::storage) fn bytes_at(&self, place: Place) -> Option<&[u8]> {
         let before = |kept: &Kept| (kept.segment, kept.offset) <= (place.segment, place.offset);
         let after = self.runs.partition_point(before);

@@ -215,6 +215,7 @@ impl<'a> UsualStore<'a> {
 
     /// Appends the front of the body, which [`decode`](super::decode) reads as a [`Store`](super::Store). The value must
     /// follow.
+    #[inline]
     pub fn put_head(out: &mut Vec<u8>, key: &[u8], seen: &[u8], dot: Dot) {
         out.put_byte(0);
         out.put_run(key);
@@ -239,6 +240,7 @@ impl<'a> UsualFetch<'a> {
     }
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetch`](super::Fetch).
+    #[inline]
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_run(self.key);
         out.put_byte(u8::from(self.have.is_some()));
@@ -273,6 +275,7 @@ impl<'a> UsualFetched<'a> {
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetched`](super::Fetched), with a clock that
     /// `put_clock` appends. `None` if that cannot.
+    #[inline]
     pub fn put(
         out: &mut Vec<u8>,
         value: Option<Dot>,
@@ -291,6 +294,7 @@ impl<'a> UsualFetched<'a> {
     }
 }
 
+#[inline]
 fn put_dot(out: &mut Vec<u8>, dot: Dot) {
     out.put_u64_le(dot.actor.bits());
     out.put_u64_le(dot.counter);

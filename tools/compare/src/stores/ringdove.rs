@@ -22,7 +22,7 @@ const TIMEOUT_MS: u32 = 10_000;
 pub fn missing(site: &Site<'_>) -> Done<Option<Missing>> {
     let is_there = is_installed(site.ringdove, "--version")?;
     let program = site.ringdove.display().to_string();
-    let build = "cargo build --release --bin ringdove";
+    let build = "cargo build --profile dist --bin ringdove";
     Ok((!is_there).then(|| Missing::new(&program, build)))
 }
 
