@@ -1,0 +1,152 @@
+# Three nodes in Kubernetes. README.md beside this file says how to make the image and the secret.
+
+# Gives each pod a name by which the others find it.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ringdove-peers
+spec:
+  clusterIP: None
+  # A node is ready only after it has found the others, so their names must resolve before that.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: ringdove
+  ports:
+    - { name: tcp, port: 7400, protocol: TCP }
+    - { name: gossip, port: 7400, protocol: UDP }
+---
+# For clients: leads to any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ringdove
+spec:
+  selector:
+    app.kubernetes.io/name: ringdove
+  ports:
+    - { name: tcp, port: 7400, protocol: TCP }
+---
+# A quorum is two of three replicas, so machines are drained one at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ringdove
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: ringdove
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ringdove
+spec:
+  serviceName: ringdove-peers
+  replicas: 3
+  # The cluster is founded when all seeds run. With pods started in order, the first would wait for ever.
+  podManagementPolicy: Parallel
+  # Gives a restarted node time to catch up before a rolling update stops the next one.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: ringdove
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: ringdove
+    spec:
+      automountServiceAccountToken: false
+      # Otherwise the Service `ringdove` would add variables that begin with RINGDOVE_.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        # Lets the node write to its volume and read the secret, which both belong to root.
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: ringdove
+      containers:
+        - name: ringdove
+          image: localhost/ringdove:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          env:
+            - name: RINGDOVE_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: POD_IP
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            - name: RINGDOVE_LISTEN
+              value: 0.0.0.0:7400
+            # Not the name of the pod: after a restart that may still resolve to the previous address.
+            - name: RINGDOVE_ADVERTISE
+              value: $(POD_IP):7400
+            # Stays as it is when the set grows: further pods join through these three.
+            - name: RINGDOVE_SEEDS
+              value: ringdove-0.ringdove-peers:7400,ringdove-1.ringdove-peers:7400,ringdove-2.ringdove-peers:7400
+            # The names that HTTP clients may use, and that the certificate has.
+            - name: RINGDOVE_HOSTS
+              value: ringdove,ringdove.$(NAMESPACE),ringdove.$(NAMESPACE).svc,ringdove.$(NAMESPACE).svc.cluster.local,$(RINGDOVE_NAME).ringdove-peers
+            # Below the top of the volume, so that the node creates the directory and only it can read it.
+            - name: RINGDOVE_DATA
+              value: /data/node
+            - name: RINGDOVE_SECRET_FILE
+              value: /etc/ringdove/cluster.secret
+          ports:
+            - { name: tcp, containerPort: 7400, protocol: TCP }
+            - { name: gossip, containerPort: 7400, protocol: UDP }
+          # A node with a secret speaks only TLS. The probes need no token.
+          startupProbe:
+            httpGet: { scheme: HTTPS, port: tcp, path: /health/live }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            # Half an hour to load a large log.
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: { scheme: HTTPS, port: tcp, path: /health/live }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { scheme: HTTPS, port: tcp, path: /health/ready }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources:
+            requests: { cpu: 500m, memory: 1Gi }
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: pages, mountPath: /pages }
+            - { name: secret, mountPath: /etc/ringdove, readOnly: true }
+      volumes:
+        # The restore-detection file must be in memory, and not in a snapshot of the data.
+        - name: pages
+          emptyDir: { medium: Memory }
+        - name: secret
+          secret:
+            secretName: ringdove
+            # 0440 in octal. A node refuses a secret that everyone can read.
+            defaultMode: 288
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
