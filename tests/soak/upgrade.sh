@@ -1,0 +1,100 @@
+#!/usr/bin/env bash
+# Upgrades three nodes one at a time while a client writes: tests/soak/upgrade.sh OLD_BINARY NEW_BINARY
+#
+# What the old release stored or handed out (values, siblings, TTLs, deletes, a context, a token, a backup, an export) must hold in
+# every mix of releases, for the commands of both.
+set -euo pipefail
+OLD=$(realpath "$1")
+NEW=$(realpath "$2")
+RINGDOVE=$OLD
+# shellcheck source=tools/peers.sh
+source "$(dirname "$0")/../../tools/peers.sh"
+cd "$HOME_DIR"
+
+# expect WHAT EXPECTED COMMAND ...: compares the output of a command, which may fail.
+expect() {
+    local what=$1 expected=$2 printed
+    shift 2
+    printed=$("$@") || true
+    [ "$printed" = "$expected" ] || { echo "$what: expected '$expected', got '$printed'" >&2; exit 1; }
+}
+
+exit_code() { "$@" >/dev/null 2>&1 && echo 0 || echo $?; }
+siblings() { at "$1" get "$2" --all -r all | sort | xargs; }
+# reads_back PEER FILE: every key of a table has its value on all replicas.
+reads_back() { cut -f 1 "$2" | at "$1" get --lines - -r all | cmp - "$2"; }
+
+# Lists each acknowledged write. One node is down at a time, so most are; a write in flight at that node may have no answer.
+keep_writing() {
+    local number
+    for number in $(seq 100000); do
+        [ ! -e enough ] || return 0
+        if "$OLD" --endpoint "$SEEDS" put "live-$number" "$number" >/dev/null 2>>writer.log; then
+            printf 'live-%s\t%s\n' "$number" "$number" >>acknowledged.tsv
+        fi
+    done
+}
+has_written() { [ "$(wc -l <acknowledged.tsv)" -ge "$1" ]; }
+
+# check ROUND
+check() {
+    local peer RINGDOVE
+    for RINGDOVE in "$OLD" "$NEW"; do
+        for peer in 0 1 2; do
+            reads_back $peer words.tsv
+            expect "a deleted key" 3 exit_code at $peer get deleted -r all
+            expect "siblings" "milk tea" siblings $peer conflict
+            expect "the expiry time" "$expires" expiry $peer
+            expect "a token" v1 env -u RINGDOVE_SECRET_FILE "$RINGDOVE" --endpoint "127.0.0.1:${PORT[peer]}" get w1 --token-file token
+            at $peer put latest "$1 $peer $RINGDOVE" -w all --strict >/dev/null
+            expect "a new write" "$1 $peer $RINGDOVE" at $(((peer + 1) % 3)) get latest -r one
+        done
+    done
+}
+expiry() { at "$1" get session -r all -o json | grep -o '"expires[a-z_]*":[^,}]*'; }
+
+say "three nodes of the old release, with a secret"
+"$OLD" secret new >secret
+export RINGDOVE_SECRET_FILE=$HOME_DIR/secret
+"$OLD" token new --role read >token
+for peer in 0 1 2; do start_peer $peer; done
+all_see_each_other
+seq 2000 | sed 's/.*/w&\tv&/' >words.tsv
+at 0 put --lines words.tsv
+at 0 put deleted soon
+at 1 delete deleted
+at 0 put conflict tea --blind
+at 1 put conflict milk --blind
+at 2 put session open --ttl 1d
+expires=$(expiry 0)
+context=$(at 0 get conflict -r all -o json | sed 's/.*"context":"\([^"]*\)".*/\1/') || [ $? = 4 ]
+at 0 export >export.jsonl
+"$OLD" backup backup --data "${NAMES[0]}"
+
+touch acknowledged.tsv
+keep_writing &
+# With the peers, so that it is ended with them.
+PIDS[3]=$!
+for peer in 0 1 2; do
+    say "${NAMES[peer]} is upgraded"
+    kill "${PIDS[peer]}"
+    wait "${PIDS[peer]}"
+    eventually "writes go on while a node is down" has_written $(($(wc -l <acknowledged.tsv) + 20))
+    RINGDOVE=$NEW start_peer $peer
+    all_see_each_other
+    check $peer
+done
+touch enough
+wait "${PIDS[3]}"
+PIDS[3]=""
+
+say "all nodes run the new release"
+RINGDOVE=$NEW
+for peer in 0 1 2; do reads_back $peer acknowledged.tsv; done
+at 1 put conflict "tea, milk" --context "$context"
+expect "a write with an old context" "tea, milk" siblings 2 conflict
+"$NEW" verify backup
+at 0 delete w1
+at 0 import export.jsonl
+reads_back 1 words.tsv
+echo "$(wc -l <acknowledged.tsv) writes were acknowledged during the upgrade, and none was lost"
