@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::played::Port;
 use super::process::{Peer, directory, run};
+use super::tools::free_addr;
 
 /// The keys in lines of JSON.
 fn json_keys(lines: &str) -> Vec<String> {
@@ -192,7 +193,7 @@ fn many_keys_are_deleted_by_lines_or_by_their_beginning() {
 #[test]
 fn a_list_without_a_quorum_names_the_members_that_are_missing() {
     let dir = directory();
-    let seeds: Vec<String> = (0..3).map(|_| free_addr()).collect();
+    let seeds: Vec<String> = (0..3).map(|_| free_addr().to_string()).collect();
     let start = |at: usize, data: &Path| {
         let (list, name) = (seeds.join(","), format!("n{at}"));
         let data = data.join(&name).display().to_string();
@@ -218,9 +219,4 @@ fn a_list_without_a_quorum_names_the_members_that_are_missing() {
     let told = peers[0].run(&["siblings", "list", "-o", "json"]).with(0);
     assert_eq!(told.out, "[]\n");
     assert!(told.err.contains("no answer from n1 and n2"), "{}", told.err);
-}
-
-fn free_addr() -> String {
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    socket.local_addr().expect("bound").to_string()
 }

@@ -18,6 +18,8 @@ mod resolve;
 mod secret;
 mod silent;
 mod stable;
+#[path = "../tools/mod.rs"]
+mod tools;
 mod typed;
 
 use std::path::Path;
@@ -25,6 +27,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use process::{Ended, Peer, directory, fed, ringdove, run};
+use tools::free_addr;
 
 #[test]
 fn a_value_comes_back_as_it_was_and_outlives_its_node() {
@@ -341,10 +344,7 @@ fn errors_say_what_happened_what_is_left_and_what_to_do() {
     assert_eq!((&error["code"], &error["exit"]), (&"refused".into(), &7.into()));
     assert!(error["state"].as_str().is_some_and(|state| !state.is_empty()));
 
-    // A port that was just free, so no process listens on it.
-    let gone = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let addr = gone.local_addr().expect("an address").to_string();
-    drop(gone);
+    let addr = free_addr().to_string();
     let ended = run(&["get", "k", "--endpoint", &addr]).with(6);
     parts(&ended);
     assert!(ended.err.contains("ringdove start"), "{}", ended.err);
@@ -396,9 +396,7 @@ fn a_node_starts_from_a_file_and_flags_go_before_it() {
     assert_eq!(peer.stop(), 0);
 
     // It listens on all addresses, so it must be told which one others can reach.
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = free.local_addr().expect("bound").port();
-    drop(free);
+    let port = free_addr().port();
     let (everywhere, here) = (format!("0.0.0.0:{port}"), format!("127.0.0.1:{port}"));
     let start = ["start", "--config", path, "--listen", &everywhere];
     let ended = run(&[&start[..], &["--seeds", &here]].concat()).with(2);
@@ -428,11 +426,7 @@ fn a_node_starts_from_a_file_and_flags_go_before_it() {
 #[test]
 fn a_node_that_waits_says_for_whom() {
     let dir = directory();
-    let free: Vec<_> =
-        (0..2).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-    let addrs: Vec<String> =
-        free.iter().map(|port| port.local_addr().expect("bound").to_string()).collect();
-    drop(free);
+    let addrs: Vec<String> = (0..2).map(|_| free_addr().to_string()).collect();
     let (seeds, missing) = (addrs.join(","), format!("waiting for {} (no answer yet)", addrs[1]));
     let data = dir.path().to_str().expect("UTF-8");
     let start =

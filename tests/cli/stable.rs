@@ -5,6 +5,7 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::process::{Peer, directory, run};
+use super::tools::free_addr;
 
 /// Three peers that found a cluster together.
 pub(super) struct Three {
@@ -15,11 +16,7 @@ pub(super) struct Three {
 
 impl Three {
     pub(super) fn start() -> Self {
-        let free: Vec<_> =
-            (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-        let addr = |port: &std::net::TcpListener| port.local_addr().expect("bound").to_string();
-        let addrs: Vec<String> = free.iter().map(addr).collect();
-        drop(free);
+        let addrs = (0..3).map(|_| free_addr().to_string()).collect();
         let mut three = Three { dir: directory(), addrs, peers: Vec::new() };
         three.peers = (0..3).map(|peer| Some(three.listening(peer))).collect();
         for peer in three.peers.iter().flatten() {

@@ -7,28 +7,17 @@ mod pages;
 mod tools;
 
 use std::collections::BTreeSet;
-use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 
-use tools::output_of;
+use tools::{free_addr, output_of};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Loopback ports that are free for TCP and UDP, below those that the system gives to clients.
 fn free_ports(count: usize) -> Vec<u16> {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Processes that run side by side begin at places of their own.
-    let start = 10_000 + (std::process::id() % 1_000) as u16 * 20;
-    let tried = std::iter::repeat_with(|| start + NEXT.fetch_add(1, Ordering::Relaxed) % 2_000);
-    let free = |port: &u16| {
-        let addr = ("127.0.0.1", *port);
-        TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok()
-    };
-    tried.filter(free).take(count).collect()
+    (0..count).map(|_| free_addr().port()).collect()
 }
 
 /// The hundred thousand of the script take long in the unoptimised binary of the tests.

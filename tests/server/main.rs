@@ -35,10 +35,8 @@ mod split;
 #[path = "../tools/mod.rs"]
 mod tools;
 
-use std::collections::BTreeSet;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use ringdove::client::{Client, ClientError, ClientOptions, Got};
@@ -49,6 +47,8 @@ use ringdove::security::{Credentials, Secrets};
 use ringdove::server::{Links, Node, NodeConfig};
 use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
 use tempfile::TempDir;
+
+use tools::free_addr;
 
 /// Longer than anything here takes on a machine that is merely slow.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -61,19 +61,6 @@ fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
             Ok(answer) => return answer,
             Err(why) if Instant::now() > end => panic!("{what}: {why}"),
             Err(_) => std::thread::sleep(Duration::from_millis(5)),
-        }
-    }
-}
-
-/// A loopback port that is free for TCP and UDP, below the range for outgoing connections.
-fn free_addr() -> SocketAddr {
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    loop {
-        let port = rand::random_range(10_000..30_000);
-        let addr = SocketAddr::from(([127, 0, 0, 1], port));
-        let free = TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok();
-        if free && TAKEN.lock().unwrap().insert(port) {
-            return addr;
         }
     }
 }

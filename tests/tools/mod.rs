@@ -1,9 +1,29 @@
-//! Other people's programs, for the tests that are ignored without them. `.ci/programs` installs them; no test does.
+//! What the tests with real processes share: free ports, and other people's programs.
+//!
+//! `.ci/programs` installs those programs; no test does.
 
-#![allow(dead_code, reason = "no test binary that includes this file needs every program")]
+#![allow(dead_code, reason = "no test binary that includes this file needs all of it")]
 
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
+
+/// A loopback address that is free for TCP and UDP, and that no other test of this process gets.
+pub fn free_addr() -> SocketAddr {
+    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        // Below the ephemeral ports: an outgoing connection could take one of those before the node binds it, or while it restarts.
+        let port = rand::random_range(10_000..30_000);
+        let addr = SocketAddr::from(([127, 0, 0, 1], port));
+        // Claimed before it is probed, because a probe would get in the way of the node that has the port.
+        let is_new = TAKEN.lock().expect("no holder panics").insert(port);
+        if is_new && TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok() {
+            return addr;
+        }
+    }
+}
 
 /// A file that `.ci/programs` puts below the target directory.
 pub fn installed(path: &str) -> PathBuf {
