@@ -195,7 +195,8 @@ fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
             quote @ (b'"' | b'\'') => quoted(&rest[1..], quote, &mut word)?,
             _ => {
                 let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
-                word.extend_from_slice(&rest[..end]);
+                // Without spare capacity, for which `Bytes` would allocate again.
+                word = rest[..end].to_vec();
                 &rest[end..]
             }
         };

@@ -183,6 +183,15 @@ fn unknown_kinds_flags_and_slots_are_named() {
 }
 
 #[test]
+fn an_optional_count_of_zero_is_left_out() {
+    let counts = [0; 43];
+    let with = |behind: u64| [&counts[..], &behind.to_le_bytes()].concat();
+    assert!(read(&framed(Kind::Counted, 0, &counts)).is_ok());
+    assert!(read(&framed(Kind::Counted, 0, &with(1))).is_ok());
+    assert!(matches!(read(&framed(Kind::Counted, 0, &with(0))), Err(WireError::Body { .. })));
+}
+
+#[test]
 fn a_count_or_length_larger_than_what_follows_is_refused() {
     let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
     // Behind a key (Fetch), behind an empty clock and residual (Fetched): a count, and nothing more.

@@ -74,5 +74,9 @@ mod tests {
                 (target.check)(&seed);
             }
         }
+        // The most commands, and the most words, that fit into an input of libFuzzer's default size.
+        for repeated in ["\n", "a\n", "a "] {
+            redis::check((repeated.repeat(4096 / repeated.len()) + "\n").as_bytes());
+        }
     }
 }

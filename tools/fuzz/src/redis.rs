@@ -12,8 +12,11 @@ type Read = (Vec<Arguments>, Result<usize, ProtocolError>);
 
 pub(crate) fn check(input: &[u8]) {
     let Some((&piece, bytes)) = input.split_first() else { return };
-    let whole = memory::fixed(bytes.len(), || read(bytes, bytes.len().max(1)));
-    let pieces = memory::fixed(bytes.len(), || read(bytes, usize::from(piece).max(1)));
+    let [whole, pieces] = [bytes.len(), usize::from(piece)].map(|piece| {
+        // Allocated first, because this list is not the parser's memory. A command has at least one byte.
+        let commands = Vec::with_capacity(bytes.len());
+        memory::fixed(bytes.len(), || read(bytes, piece.max(1), commands))
+    });
     assert_eq!(pieces, whole);
     for arguments in whole.0 {
         let encoded = encoded(&arguments);
@@ -24,8 +27,8 @@ pub(crate) fn check(input: &[u8]) {
 }
 
 /// Reads all commands from bytes that arrive in pieces.
-fn read(bytes: &[u8], piece: usize) -> Read {
-    let (mut commands, mut parser, mut from) = (Vec::new(), Parser::default(), 0);
+fn read(bytes: &[u8], piece: usize, mut commands: Vec<Arguments>) -> Read {
+    let (mut parser, mut from) = (Parser::default(), 0);
     let mut end = piece.min(bytes.len());
     loop {
         let arrived = &bytes[from..end];

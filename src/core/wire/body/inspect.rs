@@ -91,7 +91,12 @@ impl Body for Counted {
         let count = fields.reader.count(SIBLING_BYTES)?;
         let siblings = (0..count).map(|_| Ok((fields.key()?, fields.reader.u16_le()?)));
         let siblings = siblings.collect::<Result<_, Malformed>>()?;
-        let behind = if fields.reader.rest().is_empty() { 0 } else { fields.reader.u64_le()? };
+        let is_left_out = fields.reader.rest().is_empty();
+        let behind = if is_left_out { 0 } else { fields.reader.u64_le()? };
+        // A fixed body has one encoding.
+        if behind == 0 && !is_left_out {
+            return Err(Malformed("an optional count of 0 is not left out"));
+        }
         Ok(Counted { keys, bytes, conflicts, hints, recovering, missed, siblings, more, behind })
     }
 }
