@@ -20,6 +20,8 @@ pub fn ringdove(args: &[&str]) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("RINGDOVE_")) {
         command.env_remove(name);
     }
+    // Even a node that fails to start would leave its restore-detection file in /dev/shm.
+    command.env("RINGDOVE_PAGES", env!("CARGO_TARGET_TMPDIR"));
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
