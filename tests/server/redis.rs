@@ -192,6 +192,45 @@ fn commands_do_what_they_do_in_redis() {
 }
 
 #[test]
+fn times_and_their_errors_are_those_of_redis() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let invalid = |name: &str| format!("ERR invalid expire time in '{name}' command");
+    for (command, expected) in [
+        ("SET a 1 EX nonsense EX 1000", "OK"),
+        ("EXPIRE a 2000 XX GT", "1"),
+        ("EXPIRE a 3000 XX LT", "0"),
+        ("EXPIRE a -1 GT", "0"),
+        ("EXPIRE a x GT LT", "ERR GT and LT options at the same time are not compatible"),
+        ("EXPIRE a 1 soon", "ERR Unsupported option soon"),
+        ("EXPIRE a +1", "ERR value is not an integer or out of range"),
+        ("SET a 1 EX 0 PX 1", "ERR syntax error"),
+        ("SET a 1 PERSIST", "ERR syntax error"),
+        ("SET a 1 PX 9223372036854775807", &invalid("set")),
+        ("PSETEX a 0 1", &invalid("psetex")),
+        ("GETEX a EXAT 0", &invalid("getex")),
+        ("GETEX none EXAT 0", "null"),
+        ("SET a 2 PXAT 9223372036854775807", "OK"),
+        ("PEXPIRETIME a", "9223372036854775807"),
+        ("SET a 3 EXAT 1 GET", "2"),
+        ("EXISTS a", "0"),
+        ("SET a 4", "OK"),
+        ("GETEX a PXAT 1", "4"),
+        ("EXISTS a", "0"),
+        ("SET a 5", "OK"),
+        ("PEXPIREAT a -9223372036854775808", "1"),
+        ("EXISTS a", "0"),
+    ] {
+        let reply = match redis.ask(command) {
+            Reply::Number(number) => number.to_string(),
+            Reply::Null => "null".to_owned(),
+            other => other.text(),
+        };
+        assert_eq!(reply, expected, "{command}");
+    }
+}
+
+#[test]
 fn info_counts_as_redis_does() {
     let cluster = Cluster::start(&[2, 1]);
     let connect = || Redis::to(cluster.addrs[0]);

@@ -5,10 +5,11 @@
 
 use bytes::Bytes;
 
-use super::expiry::{Lifetime, with_lifetime};
+use super::expiry::with_expiry;
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Options, Settings, Step, newest, read, syntax, value, written};
+use super::step::{Begun, Options, Settings, Step, newest, read, value, written};
+use super::times::{Expiry, ExpiryOption, Unit};
 use crate::key::Key;
 use crate::wire::{Basis, GetReply, Message};
 
@@ -65,7 +66,7 @@ pub fn exists(settings: &mut Settings, arguments: &Arguments) -> Begun {
 
 /// `SET key value [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
 pub fn set(settings: &mut Settings, arguments: &Arguments) -> Begun {
-    let (mut lifetime, mut get) = (None, false);
+    let (mut chosen, mut get) = (None, false);
     let mut options = Options::from(arguments, 3);
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -76,18 +77,19 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> Begun {
                      context of a read",
                 ));
             }
-            _ if lifetime.is_none() => {
-                lifetime = Some(Lifetime::parse(&option, &mut options, settings.now_ms)?);
-            }
-            _ => return Err(syntax()),
+            "KEEPTTL" => ExpiryOption::Keep.choose(&mut chosen)?,
+            option => ExpiryOption::timed(option, || options.value())?.choose(&mut chosen)?,
         }
     }
     let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
-    let lifetime = lifetime.unwrap_or(Lifetime::Endless);
-    if !get && lifetime != Lifetime::Kept {
+    let expiry = match chosen {
+        Some(chosen) => chosen.expiry(&arguments[0], settings.now_ms)?,
+        None => Expiry::Never,
+    };
+    if !get && expiry != Expiry::Kept {
         let put = settings.put(key, Some(value), Basis::Overwrite);
         return Ok(Step::Ask(
-            with_lifetime(put, lifetime, None, settings.now_ms)?,
+            with_expiry(put, expiry, None, settings.now_ms)?,
             Box::new(|answer, _| ok(answer)),
         ));
     }
@@ -102,7 +104,7 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> Begun {
             // A value that the reply does not tell of must not be lost.
             let basis = if get { seen(&got) } else { Basis::Overwrite };
             let put = settings.put(key, Some(value), basis);
-            let put = with_lifetime(put, lifetime, old, settings.now_ms)?;
+            let put = with_expiry(put, expiry, old, settings.now_ms)?;
             Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
         }),
     ))
@@ -123,12 +125,12 @@ pub fn ok(answer: Message) -> Begun {
 
 /// `SETEX key seconds value` and `PSETEX key milliseconds value`
 pub fn setex(settings: &mut Settings, arguments: &Arguments) -> Begun {
-    let unit = if arguments[0].eq_ignore_ascii_case(b"PSETEX") { "PX" } else { "EX" };
-    let lifetime = Lifetime::of(unit, &arguments[2], settings.now_ms)?;
+    let name = &arguments[0];
+    let expiry = Unit::of_command(name).expiry(&arguments[2], name, settings.now_ms)?;
     let key = settings.key(&arguments[1])?;
     let put = settings.put(key, Some(arguments[3].clone()), Basis::Overwrite);
     Ok(Step::Ask(
-        with_lifetime(put, lifetime, None, settings.now_ms)?,
+        with_expiry(put, expiry, None, settings.now_ms)?,
         Box::new(|answer, _| ok(answer)),
     ))
 }

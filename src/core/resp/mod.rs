@@ -28,6 +28,7 @@ mod scan;
 mod session;
 mod step;
 mod table;
+mod times;
 
 pub use figures::Figures;
 pub use login::{Change, Login};

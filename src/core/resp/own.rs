@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
 
-use super::expiry::{Lifetime, with_lifetime};
+use super::expiry::with_expiry;
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Begun, Options, Settings, Step, number, read, refusal, syntax, text, written};
+use super::times::{Expiry, ExpiryOption, signed};
 use crate::causality::{Dot, Value};
 use crate::wire::{Answer, Basis, GetReply, Level, Message, PutReply, Question};
 
@@ -40,7 +41,7 @@ fn value_shown((dot, value): &(Dot, Value)) -> Reply {
         ("written_at_ms", Reply::Number(value.meta.stamp as i64)),
         (
             "expires_at_ms",
-            value.meta.expires_at().map_or(Reply::Null, |at| Reply::Number(at as i64)),
+            value.meta.expires_at().map_or(Reply::Null, |at| Reply::Number(signed(at))),
         ),
     ])
 }
@@ -63,7 +64,7 @@ fn write(
 ) -> Begun {
     let key = settings.key(&arguments[1])?;
     let mut put = settings.put(key, value, Basis::Overwrite);
-    let mut lifetime = Lifetime::Endless;
+    let mut expiry = Expiry::Never;
     let mut options = Options::from(arguments, from);
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -72,12 +73,13 @@ fn write(
             "LEVEL" => put.level = level(options.value()?)?,
             "STRICT" => put.strict = true,
             "EX" | "PX" | "EXAT" | "PXAT" if put.value.is_some() => {
-                lifetime = Lifetime::parse(&option, &mut options, settings.now_ms)?;
+                let time = ExpiryOption::timed(&option, || options.value())?;
+                expiry = time.expiry(&arguments[0], settings.now_ms)?;
             }
             _ => return Err(syntax()),
         }
     }
-    let put = with_lifetime(put, lifetime, None, settings.now_ms)?;
+    let put = with_expiry(put, expiry, None, settings.now_ms)?;
     Ok(Step::Ask(put, Box::new(|answer, _| Ok(Step::Done(outcome(&written(answer)?))))))
 }
 

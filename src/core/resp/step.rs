@@ -187,9 +187,11 @@ pub fn text(argument: &[u8]) -> Result<&str, Reply> {
     std::str::from_utf8(argument).map_err(|_| Reply::error("an option is not valid UTF-8"))
 }
 
-/// An argument as a number.
+/// An argument as a number. As in Redis, it has no plus sign and no leading zero.
 pub fn number(argument: &[u8]) -> Result<i64, Reply> {
-    let number = std::str::from_utf8(argument).ok().and_then(|text| text.parse().ok());
+    let is_plain = matches!(argument, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    let text = std::str::from_utf8(argument).ok().filter(|_| is_plain);
+    let number = text.and_then(|text| text.parse().ok());
     number.ok_or_else(|| Reply::error("value is not an integer or out of range"))
 }
 

@@ -1,0 +1,239 @@
+//! The times and conditions in commands about expiry, with the rules and the error texts of Redis.
+//!
+//! Invariant: every time becomes a deadline in milliseconds since 1970 as the command begins, so a
+//! TTL does not grow while its command waits. Not here: how a deadline is stored (`expiry`).
+
+use bytes::Bytes;
+
+use super::reply::Reply;
+use super::step::{number, syntax};
+
+/// When a value that a command writes expires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Expiry {
+    /// It does not expire.
+    Never,
+    /// When the value before it would have expired.
+    Kept,
+    /// At this time, in milliseconds since 1970. It may be in the past, even before 1970.
+    At(i64),
+}
+
+impl Expiry {
+    /// Whether the value has expired by this time, which makes its write a delete.
+    pub fn is_past(self, now_ms: u64) -> bool {
+        matches!(self, Expiry::At(at) if at <= signed(now_ms))
+    }
+}
+
+/// A time as Redis counts it. Other fronts can write later deadlines than that.
+pub fn signed(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
+}
+
+/// How a command states a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Unit {
+    /// 1,000 for seconds, 1 for milliseconds.
+    scale: i64,
+    /// Whether it counts from 1970, and not from now.
+    absolute: bool,
+}
+
+impl Unit {
+    /// The unit of `EX`, `PX`, `EXAT` or `PXAT`, given in capitals.
+    fn of_option(option: &str) -> Option<Self> {
+        matches!(option, "EX" | "PX" | "EXAT" | "PXAT").then(|| Unit::of_command(option.as_bytes()))
+    }
+
+    /// The unit that a command's name implies, as in `SETEX`, `PEXPIREAT` or `EXPIRETIME`.
+    pub fn of_command(name: &[u8]) -> Self {
+        let (first, last) = (name.first(), name.last_chunk::<2>());
+        let ends = |end: &[u8]| last.is_some_and(|last| last.eq_ignore_ascii_case(end));
+        Unit {
+            scale: if matches!(first, Some(b'P' | b'p')) { 1 } else { 1_000 },
+            absolute: ends(b"AT") || ends(b"ME"),
+        }
+    }
+
+    /// The deadline that `EXPIRE` and its relatives name. Zero and negative times are allowed.
+    pub fn deadline(self, time: &[u8], command: &[u8], now_ms: u64) -> Result<i64, Reply> {
+        let ms = number(time)?.checked_mul(self.scale);
+        ms.and_then(|ms| ms.checked_add(self.origin(now_ms))).ok_or_else(|| invalid(command))
+    }
+
+    /// The expiry that `SET`, `SETEX` or `GETEX` names. The number must be positive.
+    pub fn expiry(self, time: &[u8], command: &[u8], now_ms: u64) -> Result<Expiry, Reply> {
+        if number(time)? <= 0 {
+            return Err(invalid(command));
+        }
+        self.deadline(time, command, now_ms).map(Expiry::At)
+    }
+
+    /// A deadline as `TTL` and its relatives report it, rounded to the nearest unit.
+    pub fn report(self, deadline_ms: u64, now_ms: u64) -> i64 {
+        let ms = (signed(deadline_ms) - self.origin(now_ms)).max(0);
+        ms.saturating_add(self.scale / 2) / self.scale
+    }
+
+    fn origin(self, now_ms: u64) -> i64 {
+        if self.absolute { 0 } else { signed(now_ms) }
+    }
+}
+
+fn invalid(command: &[u8]) -> Reply {
+    let command = String::from_utf8_lossy(command).to_lowercase();
+    Reply::error(format!("invalid expire time in '{command}' command"))
+}
+
+/// The option of `SET` or `GETEX` that chooses an expiry. Its number is checked last, as in Redis.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExpiryOption {
+    /// `PERSIST`
+    Persist,
+    /// `KEEPTTL`
+    Keep,
+    /// `EX`, `PX`, `EXAT` or `PXAT`, and the argument after it.
+    Time(Unit, Bytes),
+}
+
+impl ExpiryOption {
+    /// Reads an option that has a time. `time` takes the next argument.
+    pub fn timed<'a>(
+        option: &str,
+        time: impl FnOnce() -> Result<&'a Bytes, Reply>,
+    ) -> Result<Self, Reply> {
+        Ok(ExpiryOption::Time(Unit::of_option(option).ok_or_else(syntax)?, time()?.clone()))
+    }
+
+    /// Makes this the command's choice. An option may be repeated, but excludes the others.
+    pub fn choose(self, chosen: &mut Option<Self>) -> Result<(), Reply> {
+        let fits = match (&*chosen, &self) {
+            (None, _) => true,
+            (Some(ExpiryOption::Time(earlier, _)), ExpiryOption::Time(unit, _)) => earlier == unit,
+            (Some(earlier), _) => *earlier == self,
+        };
+        *chosen = Some(self);
+        if fits { Ok(()) } else { Err(syntax()) }
+    }
+
+    /// The expiry that it names.
+    pub fn expiry(&self, command: &[u8], now_ms: u64) -> Result<Expiry, Reply> {
+        match self {
+            ExpiryOption::Persist => Ok(Expiry::Never),
+            ExpiryOption::Keep => Ok(Expiry::Kept),
+            ExpiryOption::Time(unit, time) => unit.expiry(time, command, now_ms),
+        }
+    }
+}
+
+/// The options of `EXPIRE` and its relatives. All that are given must hold.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Conditions {
+    /// `NX`: the key has no TTL.
+    pub without_ttl: bool,
+    /// `XX`: the key has a TTL.
+    pub with_ttl: bool,
+    /// `GT`: the new deadline is later.
+    pub later: bool,
+    /// `LT`: the new deadline is earlier.
+    pub earlier: bool,
+}
+
+impl Conditions {
+    /// Reads the arguments after the time.
+    pub fn parse(options: &[Bytes]) -> Result<Self, Reply> {
+        let mut all = Conditions::default();
+        for option in options {
+            match option.to_ascii_uppercase().as_slice() {
+                b"NX" => all.without_ttl = true,
+                b"XX" => all.with_ttl = true,
+                b"GT" => all.later = true,
+                b"LT" => all.earlier = true,
+                _ => {
+                    let option = String::from_utf8_lossy(option);
+                    return Err(Reply::error(format!("Unsupported option {option}")));
+                }
+            }
+        }
+        if all.without_ttl && (all.with_ttl || all.later || all.earlier) {
+            return Err(Reply::error(
+                "NX and XX, GT or LT options at the same time are not compatible",
+            ));
+        }
+        if all.later && all.earlier {
+            return Err(Reply::error("GT and LT options at the same time are not compatible"));
+        }
+        Ok(all)
+    }
+
+    /// Whether a key with the deadline `old` gets the new one. No TTL counts as the latest deadline.
+    pub fn hold(self, old: Option<u64>, new: i64) -> bool {
+        match old.map(signed) {
+            None => !self.with_ttl && !self.later,
+            Some(old) => {
+                !self.without_ttl && (!self.later || new > old) && (!self.earlier || new < old)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1_700_000_000_000;
+
+    #[test]
+    fn a_time_becomes_a_deadline_unless_it_overflows() {
+        let deadline = |name: &str, time: &str| {
+            Unit::of_command(name.as_bytes()).deadline(time.as_bytes(), name.as_bytes(), NOW)
+        };
+        assert_eq!(deadline("expire", "-2"), Ok(1_699_999_998_000));
+        assert_eq!(deadline("PEXPIRE", "2"), Ok(1_700_000_000_002));
+        assert_eq!(deadline("ExpireAt", "2"), Ok(2_000));
+        assert_eq!(deadline("pexpireat", "9223372036854775807"), Ok(i64::MAX));
+        assert_eq!(deadline("pexpireat", "-9223372036854775808"), Ok(i64::MIN));
+        for (name, time) in [
+            ("pexpire", "9223372036854775807"),
+            ("expire", "9223372036854775"),
+            ("expire", "-9223372036854776"),
+            ("expireat", "9223372036854776"),
+        ] {
+            let error = Reply::error(format!("invalid expire time in '{name}' command"));
+            assert_eq!(deadline(name, time), Err(error));
+        }
+        for time in ["", "+1", "01", "-0", " 1", "1 ", "1.0", "1e3", "9223372036854775808"] {
+            let error = Reply::error("value is not an integer or out of range");
+            assert_eq!(deadline("expire", time), Err(error), "{time:?}");
+        }
+    }
+
+    #[test]
+    fn a_report_is_rounded_and_never_negative() {
+        let report = |name: &str, at| Unit::of_command(name.as_bytes()).report(at, NOW);
+        assert_eq!((report("TTL", NOW + 1_499), report("TTL", NOW + 1_500)), (1, 2));
+        assert_eq!((report("PTTL", NOW + 1_499), report("PTTL", NOW - 1)), (1_499, 0));
+        assert_eq!(report("EXPIRETIME", NOW + 500), 1_700_000_001);
+        assert_eq!(report("PEXPIRETIME", u64::MAX), i64::MAX);
+        assert_eq!(report("EXPIRETIME", u64::MAX), i64::MAX / 1_000);
+    }
+
+    #[test]
+    fn all_conditions_must_hold() {
+        // For a key without a TTL, and then for a new deadline before, at and after the old one.
+        for (options, expected) in [
+            ("NX", [true, false, false, false]),
+            ("XX", [false, true, true, true]),
+            ("GT", [false, false, false, true]),
+            ("LT", [true, true, false, false]),
+            ("xx gt GT", [false, false, false, true]),
+            ("LT XX", [false, true, false, false]),
+        ] {
+            let words: Vec<Bytes> = options.split(' ').map(Bytes::from).collect();
+            let conditions = Conditions::parse(&words).unwrap();
+            let cases = [(None, 5), (Some(5), -4), (Some(5), 5), (Some(5), 6)];
+            assert_eq!(cases.map(|(old, new)| conditions.hold(old, new)), expected, "{options}");
+        }
+    }
+}
