@@ -38,6 +38,7 @@ pub(crate) struct Settings {
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub pages: Option<PathBuf>,
+    pub hold_protocol: bool,
     pub restored: bool,
     pub keep_id: bool,
     pub salvage: bool,
@@ -72,6 +73,8 @@ struct File {
     #[serde(rename = "tls-key")]
     tls_key: Option<PathBuf>,
     pages: Option<PathBuf>,
+    #[serde(rename = "hold-protocol")]
+    hold_protocol: Option<bool>,
     #[serde(default)]
     limits: FileLimits,
 }
@@ -121,6 +124,7 @@ impl Settings {
             tls_cert: args.tls_cert.or(file.tls_cert).map(path).transpose()?,
             tls_key: args.tls_key.or(file.tls_key).map(path).transpose()?,
             pages: args.pages.or(file.pages).map(path).transpose()?,
+            hold_protocol: args.hold_protocol.or(file.hold_protocol).unwrap_or(false),
             restored: args.restored,
             keep_id: args.keep_id,
             salvage: args.salvage,
@@ -252,6 +256,7 @@ mod tests {
             tls-cert = "c"
             tls-key = "k"
             pages = "p"
+            hold-protocol = true
             [limits]
             requests = 7
             request-bytes = 8
@@ -274,6 +279,7 @@ mod tests {
             tls_cert: Some("c".into()),
             tls_key: Some("k".into()),
             pages: Some("p".into()),
+            hold_protocol: true,
             restored: false,
             keep_id: false,
             salvage: false,
@@ -283,11 +289,13 @@ mod tests {
         };
         assert_eq!(settings(&[], file).expect("well formed"), told);
         let typed = ["--listen", "x", "--seeds", "c", "--copies", "1", "--sync", "os"];
+        let typed = [&typed[..], &["--hold-protocol=no"]].concat();
         let changed = Settings {
             listen: "x".to_owned(),
             seeds: vec!["c".to_owned()],
             copies: 1,
             sync: SyncMode::Os,
+            hold_protocol: false,
             ..told
         };
         assert_eq!(settings(&typed, file).expect("well formed"), changed);

@@ -18,7 +18,7 @@ use super::show::json_line;
 use super::trouble::Trouble;
 use super::words::{count, list};
 use crate::rt;
-use crate::server::{Links, Node, NodeConfig, SECURE, StartError, SyncMode};
+use crate::server::{Links, Node, NodeConfig, NodeOptions, SECURE, StartError, SyncMode};
 use crate::storage::StoreError;
 use crate::wire::{Answer, Question};
 
@@ -49,7 +49,8 @@ pub(crate) fn start(
     };
     let how = synced(settings.sync);
     tell(screen, "data", None, &format!("data in {data} ({whose}), synced {how}"));
-    let node = Node::start(config).map_err(|error| refused(&error, &settings))?;
+    let node = Node::start_with(config, options_of(&settings))
+        .map_err(|error| refused(&error, &settings))?;
     let addr = Some(node.addr());
     let sentence = format!("ringdove {} as {}", env!("CARGO_PKG_VERSION"), node.name());
     tell(screen, "node", addr, &sentence);
@@ -138,6 +139,10 @@ fn config_of(settings: &Settings) -> Result<NodeConfig, Trouble> {
         links: Links::new(),
         ..NodeConfig::new(&settings.data)
     })
+}
+
+fn options_of(settings: &Settings) -> NodeOptions {
+    NodeOptions { hold_protocol: settings.hold_protocol }
 }
 
 /// The names by which HTTP clients may call the node: those in its addresses, and further ones.

@@ -19,7 +19,7 @@ pub(crate) fn member(number: u16) -> Member {
     }
 }
 
-/// The ring that these members found.
+/// The ring that these members found, with no feature switched on; [`Ring::with_all_features`] switches them on.
 pub(crate) fn ring_of(members: impl IntoIterator<Item = Member>) -> Ring {
     let members = members.into_iter().collect();
     found(ClusterId(1), Secret([7; 16]), members, Settings::default())

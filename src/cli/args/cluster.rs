@@ -127,6 +127,19 @@ pub(crate) struct StartArgs {
     /// Directory for the restore-detection file; must not be backed up with the data [default: /dev/shm]
     #[arg(long, value_name = "DIR", env = "RINGDOVE_PAGES", hide_env = true)]
     pub pages: Option<PathBuf>,
+    /// Keep the cluster on its present protocol after an upgrade, so that nodes can go back to the release before
+    #[arg(
+        long,
+        value_name = "yes|no",
+        env = "RINGDOVE_HOLD_PROTOCOL",
+        hide_env = true,
+        hide_possible_values = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        value_parser = switch()
+    )]
+    pub hold_protocol: Option<bool>,
     /// The data was restored from a backup, or partly lost: rejoin with a new node ID, and keep the data. Nodes
     /// that notice do this by themselves
     #[arg(long)]

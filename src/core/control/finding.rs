@@ -44,6 +44,9 @@ impl Control {
         };
         found.extend(secrecy::problems(&self.core, members));
         found.extend(loopback(&self.core).map(|problem| problem.of(Subject::Node)));
+        let here = members.map_or(Subject::Node, |members| Subject::Members(vec![members.me]));
+        let notices = self.core.notices.iter().cloned();
+        found.extend(notices.map(|notice| Problem::Notice(notice).of(here.clone())));
         found.sort_by_key(|found| found.problem.severity());
         found
     }

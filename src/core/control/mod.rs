@@ -43,6 +43,7 @@ mod ignoring;
 mod leading;
 mod membership;
 mod myself;
+mod notice;
 mod obstacles;
 mod planning;
 mod problems;
@@ -76,6 +77,7 @@ use succession::Succession;
 
 pub use event::{Ask, Effect, Event, Now, Outcome, Route, Secrecy};
 pub use membership::Ignored;
+pub use notice::{Notice, Severity};
 pub use planning::Draft;
 pub use problems::SECURE;
 pub use proposal::Proposal;
@@ -213,6 +215,16 @@ impl Control {
     /// After how long this node's disk will be full at the present rate, if that is known, for the next answers.
     pub fn set_disk_full_in(&mut self, time: Option<Duration>) {
         self.core.disk_full_in = time;
+    }
+
+    /// The problems that the server has found about this node, for the next answers.
+    pub fn set_notices(&mut self, notices: Vec<Notice>) {
+        self.core.notices = notices;
+    }
+
+    /// Whether this node keeps its cluster from switching to a newer protocol. Must be set before the first event.
+    pub fn set_hold_protocol(&mut self, hold: bool) {
+        self.core.me.holds_protocol = hold;
     }
 
     /// How many frames of requests this node's shards have handled since the start. Rebalancing makes way for many.

@@ -26,6 +26,8 @@ pub(super) struct Myself {
     pub past: Option<Past>,
     /// Where silent nodes take connections, but do not have the same secret.
     pub locked_out: BTreeSet<SocketAddr>,
+    /// Whether an operator has this node delay the switch to a newer protocol.
+    pub holds_protocol: bool,
 }
 
 /// How much of a seed list is shown beside earlier IDs.

@@ -8,7 +8,7 @@ use super::availability::Availability;
 use super::event::Now;
 use super::membership::{Known, Membership};
 use super::planning::moves;
-use super::problems::{Found, gravest};
+use super::problems::{Found, Problem, gravest};
 use super::shares::{is_staged, shares};
 use super::{Control, Phase};
 use crate::ring::planner::ideal;
@@ -121,7 +121,9 @@ impl Control {
     }
 
     fn status_waiting(&self) -> Status {
-        let problems = self.problems();
+        let mut problems = self.problems();
+        // The first sentence says why the node is unavailable, even if a notice is graver.
+        problems.sort_by_key(|found| matches!(found.problem, Problem::Notice(_)));
         let (first, rest) = problems.split_at(1);
         let first =
             first.iter().map(|found| format!("Unavailable: {}", uncapital(&found.sentence())));

@@ -17,6 +17,7 @@ mod member;
 mod partition;
 pub mod planner;
 pub mod preview;
+mod protocol;
 pub mod steps;
 mod table;
 mod token;
@@ -27,6 +28,7 @@ pub use epoch::Epoch;
 pub use founding::{PARTITIONS_PER_MEMBER, found};
 pub use member::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, is_name};
 pub use partition::{Change, Partition, enough};
+pub use protocol::{Feature, PROTOCOL_UNSWITCHED};
 #[cfg(test)]
 pub use table::tests::alone;
 pub use table::{Away, REVOKED_MAX, Ring, Settings};

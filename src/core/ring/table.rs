@@ -76,6 +76,10 @@ pub struct Ring {
     /// Members that left while down and were not given up. Left out of the bytes while empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub away: Vec<Away>,
+    /// The protocol that the cluster has switched to: every member speaks it (see [`Ring::has`]). 0 before the first
+    /// switch, and then left out of the bytes, so that earlier releases compute the same hash.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub protocol: u16,
 }
 
 /// A member that left while it did not answer. Only its disk may hold some writes, so its actors are not retired before

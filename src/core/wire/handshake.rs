@@ -20,13 +20,13 @@ use super::codec::unpack;
 use super::frame::{Header, seal};
 use super::{Kind, WireError};
 use crate::pack::pack_into;
-use crate::ring::{ClusterId, MemberNumber, NodeId, Ring};
+use crate::ring::{ClusterId, Feature, MemberNumber, NodeId, Ring};
 
 /// The oldest protocol that this release speaks. 1 and 2 were spoken before the first release: in 1 replicas and
 /// fallbacks answered alike, in both replicas reported unsynced data.
 pub const PROTOCOL_MIN: u16 = 4;
 /// The newest protocol that this release speaks.
-pub const PROTOCOL_MAX: u16 = 6;
+pub const PROTOCOL_MAX: u16 = Feature::NEWEST_PROTOCOL;
 /// The first protocol with `StoredBeside`.
 pub const PROTOCOL_NAMES: u16 = 5;
 /// The first protocol whose nodes hide and remove values that have expired. Earlier ones only keep them.

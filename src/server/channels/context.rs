@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use super::control_box::ControlBox;
 use super::desk::Desk;
 use super::inbox::Mailbox;
+use super::notices::Notices;
 use super::secrets::NodeSecrets;
 use crate::ring::{NodeId, Ring};
 use crate::rt;
@@ -36,6 +37,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) desk: Arc<Desk>,
     /// Its secrets, if it has any.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
+    /// Its problems, for `status` and `doctor`.
+    pub(in crate::server) notices: Notices,
     /// The protocols that it speaks with clients.
     pub(in crate::server) fronts: Fronts,
     /// The state of the HTTP front.

@@ -1,7 +1,7 @@
 //! Ways between the parts of a node, and the state that they share: inboxes, desks, rights and secrets.
 //!
 //! `asking` → `context`, `surroundings` → `inbox`, `secrets`, `http_state` → `requests`, `access`, `gathers`,
-//! `strangers` and the desks.
+//! `notices`, `strangers` and the desks.
 
 pub(super) mod access;
 #[cfg_attr(
@@ -20,6 +20,7 @@ pub(super) mod gathers;
 #[cfg(feature = "http")]
 pub(super) mod http_state;
 pub(super) mod inbox;
+pub(super) mod notices;
 pub(super) mod requests;
 pub(super) mod secrets;
 pub(super) mod strangers;

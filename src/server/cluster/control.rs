@@ -105,6 +105,10 @@ impl ControlLoop {
             self.step(Event::Tick).await;
             loop {
                 let next = self.next().await;
+                // Before the input is handled, so that an answer has every notice that was set before its question.
+                if let Some(notices) = self.context.notices.take_changed() {
+                    self.control.set_notices(notices);
+                }
                 match next {
                     Next::Time => {}
                     Next::Datagram(Ok(packet)) => {

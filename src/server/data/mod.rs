@@ -12,4 +12,5 @@ pub(super) mod growth;
 pub(super) mod maker;
 mod new_directory;
 pub(super) mod node_note;
+pub(super) mod options;
 pub(super) mod syncer;

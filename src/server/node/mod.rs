@@ -22,6 +22,7 @@ use super::callers::accept;
 use super::channels::context::{Identity, NodeContext, StartupGate};
 use super::channels::control_box::control_box;
 use super::channels::inbox::Completion;
+use super::channels::notices::Notices;
 use super::channels::secrets::NodeSecrets;
 use super::channels::surroundings::Clock;
 use super::cluster::control::{ControlLoop, Waiting};
@@ -32,6 +33,7 @@ use super::cluster::lines::Lines;
 use super::data::config::{NodeConfig, StartError};
 use super::data::data_directory::{Begins, DataDirectory};
 use super::data::growth::Growth;
+use super::data::options::NodeOptions;
 use super::measures::metrics::{Counters, Metrics};
 use super::network::listen::listen;
 use super::network::open::Open;
@@ -88,6 +90,12 @@ impl Node {
     /// Starts a node. Blocks while it reads its logs; when this returns, the node listens. It takes requests once it
     /// has a ring: at once for a cluster of one node, otherwise when it has heard from all founders.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
+        Node::start_with(config, NodeOptions::default())
+    }
+
+    /// Starts a node like [`Node::start`], with further settings.
+    pub fn start_with(config: NodeConfig, options: NodeOptions) -> Result<Node, StartError> {
+        let notices = Notices::default();
         let secrets = Arc::new(NodeSecrets::open(&config)?);
         let (mut directory, mut state) = DataDirectory::open(&config.data, config.shards)?;
         let page = directory.page(config.pages.as_deref())?;
@@ -109,7 +117,8 @@ impl Node {
         let id = state.id;
         let was_member = state.ring.is_some();
         secrets.revoke(state.ring.as_ref().map_or(&[], |ring| &ring.settings.revoked));
-        let control = Control::new(control, state, rand::rng().random())?;
+        let mut control = Control::new(control, state, rand::rng().random())?;
+        control.set_hold_protocol(options.hold_protocol);
         let ends = ends(&prepared);
         let begins = Begins { id, member: was_member, pages_named: config.pages.is_some() };
         let (life, page) = directory.begin(page, &ends, begins)?;
@@ -123,6 +132,7 @@ impl Node {
             drivers: prepared.iter().map(|one| one.mailbox.clone()).collect(),
             desk: Arc::default(),
             secrets,
+            notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
             http: super::channels::http_state::HttpState::of(&config),

@@ -101,6 +101,7 @@ fn vote() -> ControlMessage {
         lineage: 0,
         lost: Vec::new(),
         away: Vec::new(),
+        protocol: 0,
     };
     let after = Mark { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };
     let ballot = Ballot { round: 3, node: NodeId(0xa1), life: 0xfeed };

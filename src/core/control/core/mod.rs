@@ -19,6 +19,7 @@ use super::founding::Founding;
 use super::ignoring::Ignoring;
 use super::membership::{Ignored, Known, Membership};
 use super::myself::Myself;
+use super::notice::Notice;
 use super::register::{Register, quorum};
 use super::seeds::Seeds;
 use super::since::Steps;
@@ -94,6 +95,8 @@ pub(super) struct Core {
     pub(super) disk_full_in: Option<Duration>,
     /// The secrets that protect this node, once the server has told them.
     pub(super) secrecy: Option<Secrecy>,
+    /// Problems that the server has found about this node.
+    pub(super) notices: Vec<Notice>,
     pub(super) ignoring: Ignoring,
     /// Nodes that are ready to join.
     pub(super) joiners: BTreeMap<NodeId, Joiner>,
@@ -128,6 +131,7 @@ impl Core {
                 state,
                 now: Duration::ZERO,
                 past: None,
+                holds_protocol: false,
                 locked_out: BTreeSet::new(),
             },
             random,
@@ -141,6 +145,7 @@ impl Core {
             recovering: BTreeMap::new(),
             disk_full_in: None,
             secrecy: None,
+            notices: Vec::new(),
             ignoring: Ignoring::default(),
             joiners: BTreeMap::new(),
             steps: Steps::default(),

@@ -6,31 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::comeback::Comeback;
+use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
 use crate::ring::Epoch;
 use crate::wire::gossip::Disks;
-
-/// How grave a problem is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::control) enum Severity {
-    /// An operator must act.
-    Bad,
-    /// It passes by itself.
-    Waits,
-    /// Nothing is wrong, but an operator may want it otherwise.
-    Note,
-}
-
-impl Severity {
-    /// The name that programs read.
-    pub fn name(self) -> &'static str {
-        match self {
-            Severity::Bad => "bad",
-            Severity::Waits => "waits",
-            Severity::Note => "fine",
-        }
-    }
-}
 
 /// Something that is wrong, or takes its time. Names are those that people read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +26,8 @@ pub(in crate::control) enum Problem {
     HasLeft(String),
     /// The disk does not take the node's ring state; why.
     StateNotSaved(String),
+    /// The server found this about the node.
+    Notice(Notice),
 
     /// Another member has a different ring of the same epoch.
     TwoRings { with: String, epoch: Epoch },
@@ -175,6 +156,7 @@ impl Problem {
             Problem::TwoLineages { .. } => "two-lineages",
             Problem::HasLeft(_) => "has-left",
             Problem::StateNotSaved(_) => "state-not-saved",
+            Problem::Notice(notice) => notice.code,
             Problem::TwoRings { .. } => "two-rings",
             Problem::Forked { .. } => "forked",
             Problem::NoQuorum { .. } => "no-quorum",
@@ -235,6 +217,7 @@ impl Problem {
             Problem::CatchingUp { missed, .. } if missed.is_empty() => Severity::Waits,
             Problem::Restored { next, .. } if next.is_empty() => Severity::Waits,
             Problem::Partitions { stall, .. } => stall.severity(),
+            Problem::Notice(notice) => notice.severity,
             Problem::NotAMember { .. }
             | Problem::SameName { .. }
             | Problem::Staged { .. }

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::comeback::Comeback;
-use super::kinds::{Kept, Problem, Rejoin, Severity, Stall};
+use super::kinds::{Kept, Problem, Rejoin, Stall};
+use crate::control::notice::Severity;
 use crate::ring::Epoch;
 use crate::wire::gossip::Disks;
 

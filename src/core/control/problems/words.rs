@@ -87,6 +87,7 @@ impl Problem {
                     .effect("Backups and their originals both run, and share no new data.")
                     .remedy("Stop the nodes of one side, and start them with --restored.")
             }
+            Problem::Notice(notice) => Words::fact(&notice.fact).effect(&notice.effect).remedy(&notice.remedy),
             Problem::HasLeft(how) => Words::fact(format!("{}.", capital(how))).effect("It serves no requests."),
             Problem::StateNotSaved(why) => Words::fact(format!("This node cannot save its ring state: {why}."))
                 .effect("Until it can, it has no vote on ring changes.")

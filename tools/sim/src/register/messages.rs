@@ -69,5 +69,6 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         lineage: 0,
         lost: Vec::new(),
         away: Vec::new(),
+        protocol: 0,
     }
 }

@@ -1,0 +1,58 @@
+//! Features that every member must have before any member uses them, and the protocol that turns each on.
+//!
+//! A ring records the protocol that its cluster has switched to. The leader raises it once every member speaks a newer
+//! one, and older nodes are refused from then on. A new feature is a variant of [`Feature`] with the next number, and
+//! an entry in [`Feature::ALL`].
+//!
+//! Invariant: the protocol of a cluster never falls. Not here: when the leader switches (`control`).
+
+use super::Ring;
+
+/// The newest protocol without a feature. A ring that was never switched is readable by the releases that speak it.
+pub const PROTOCOL_UNSWITCHED: u16 = 6;
+
+/// Something that older nodes would get wrong, so that it is used only after the switch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Feature {
+    /// A TTL is changed by a renewal record, without writing the value again.
+    Renewals,
+}
+
+impl Feature {
+    /// Every feature, by ascending protocol.
+    pub const ALL: &[Feature] = &[Feature::Renewals];
+
+    /// The protocol of the newest feature.
+    pub const NEWEST_PROTOCOL: u16 = Self::ALL[Self::ALL.len() - 1].protocol();
+
+    /// The first protocol that has it.
+    pub const fn protocol(self) -> u16 {
+        match self {
+            Feature::Renewals => 7,
+        }
+    }
+
+    /// What users miss while it is off, as a sentence.
+    pub const fn while_off(self) -> &'static str {
+        match self {
+            Feature::Renewals => {
+                "Until the switch, EXPIRE rewrites the value, so it can undo a concurrent DEL or SET."
+            }
+        }
+    }
+}
+
+impl Ring {
+    /// Whether the cluster has switched this feature on.
+    #[inline]
+    pub fn has(&self, feature: Feature) -> bool {
+        self.protocol >= feature.protocol()
+    }
+
+    /// This ring with every feature of this release switched on.
+    #[must_use]
+    pub fn with_all_features(self) -> Ring {
+        Ring { protocol: Feature::NEWEST_PROTOCOL, ..self }
+    }
+}
