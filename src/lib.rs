@@ -112,13 +112,15 @@ mod histories;
 #[path = "core/rings.rs"]
 mod rings;
 
-use ringdove_core::pack;
 #[doc(inline)]
 pub use ringdove_core::{causality, control, fields, key, resp, ring, rules, shard, storage, wire};
+use ringdove_core::{pack, shell};
 
 // I/O.
 pub mod rt;
 pub mod security;
+#[cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "used by the command"))]
+mod text;
 
 pub mod client;
 

@@ -16,6 +16,7 @@ pub mod pack;
 #[cfg(test)]
 mod rings;
 pub mod rules;
+pub mod shell;
 
 pub mod causality;
 pub mod resp;

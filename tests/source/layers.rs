@@ -6,12 +6,14 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 18] = [
+const LAYERS: [(&str, &str); 20] = [
     ("fields", ""),
     ("key", ""),
     ("pack", ""),
     ("rules", ""),
     ("rt", ""),
+    ("shell", ""),
+    ("text", ""),
     ("causality", "fields key pack rules"),
     ("ring", "fields key pack rules causality"),
     ("wire", "fields key pack rules causality ring"),
@@ -19,15 +21,18 @@ const LAYERS: [(&str, &str); 18] = [
     ("storage", "fields key pack rules causality ring"),
     ("shard", "fields key pack rules causality ring wire storage"),
     ("control", "fields key pack rules causality ring wire"),
-    ("security", "key rt"),
+    ("security", "key rt text"),
     ("client", "fields key pack rules causality ring wire rt security"),
     ("show", "fields key pack rules causality ring wire storage client"),
-    ("http", "key causality ring wire client show security"),
+    ("http", "key causality ring wire client show security text"),
     (
         "server",
-        "fields key pack rules causality ring wire resp storage shard control show http rt security",
+        "fields key pack rules causality ring wire resp storage shard control show http rt security text",
     ),
-    ("cli", "fields key pack rules causality ring wire storage show server client rt security"),
+    (
+        "cli",
+        "fields key pack rules causality ring wire storage show server client rt security text",
+    ),
 ];
 
 fn source() -> PathBuf {
@@ -69,7 +74,10 @@ fn each_part_uses_only_what_stands_to_its_left() {
             for used in code(&file).split("crate::").skip(1).map(word) {
                 assert!(!used.is_empty(), "{}: name parts one by one", file.display());
                 let known = LAYERS.iter().any(|(part, _)| *part == used);
-                let allowed = used == part || may_use.split(' ').any(|other| other == used);
+                // Any part may advise a command.
+                let allowed = used == part
+                    || used == "shell"
+                    || may_use.split(' ').any(|other| other == used);
                 assert!(allowed || !known, "{} uses {used}", file.display());
             }
         }

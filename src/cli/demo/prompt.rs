@@ -12,9 +12,10 @@ use rustyline::validate::Validator;
 use rustyline::{Config, Context, Editor, Helper};
 
 use super::super::args::Cli;
-use super::super::input::{NotText, STDIN, Utf8, not_text, unread};
+use super::super::input::{STDIN, not_text, unread};
 use super::super::trouble::Trouble;
 use super::verb::VERBS;
+use crate::text::{NotText, Reader};
 
 /// The input from the prompt.
 pub(super) enum Said {
@@ -31,13 +32,13 @@ pub(super) enum Prompt {
     /// A terminal, with history and completion.
     Editor(Box<Editor<Completion, MemHistory>>),
     /// A file or a pipe, and the number of the line that was read last.
-    Lines(BufReader<Utf8<Stdin>>, u64),
+    Lines(BufReader<Reader<Stdin>>, u64),
 }
 
 impl Prompt {
     pub(super) fn new(terminal: bool) -> Result<Self, Trouble> {
         if !terminal {
-            return Ok(Prompt::Lines(BufReader::new(Utf8::new(std::io::stdin())), 0));
+            return Ok(Prompt::Lines(BufReader::new(Reader::new(std::io::stdin())), 0));
         }
         let mut editor =
             Editor::with_history(Config::default(), MemHistory::new()).map_err(|e| failed(&e))?;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: both are the same for every format of the text. Not here: parsing (`records`, `json`).
 
-use super::encoding::NotText;
+use crate::text::NotText;
 
 /// A parsed record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

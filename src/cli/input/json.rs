@@ -5,8 +5,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::encoding::NotText;
 use super::entry::{Entry, Flaw, Parsed};
+use crate::text::NotText;
 
 #[derive(Deserialize)]
 struct Line<'a> {

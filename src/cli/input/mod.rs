@@ -4,7 +4,6 @@
 //! An error names the unreadable line and the next step. Not here: raw values, which stay byte for byte.
 
 mod cells;
-mod encoding;
 mod entry;
 mod json;
 mod records;
@@ -14,14 +13,13 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-pub(crate) use encoding::{NotText, Utf8, text};
 pub(crate) use entry::{Entry, Flaw};
 pub(crate) use records::{Record, Records, Wanted};
 pub(crate) use survey::{Against, Survey, survey};
 
 use super::exit::Exit;
 use super::trouble::Trouble;
-use super::words::quoted;
+use crate::text::{self, NotText};
 
 /// Reads a whole text file of at most `most` bytes.
 pub(crate) fn text_file(path: &Path, most: u64, state: &str) -> Result<String, Trouble> {
@@ -35,9 +33,7 @@ pub(crate) fn text_file(path: &Path, most: u64, state: &str) -> Result<String, T
         let what = format!("{} has more than {most} bytes", path.display());
         return Err(Trouble::new(Exit::Usage, what, state, "name another file"));
     }
-    let text = text(&bytes).map_err(|why| not_text(&path.display().to_string(), &why, state))?;
-    // Old Macs ended lines with a carriage return alone.
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+    text::decode(&bytes).map_err(|why| not_text(&path.display().to_string(), &why, state))
 }
 
 /// The error for a file or pipe that cannot be read, or is not text.
@@ -50,8 +46,8 @@ pub(crate) fn unread(name: &str, error: &io::Error, state: &str) -> Trouble {
 
 /// The error for a text in an unsupported encoding.
 pub(crate) fn not_text(name: &str, why: &NotText, state: &str) -> Trouble {
-    let file = if name == STDIN { "FILE".to_owned() } else { quoted(name) };
-    Trouble::new(Exit::Usage, format!("{name}: {why}"), state, why.next(&file))
+    let file = (name != STDIN).then(|| Path::new(name));
+    Trouble::new(Exit::Usage, format!("{name}: {why}"), state, why.advice(file))
 }
 
 /// The name of standard input in errors.

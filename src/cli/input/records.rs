@@ -12,11 +12,11 @@
 use std::io::{self, BufRead, Read};
 
 use super::cells::{Cells, delimiter, newlines};
-use super::encoding::NotText;
 use super::entry::{Entry, Flaw, Parsed};
 use super::json;
 use crate::cli::args::LinesFormat;
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::text::NotText;
 
 /// The longest line: a key, a tab, a value, and the end of a line.
 const LINE_BYTES_MAX: usize = KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX + 1;

@@ -3,9 +3,9 @@
 use std::io::{self, BufRead};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::encoding::NotText;
 use super::entry::{Entry, Flaw};
 use super::records::{Record, Records};
+use crate::text::NotText;
 
 /// The result of the check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -98,11 +98,12 @@ fn is_quoted(entry: &Entry) -> bool {
 mod tests {
     use super::*;
     use crate::cli::args::LinesFormat;
-    use crate::cli::input::{Utf8, Wanted};
+    use crate::cli::input::Wanted;
+    use crate::text::Reader;
     use std::io::BufReader;
 
     fn look(format: Option<LinesFormat>, text: &[u8]) -> Survey {
-        let source = BufReader::new(Utf8::new(text));
+        let source = BufReader::new(Reader::new(text));
         let records = Records::new(source, format, false, Wanted::Values).expect("memory");
         survey(&mut records.expect("a form"), &AtomicBool::new(false)).expect("memory")
     }

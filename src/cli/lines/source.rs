@@ -9,9 +9,10 @@ use indicatif::ProgressBar;
 
 use super::{AS_SAID, LineSource, NOTHING};
 use crate::cli::args::{LinesArgs, LinesFormat};
-use crate::cli::input::{self, Against, Flaw, Records, Survey, Utf8, Wanted};
+use crate::cli::input::{self, Against, Flaw, Records, Survey, Wanted};
 use crate::cli::screen::Screen;
 use crate::cli::trouble::Trouble;
+use crate::text::Reader;
 
 /// The format of the lines, and the parts that are needed of them.
 #[derive(Clone, Copy)]
@@ -27,7 +28,7 @@ impl Form {
 }
 
 /// A text that is read piece by piece.
-pub(super) type Pieces = BufReader<Utf8<Box<dyn Read + Send>>>;
+pub(super) type Pieces = BufReader<Reader<Box<dyn Read + Send>>>;
 
 /// A source of lines.
 pub(super) struct Source {
@@ -43,12 +44,12 @@ impl Source {
         let path: &Path = match text {
             LineSource::Path(path) => path,
             LineSource::Listed(keys) => {
-                let text = BufReader::with_capacity(1 << 16, Utf8::new(keys));
+                let text = BufReader::with_capacity(1 << 16, Reader::new(keys));
                 return Ok(Source { text, file: None, size: None });
             }
         };
         let text =
-            |source: Box<dyn Read + Send>| BufReader::with_capacity(1 << 16, Utf8::new(source));
+            |source: Box<dyn Read + Send>| BufReader::with_capacity(1 << 16, Reader::new(source));
         if path.as_os_str() == "-" {
             if !screen.reads_stdin {
                 return Err(Trouble::usage(
@@ -99,7 +100,7 @@ impl Source {
         form.records(match self.file {
             Some(file) => {
                 let file: Box<dyn Read + Send> = Box::new(progress.wrap_read(file));
-                BufReader::with_capacity(1 << 16, Utf8::new(file))
+                BufReader::with_capacity(1 << 16, Reader::new(file))
             }
             None => self.text,
         })

@@ -12,7 +12,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::cli::input::text;
+use crate::text;
 
 /// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 128;
@@ -33,7 +33,7 @@ pub(super) enum Json {
 impl Json {
     /// Reads one value. The error is for people.
     pub(super) fn read(bytes: &[u8]) -> Result<Json, String> {
-        let text = text(bytes).map_err(|why| why.to_string())?;
+        let text = text::decode(bytes).map_err(|why| why.to_string())?;
         Json::of(&text, 0)
     }
 

@@ -24,7 +24,7 @@ use self::union::{Conflict, union};
 use super::args::{Common, MergeKind, ResolveArgs};
 use super::data::{check_value, not_found, note_omitted, value_of, write};
 use super::exit::Exit;
-use super::input::{not_text, text, text_file};
+use super::input::{not_text, text_file};
 use super::link::{connect, key_of, member_names};
 use super::screen::Screen;
 use super::show::{self, Shown, ShownValue};
@@ -32,6 +32,7 @@ use super::trouble::Trouble;
 use super::words::{self, count};
 use crate::client::{Client, Got, PutDone};
 use crate::key::{Key, VALUE_BYTES_MAX};
+use crate::text;
 use crate::wire::{Answer, Explanation, Question};
 
 /// The most conflicts that are reported one by one.
@@ -325,7 +326,7 @@ async fn edited(
     };
     let name = draft.path().display().to_string();
     let saved = draft.read().map_err(|error| Trouble::io(&name, &error, "nothing was written"))?;
-    let saved = match text(&saved) {
+    let saved = match text::decode_keeping_line_ends(&saved) {
         Ok(saved) => saved,
         Err(why) => {
             let mut trouble = not_text(&name, &why, "nothing was written");

@@ -1,0 +1,99 @@
+//! Why a file cannot be read as text, and the command that converts it.
+
+use std::io;
+use std::path::Path;
+
+use thiserror::Error;
+
+use super::formats::Format;
+use crate::shell;
+
+/// The reason why a file cannot be read as text. It never quotes the file, which may hold a secret.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub(crate) enum NotText {
+    /// A line has bytes that UTF-8 does not allow.
+    #[error("line {0} is not UTF-8; it may be Windows-1252 or Latin-1")]
+    Line(u64),
+    /// Four bytes per character.
+    #[error("it is UTF-32")]
+    Utf32,
+    /// Half a character.
+    #[error("line {0} has half a character of UTF-16")]
+    Utf16(u64),
+    /// A known binary format.
+    #[error("it is {}, not plain text", .0.name)]
+    Format(Format),
+    /// A known binary format inside a gzip file.
+    #[error("it is {} inside a gzip file, not plain text", .0.name)]
+    FormatInGzip(Format),
+    /// An unknown binary format.
+    #[error("line {0} has binary data, not text")]
+    Binary(u64),
+    /// A gzip file that ends early or fails its checksum.
+    #[error("it is compressed with gzip, and is truncated or corrupt")]
+    CorruptGzip,
+}
+
+impl NotText {
+    /// The reason why `bytes`, which are not UTF-8 in this line, are not text.
+    pub(crate) fn of_invalid_utf8(bytes: &[u8], line: u64) -> NotText {
+        // No encoding of one byte per character uses these for text.
+        let binary = bytes.iter().any(|byte| matches!(byte, 0..=8 | 0x0e..=0x19));
+        if binary { NotText::Binary(line) } else { NotText::Line(line) }
+    }
+
+    /// The next step for the user, with a command on a line of its own if there is one. `file` is `None` for a pipe.
+    pub(crate) fn advice(&self, file: Option<&Path>) -> String {
+        let (advice, command) = match self {
+            NotText::Line(_) => {
+                ("save it as UTF-8, or convert it", Some("iconv -f WINDOWS-1252 -t UTF-8"))
+            }
+            NotText::Utf32 => ("save it as UTF-8, or convert it", Some("iconv -f UTF-32 -t UTF-8")),
+            NotText::Utf16(_) => {
+                ("it is truncated or corrupt; copy it again, or save it as UTF-8", None)
+            }
+            NotText::Format(format) => (format.advice, format.command),
+            NotText::FormatInGzip(format) if format.command == Some("tar -xOf") => {
+                (format.advice, Some("tar -xzOf"))
+            }
+            NotText::FormatInGzip(_) => ("unpack it", Some("gzip -dc <")),
+            NotText::Binary(_) => ("name a text file; decrypt or unpack this one first", None),
+            NotText::CorruptGzip => ("copy it again, or make it again", None),
+        };
+        let Some(command) = command else { return advice.to_owned() };
+        let Some(file) = file else {
+            let program = command.split(' ').next().unwrap_or(command);
+            return format!("{advice} first, with {program}");
+        };
+        let converted = shell::path(unused_name(file));
+        format!("{advice}, and use the new file:\n{command} {} > {converted}", shell::path(file))
+    }
+
+    /// The `NotText` inside an I/O error, if there is one.
+    pub(crate) fn of(error: &io::Error) -> Option<&NotText> {
+        error.get_ref().and_then(|inner| inner.downcast_ref())
+    }
+}
+
+/// A name beside `file` for its converted copy. The advised command must not overwrite anything.
+fn unused_name(file: &Path) -> std::path::PathBuf {
+    let named = |suffix: String| {
+        let mut name = file.as_os_str().to_owned();
+        name.push(suffix);
+        std::path::PathBuf::from(name)
+    };
+    let mut name = named(".txt".to_owned());
+    for number in 2..1000 {
+        if name.symlink_metadata().is_err() {
+            break;
+        }
+        name = named(format!(".{number}.txt"));
+    }
+    name
+}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    }
+}
