@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 
+use super::content::utf8_start;
 use super::problem::Problem;
 use crate::security::typed_number;
 use crate::show::basis_of;
@@ -107,7 +108,7 @@ impl TryFrom<Change> for Proposed {
 
 fn read(body: &[u8]) -> Result<(String, Vec<Proposed>), Problem> {
     let hint = r#"send {"changes":[{"change":"leave","member":"n3"}]}"#;
-    let body: Body = serde_json::from_slice(body)
+    let body: Body = serde_json::from_slice(utf8_start(body)?)
         .map_err(|error| Problem::invalid(format!("the body is invalid: {error}"), hint))?;
     if body.changes.is_empty() {
         return Err(Problem::invalid("the body has no changes; nothing was done", hint));

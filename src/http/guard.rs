@@ -27,6 +27,7 @@ pub(crate) fn check(
     let host = match one(headers, &HOST)? {
         Some(host) => {
             let host = host.to_str().ok().and_then(|text| text.parse::<Authority>().ok());
+            let host = host.filter(has_valid_port);
             Some(host.ok_or_else(|| {
                 Problem::invalid(
                     "the header host is invalid",
@@ -41,15 +42,16 @@ pub(crate) fn check(
         None => None,
     };
     // A request to a proxy has the host in its first line, too, and HTTP says that this one counts.
-    for host in host.iter().chain(uri.authority()) {
-        if !is_own(host, names) {
-            return Err(Problem::new(
-                StatusCode::MISDIRECTED_REQUEST,
-                "foreign_host",
-                format!("this node does not know itself as {:?}; nothing was done", host.host()),
-                "use its IP address, or add the name to its setting `hosts`",
-            ));
-        }
+    let host = uri.authority().or(host.as_ref());
+    if let Some(host) = host
+        && !is_own(host, names)
+    {
+        return Err(Problem::new(
+            StatusCode::MISDIRECTED_REQUEST,
+            "foreign_host",
+            format!("this node does not know itself as {:?}; nothing was done", host.host()),
+            "use its IP address, or add the name to its setting `hosts`",
+        ));
     }
     let Some(origin) = one(headers, &ORIGIN)? else { return Ok(()) };
     let site = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
@@ -64,6 +66,12 @@ pub(crate) fn check(
         "web pages of other sites may not use this node; nothing was done",
         "send the request from a program, or without the header origin",
     ))
+}
+
+/// `Authority` takes any text behind the colon, and HTTP only digits.
+fn has_valid_port(host: &Authority) -> bool {
+    let port = host.as_str().rsplit_once(':').map_or("", |(_, port)| port);
+    port.ends_with(']') || port.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Whether a host is this node, whatever the DNS says.
@@ -111,6 +119,11 @@ mod tests {
         }
         let own = ("host", "127.0.0.1");
         assert_eq!(refused("http://evil.example/", &[own]), Some(421));
+        assert_eq!(refused("http://127.0.0.1/", &[("host", "proxy.example")]), None);
+        assert_eq!(refused("/", &[("host", "[::1]")]), None);
+        for invalid in ["", "localhost:http", "[::1]:x", "local host", "localhost/path"] {
+            assert_eq!(refused("/", &[("host", invalid)]), Some(400), "{invalid}");
+        }
         assert_eq!(refused("/", &[]), Some(400));
         assert_eq!(refused("/", &[own, ("host", "127.0.0.2")]), Some(400));
     }

@@ -38,7 +38,7 @@ pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Refuses a write that must happen only under a condition. To ignore the condition would replace what it protects.
-pub(super) fn check_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
     let conditions = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE];
     match conditions.iter().find(|name| headers.contains_key(*name)) {
         Some(name) => Err(Problem::new(
@@ -69,6 +69,35 @@ pub(super) fn one<'a>(
     }
 }
 
+/// The elements of a comma-separated list, from all lines of a header, in lower case. Empty elements are left out.
+pub(super) fn elements(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
+    let mut all = Vec::new();
+    for value in headers.get_all(name) {
+        // Bytes that are not text must not hide the rest of their line.
+        let line = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
+        let elements = split_unquoted(&line, ',').filter(|element| !element.is_empty());
+        all.extend(elements.map(str::to_owned));
+    }
+    all
+}
+
+/// The trimmed parts of a text between separators that are outside of quoted strings.
+pub(super) fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
+    let (mut quoted, mut escaped) = (false, false);
+    let separates = move |c: char| {
+        let is_literal = std::mem::take(&mut escaped);
+        escaped = quoted && !is_literal && c == '\\';
+        quoted ^= !is_literal && c == '"';
+        c == separator && !quoted
+    };
+    text.split(separates).map(str::trim)
+}
+
+/// A media type or coding without the parameters behind it.
+pub(super) fn without_parameters(element: &str) -> &str {
+    element.split(';').next().unwrap_or_default().trim()
+}
+
 /// The token in the header `authorization`.
 pub(crate) fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let Some(given) = one(headers, &AUTHORIZATION)? else { return Ok(None) };
@@ -85,7 +114,7 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
 /// refuses, so this holds even where a browser leaves out `origin`.
 pub(crate) fn check_type(headers: &HeaderMap, types: &[&str]) -> Result<(), Problem> {
     let given = one(headers, &CONTENT_TYPE)?.and_then(|value| value.to_str().ok());
-    let given = given.and_then(|value| value.split(';').next()).unwrap_or_default().trim();
+    let given = without_parameters(given.unwrap_or_default());
     if types.iter().any(|known| known.eq_ignore_ascii_case(given)) {
         return Ok(());
     }

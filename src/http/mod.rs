@@ -8,6 +8,8 @@
 //! |---|---|
 //! | `guard` | which web pages may ask: none but the node's own |
 //! | `route` | paths and methods |
+//! | `content` | which bodies are taken: whole ones, without a coding |
+//! | `negotiation` | the forms that a reader accepts, and its preconditions |
 //! | `query`, `headers`, `percent` | parameters, each given at most once |
 //! | `reads`, `writes` | requests for one key |
 //! | `lines` | the same in a batch, a line for each |
@@ -20,10 +22,12 @@
 //! meant. Nothing here waits. Not here: sockets and limits of time (`server`), and the JSON of answers (`show`).
 
 pub(crate) mod changes;
+pub(crate) mod content;
 pub(crate) mod exposition;
 pub(crate) mod guard;
 pub(crate) mod headers;
 pub(crate) mod lines;
+pub(crate) mod negotiation;
 pub(crate) mod openapi;
 pub(crate) mod percent;
 pub(crate) mod problem;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a write that may have happened is told as `partly_written`, and its status is 504, see [`Problem::unknown`].
 
-use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{ACCEPT_ENCODING, ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 
@@ -10,6 +10,9 @@ use super::{Whole, respond};
 use crate::key::KeyError;
 use crate::show::json_line;
 use crate::wire::{Failure, FailureCode};
+
+/// The code of the error for a body with a content coding.
+pub(super) const UNSUPPORTED_ENCODING: &str = "unsupported_encoding";
 
 /// The reason why a request has no regular answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,6 +94,14 @@ impl Problem {
         ))
     }
 
+    /// A part of the node did not answer a request that changes nothing.
+    pub(crate) fn stalled() -> Self {
+        let message = "a thread of this node does not answer, perhaps because its disk hangs; nothing was done";
+        let hint = "use another node, and run `ringdove doctor` there";
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stalled", message, hint);
+        Problem { retryable: true, ..problem }
+    }
+
     /// The node answered another question than the one that it was asked.
     pub(crate) fn wrong_answer() -> Self {
         Problem::new(
@@ -135,8 +146,26 @@ impl Problem {
         if self.status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
+        // By this header a client tells a refused coding from a refused media type.
+        if self.code == UNSUPPORTED_ENCODING {
+            response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        }
         response
     }
+}
+
+/// Refuses a method that is not one of HTTP's for resources. The other methods are refused path by path.
+pub(crate) fn check_method(method: &Method) -> Result<(), Problem> {
+    let known = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH", "TRACE", "QUERY"];
+    if known.contains(&method.as_str()) {
+        return Ok(());
+    }
+    Err(Problem::new(
+        StatusCode::NOT_IMPLEMENTED,
+        "unknown_method",
+        format!("this node does not implement the method {method}; nothing was done"),
+        "use GET, HEAD, PUT, POST or DELETE, in capitals",
+    ))
 }
 
 /// The response to a method that a path does not have.

@@ -7,6 +7,7 @@ use hyper::{HeaderMap, StatusCode};
 use serde::Serialize;
 
 use super::headers::{self, CONTEXT, FLOOR, set, set_context};
+use super::negotiation::Preferences;
 use super::problem::{Problem, ProblemJson};
 use super::query::Query;
 use super::{Whole, json, respond};
@@ -15,6 +16,8 @@ use crate::key::Key;
 use crate::show::{self, json_line, words};
 use crate::wire::{Get, GetReply, KeyPage, Question, SiblingList, Source};
 
+/// The media type of a value.
+const BYTES: &str = "application/octet-stream";
 /// How many keys are listed if the client names no number.
 const KEYS: u32 = 1_000;
 /// A list with so many keys, or so many bytes of keys, is long enough whatever its client asks for.
@@ -33,20 +36,22 @@ pub(crate) enum Form {
 }
 
 impl Form {
-    /// The forms that the header `accept` allows.
+    /// The forms that the header `accept` prefers. A wildcard alone does not ask for JSON, because a client that expects
+    /// bytes would take it for the value.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
-        let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-        let types = accepted.flat_map(|value| value.split(','));
-        let types = types.map(|one| one.split(';').next().unwrap_or_default().trim());
-        let (mut takes_json, mut takes_bytes) = (false, false);
-        for one in types {
-            takes_json |= one.eq_ignore_ascii_case("application/json");
-            takes_bytes |= one.eq_ignore_ascii_case("application/octet-stream");
+        let accepted = Preferences::of(headers, &ACCEPT);
+        let bytes = accepted.media_type(BYTES);
+        if bytes == Some(0.0) {
+            return Form::Json;
         }
-        match (takes_json, takes_bytes) {
-            (true, true) => Form::Either,
-            (true, false) => Form::Json,
-            (false, _) => Form::Raw,
+        let Some(json) = accepted.named("application/json").filter(|weight| *weight > 0.0) else {
+            return Form::Raw;
+        };
+        // At equal weights a named type wins over a wildcard.
+        let is_named = accepted.named(BYTES).is_some();
+        match bytes {
+            Some(bytes) if bytes > json || bytes == json && is_named => Form::Either,
+            _ => Form::Json,
         }
     }
 }
@@ -79,9 +84,14 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
         (None, Form::Raw | Form::Either) if got.omitted == 0 => {
             let (dot, value) = &got.values[0];
             let bytes = value.bytes.clone();
-            let mut response = respond(StatusCode::OK, "application/octet-stream", bytes);
+            let mut response = respond(StatusCode::OK, BYTES, bytes);
             // A browser must not take a value for a page of this node.
             set(response.headers_mut(), "x-content-type-options", "nosniff");
+            set(response.headers_mut(), "accept-ranges", "none");
+            // hyper leaves the length 0 out of the answer to a HEAD.
+            if value.bytes.is_empty() {
+                set(response.headers_mut(), "content-length", 0);
+            }
             set(response.headers_mut(), "ringdove-dot", dot);
             set(response.headers_mut(), "ringdove-writer", &value.meta.writer);
             set(response.headers_mut(), "ringdove-written-at", words::time(value.meta.stamp));
@@ -98,6 +108,7 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
         _ => json(show::get_json(key, &got)),
     };
     let headers = response.headers_mut();
+    set(headers, "vary", "accept");
     set_context(headers, &got.context);
     set(headers, "ringdove-answered", got.answered);
     set(headers, "ringdove-needed", got.needed);
@@ -213,5 +224,19 @@ mod tests {
         assert_eq!(form("application/json"), Form::Json);
         assert_eq!(form("application/octet-stream;q=1, Application/JSON"), Form::Either);
         assert_eq!(Form::of(&HeaderMap::new()), Form::Raw);
+        for (accept, expected) in [
+            ("application/json, text/plain, */*", Form::Json),
+            ("application/json;q=0", Form::Raw),
+            ("application/json ; Q=0.000, */*", Form::Raw),
+            ("application/json, application/octet-stream;q=0", Form::Json),
+            ("application/octet-stream;q=0, */*", Form::Json),
+            ("application/json, application/octet-stream;q=0.5", Form::Json),
+            ("application/json;q=0.5, application/*", Form::Either),
+            ("text/html, *; q=.2, */*; q=.2", Form::Raw),
+            (r#"text/plain;note="a\",application/json,b""#, Form::Raw),
+            (r#"application/json;note=";q=0""#, Form::Json),
+        ] {
+            assert_eq!(form(accept), expected, "{accept}");
+        }
     }
 }

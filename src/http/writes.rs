@@ -16,7 +16,9 @@ use crate::client::PutDone;
 use crate::key::Key;
 use crate::show;
 use crate::show::words::typed_lifetime;
-use crate::wire::{Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, check_writer, with_ttl};
+use crate::wire::{
+    Basis, Message, NAME_BYTES_MAX, Outcome, Put, PutReply, check_writer, ttl_of, with_ttl,
+};
 
 /// The writer's name if the client has none.
 const WRITER_UNNAMED: &str = "http";
@@ -58,13 +60,48 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put
 /// The write with the lifetime of its value, if it has one.
 pub(super) fn with_lifetime(put: Put, ttl: Option<String>) -> Result<Put, Problem> {
     let Some(text) = ttl else { return Ok(put) };
-    let invalid = |why: String| {
-        Problem::invalid(format!("invalid lifetime: {why}; nothing was written"), "correct it")
-    };
-    let ttl = typed_lifetime(&text).map_err(invalid)?;
-    let put = with_ttl(put, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
-    check_writer(&put).map_err(|why| invalid(why.to_string()))?;
+    let put = with_ttl(put, ttl_ms(&text)?);
+    check_writer(&put).map_err(invalid_ttl)?;
     Ok(put)
+}
+
+fn ttl_ms(text: &str) -> Result<u64, Problem> {
+    let ttl = typed_lifetime(text).map_err(invalid_ttl)?;
+    Ok(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
+}
+
+fn invalid_ttl(why: impl std::fmt::Display) -> Problem {
+    Problem::invalid(format!("invalid TTL: {why}; nothing was written"), "correct it")
+}
+
+/// The TTL that the headers of a batch give to each put without a TTL of its own.
+#[derive(Debug, Clone)]
+pub(crate) struct BatchTtl(Option<String>);
+
+impl BatchTtl {
+    /// Reads the TTL, and refuses the headers that can only belong to one key.
+    pub(crate) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
+        let fields = [(CONTEXT, "context"), (FLOOR, "floor"), (IDEMPOTENCY_KEY, "idempotency_key")];
+        if let Some((name, field)) = fields.iter().find(|(name, _)| headers.contains_key(name)) {
+            return Err(Problem::invalid(
+                format!("a batch takes no header {name}, which is for one key; nothing was done"),
+                format!("give each line the field `{field}`"),
+            ));
+        }
+        let ttl = headers::text(headers, &TTL)?;
+        ttl.as_deref().map(ttl_ms).transpose()?;
+        Ok(BatchTtl(ttl))
+    }
+
+    /// The request of a line, with the TTL if it needs one.
+    pub(crate) fn apply(&self, message: Message) -> Result<Message, Problem> {
+        match message {
+            Message::Put(put) if put.value.is_some() && ttl_of(&put).is_none() => {
+                with_lifetime(put, self.0.clone()).map(Message::Put)
+            }
+            other => Ok(other),
+        }
+    }
 }
 
 /// The values that a write replaces.
@@ -137,6 +174,14 @@ impl Written {
         )
     }
 
+    /// The error when the node's shard did not answer at all.
+    pub(crate) fn stalled(self) -> Problem {
+        self.unknown(
+            "a thread of this node does not answer, perhaps because its disk hangs; the write may yet happen"
+                .to_owned(),
+        )
+    }
+
     /// The error when too few replicas confirmed it in time.
     pub(super) fn late(self, reply: &PutReply) -> Problem {
         let (who, said) = match self.strict {
@@ -185,7 +230,6 @@ mod tests {
     use hyper::header::{HeaderName, HeaderValue};
 
     use super::*;
-    use crate::wire::ttl_of;
 
     fn headers(all: &[(&'static str, &'static str)]) -> HeaderMap {
         let header = |(name, value): &(&'static str, &'static str)| {

@@ -52,3 +52,44 @@ fn an_answer_of_a_batch_comes_before_the_next_line_is_sent() {
         http.send(&chunk("{\"op\":\"get\",\"key\":\"k\"}\n"));
     }
 }
+
+#[test]
+fn no_header_of_a_batch_is_silently_ignored() {
+    let cluster = Cluster::start(&[1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let ndjson = ("content-type", "application/x-ndjson");
+    let lines = br#"{"op":"put","key":"shared","value":"v"}
+        {"op":"put","key":"own","value":"v","ttl":"100years"}
+        {"op":"delete","key":"gone"}"#;
+    for refused in [
+        ("ringdove-context", "AQL_"),
+        ("ringdove-floor", "AQL_"),
+        ("idempotency-key", "7"),
+        ("ringdove-ttl", "soon"),
+    ] {
+        assert_eq!(http.ask("POST /v1/kv/b", &[ndjson, refused], lines).status, 400, "{refused:?}");
+    }
+    let answer = http.ask("POST /v1/kv/b", &[ndjson, ("ringdove-ttl", "1h")], lines).text();
+    assert_eq!(answer.matches(r#""outcome":"ok""#).count(), 3, "{answer}");
+    let mut expiry = |key: &str| {
+        let read = http.ask(&format!("GET /v1/kv/b/{key}"), &[], b"");
+        read.header("ringdove-expires-at").expect("it expires").to_owned()
+    };
+    assert!(expiry("shared")[..2] < expiry("own")[..2], "a line's own TTL wins");
+}
+
+#[test]
+fn a_batch_in_another_encoding_is_read_or_refused_by_its_cause() {
+    let cluster = Cluster::start(&[1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let mut batch = |body: &[u8]| {
+        http.ask("POST /v1/kv/b", &[("content-type", "application/x-ndjson")], body).json()
+    };
+    let text = "\u{feff}{\"op\":\"put\",\"key\":\"k\",\"value\":\"v\"}\r\n\r\n";
+    assert_eq!(batch(text.as_bytes())["outcome"], "ok");
+    let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (body, cause) in [(&wide[..], "UTF-16"), (b"\x1f\x8b\x08\n\n\x03", "gzip")] {
+        let error = batch(body);
+        assert!(error["error"]["message"].as_str().unwrap().contains(cause), "{error}");
+    }
+}

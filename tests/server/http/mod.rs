@@ -5,9 +5,10 @@ mod cluster;
 mod keys;
 mod limits;
 mod lists;
+mod protocol;
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use serde_json::Value;
 
@@ -106,6 +107,11 @@ impl Http {
             }
         }
         answer
+    }
+
+    /// Closes the sending side, and leaves the other one open.
+    fn half_close(&mut self) {
+        self.0.shutdown(Shutdown::Write).unwrap();
     }
 
     /// Whether the node closes the connection, having sent nothing more.

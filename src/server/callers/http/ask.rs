@@ -3,15 +3,23 @@
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use crate::http::changes;
 use crate::http::problem::Problem;
+use crate::http::writes::Written;
+use crate::rt;
 use crate::server::channels::access::{Access, Denied, audit};
 use crate::server::channels::context::NodeContext;
 use crate::server::channels::desk::Desk;
 use crate::server::channels::surroundings::wall_ms;
 use crate::server::measures::timings::{End, Kind};
 use crate::wire::{Answer, Message, Question};
+
+/// How long after a request's own timeout the front stops waiting for the shard.
+const GRACE: Duration = Duration::from_secs(10);
+/// How long the front waits for the answer to a question about the cluster.
+const QUESTION_TIME: Duration = Duration::from_secs(120);
 
 /// The node, and what the client of a request may do.
 #[derive(Clone)]
@@ -30,6 +38,48 @@ impl Deref for Asker {
     }
 }
 
+/// When the front gives up a request that a stalled thread does not answer.
+///
+/// Shards enforce timeouts themselves, but not while their disk hangs. A client that has left looks like one that has closed
+/// only its side, so without this limit its connection would stay for as long as the disk hangs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Deadline {
+    at: Instant,
+    effect: Effect,
+}
+
+/// What a request may change.
+#[derive(Debug, Clone, Copy)]
+enum Effect {
+    Nothing,
+    Key(Written),
+    Ring,
+}
+
+impl Deadline {
+    /// The deadline of a request that starts now.
+    pub(super) fn of(message: &Message) -> Self {
+        let after = |timeout_ms: u32| Duration::from_millis(timeout_ms.into()) + GRACE;
+        let (time, effect) = match message {
+            Message::Get(get) => (after(get.timeout_ms), Effect::Nothing),
+            Message::Put(put) => (after(put.timeout_ms), Effect::Key(Written::of(put))),
+            Message::Question(Question::Change { .. }) => (QUESTION_TIME, Effect::Ring),
+            _ => (QUESTION_TIME, Effect::Nothing),
+        };
+        Deadline { at: Instant::now() + time, effect }
+    }
+
+    /// Waits for a reply until the deadline. The error says whether the request may still take effect.
+    pub(super) async fn wait<T>(self, reply: impl Future<Output = T>) -> Result<T, Problem> {
+        let left = self.at.saturating_duration_since(Instant::now());
+        rt::timeout(left, reply).await.map_err(|_| match self.effect {
+            Effect::Nothing => Problem::stalled(),
+            Effect::Key(written) => written.stalled(),
+            Effect::Ring => changes::undecided("a thread of this node does not answer".to_owned()),
+        })
+    }
+}
+
 /// Sends a request to the desk, and counts it. An error without a problem means that the node stopped before it could
 /// answer.
 pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Option<Problem>> {
@@ -39,10 +89,10 @@ pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Op
         .map_err(|Denied(why)| Some(Problem::forbidden(why)))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (Kind::of(&message), Instant::now());
-    let reply = Desk::ask(context, message).await;
-    let end = reply.as_ref().map_or(End::Unknown, End::of);
+    let reply = Deadline::of(&message).wait(Desk::ask(context, message)).await;
+    let end = if let Ok(Ok(reply)) = &reply { End::of(reply) } else { End::Unknown };
     context.http.timings.count(kind, end, began.elapsed());
-    match reply {
+    match reply? {
         Ok(Message::Failure(failure)) => Err(Some(failure.into())),
         Ok(reply) => Ok(reply),
         Err(_stopped) => Err(None),

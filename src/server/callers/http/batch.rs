@@ -18,12 +18,14 @@ use hyper::body::{Frame, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 
-use super::ask::Asker;
-use super::body::{Content, counted};
+use super::ask::{Asker, Deadline};
+use super::body::{Content, Upload, counted};
+use crate::http::content::{check_trailers, utf8_start};
 use crate::http::headers::check_type;
 use crate::http::lines::{self, Asked, Shared};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
+use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
 use crate::server::channels::access::Denied;
@@ -51,16 +53,19 @@ pub(super) async fn answer(
     context: &Asker,
     bucket: String,
     head: &Parts,
-    body: Incoming,
+    body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
     let shared = Shared::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
+    let ttl = BatchTtl::of(&head.headers)?;
     check_type(&head.headers, &TYPES)?;
     context.startup_gate.wait(Some(shared.timeout_ms())).await;
-    let batch = Batch {
+    let mut batch = Batch {
         held: context.http.room.take(0)?,
         context: context.clone(),
         shared,
-        body: Some(body),
+        ttl,
+        body: body.stream(),
+        is_first_line: true,
         unread: BytesMut::new(),
         searched: 0,
         next: None,
@@ -70,6 +75,11 @@ pub(super) async fn answer(
         largest: 1,
         last: None,
     };
+    // hyper sends `100 Continue` only if the body is polled before the answer begins.
+    if body.waits() {
+        let came = batch.wait(true).await;
+        batch.handle(came);
+    }
     let lines = stream::unfold(batch, |mut batch| async move {
         let line = batch.next().await?;
         Some((Ok(Frame::data(line)), batch))
@@ -84,8 +94,10 @@ pub(super) async fn answer(
 struct Batch {
     context: Asker,
     shared: Shared,
+    ttl: BatchTtl,
     /// `None` once all is read.
     body: Option<Incoming>,
+    is_first_line: bool,
     /// Bytes that were read and are in no request yet; the first `searched` of them have no end of a line.
     unread: BytesMut,
     searched: usize,
@@ -105,7 +117,15 @@ struct Batch {
 /// One line, until its answer is out.
 enum Turn {
     /// It is under way.
-    Asked { key: Key, asked: Asked, kind: Kind, began: Instant, bytes: usize, pending: Pending },
+    Asked {
+        key: Key,
+        asked: Asked,
+        kind: Kind,
+        began: Instant,
+        bytes: usize,
+        pending: Pending,
+        deadline: Deadline,
+    },
     /// It had no effect, and this is its answer.
     Wrong(Problem),
 }
@@ -116,7 +136,8 @@ enum Turn {
     reason = "it is taken apart at once, and a box would cost an allocation"
 )]
 enum Came {
-    Reply(Result<Message, Stopped>),
+    /// The outer error is for a shard that did not answer.
+    Reply(Result<Result<Message, Stopped>, Problem>),
     Body(Option<Result<Frame<Bytes>, hyper::Error>>),
     Silence,
 }
@@ -135,33 +156,42 @@ impl Batch {
             if self.under_way.is_empty() && !(reads && self.body.is_some()) {
                 return self.last.take().map(|problem| problem.document().into());
             }
-            match self.wait(reads).await {
-                Came::Reply(reply) => return Some(self.line(reply)),
-                Came::Body(Some(Ok(frame))) => self.take(frame),
-                Came::Body(None) => {
-                    self.body = None;
-                    // The last line may have no end.
-                    self.unread.extend_from_slice(b"\n");
-                }
-                Came::Body(Some(Err(error))) => {
-                    let message =
-                        format!("the batch ends here, because its body broke off: {error}");
-                    self.stop(Problem::invalid(message, "send the rest again"));
-                }
-                Came::Silence => {
-                    let message =
-                        format!("the batch ends here, because nothing came for {PAUSE:?}");
-                    self.stop(Problem::invalid(message, "send the rest again"));
-                }
+            let came = self.wait(reads).await;
+            if let Some(line) = self.handle(came) {
+                return Some(line);
             }
         }
+    }
+
+    /// Handles an event. A reply gives the next line of the answer.
+    fn handle(&mut self, came: Came) -> Option<Bytes> {
+        match came {
+            Came::Reply(reply) => return Some(self.line(reply)),
+            Came::Body(Some(Ok(frame))) => self.take(frame),
+            Came::Body(None) => {
+                self.body = None;
+                // The last line may have no end.
+                self.unread.extend_from_slice(b"\n");
+            }
+            Came::Body(Some(Err(error))) => {
+                let message = format!("the batch ends here, because its body broke off: {error}");
+                self.stop(Problem::invalid(message, "send the rest again"));
+            }
+            Came::Silence => {
+                let message = format!("the batch ends here, because nothing came for {PAUSE:?}");
+                self.stop(Problem::invalid(message, "send the rest again"));
+            }
+        }
+        None
     }
 
     /// Waits for the first answer, or for more of the body.
     async fn wait(&mut self, reads: bool) -> Came {
         let Batch { body, under_way, .. } = self;
         let reply = under_way.front().and_then(|turn| match turn {
-            Turn::Asked { pending, .. } => Some(async { Came::Reply(pending.reply().await) }),
+            Turn::Asked { pending, deadline, .. } => {
+                Some(async { Came::Reply(deadline.wait(pending.reply()).await) })
+            }
             Turn::Wrong(_) => None,
         });
         let more =
@@ -187,13 +217,19 @@ impl Batch {
         }
         while self.may_start() {
             let Some(line) = self.next_line() else { return };
+            let is_first = std::mem::take(&mut self.is_first_line);
+            let line = match if is_first { utf8_start(&line) } else { Ok(&line[..]) } {
+                Ok(line) => line,
+                Err(problem) => return self.stop(problem),
+            };
             if line.trim_ascii().is_empty() {
                 continue;
             }
             if !self.context.is_open() {
                 return self.stop(Problem::stopping());
             }
-            match lines::request(&line, &self.shared) {
+            let request = lines::request(line, &self.shared);
+            match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
                 Err(problem) => self.under_way.push_back(Turn::Wrong(problem)),
             }
@@ -210,11 +246,12 @@ impl Batch {
         if let Err(Denied(why)) = self.context.access.check(&message, wall_ms()) {
             return self.under_way.push_back(Turn::Wrong(Problem::forbidden(why)));
         }
-        let (kind, began) = (Kind::of(&message), Instant::now());
+        let (kind, began, deadline) = (Kind::of(&message), Instant::now(), Deadline::of(&message));
         match Desk::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
-                self.under_way.push_back(Turn::Asked { key, asked, kind, began, bytes, pending });
+                let turn = Turn::Asked { key, asked, kind, began, bytes, pending, deadline };
+                self.under_way.push_back(turn);
             }
             Err(_stopped) => self.stop(Problem::stopping()),
         }
@@ -237,6 +274,9 @@ impl Batch {
     }
 
     fn take(&mut self, frame: Frame<Bytes>) {
+        if let Some(Err(problem)) = frame.trailers_ref().map(check_trailers) {
+            return self.stop(problem);
+        }
         let Ok(data) = frame.into_data() else { return };
         match self.context.http.room.take(self.unread.len() + data.len()) {
             Ok(held) => {
@@ -256,15 +296,18 @@ impl Batch {
     }
 
     /// The line for the reply to the first request under way.
-    fn line(&mut self, reply: Result<Message, Stopped>) -> Bytes {
+    fn line(&mut self, reply: Result<Result<Message, Stopped>, Problem>) -> Bytes {
         let Some(Turn::Asked { asked, kind, began, bytes, .. }) = self.under_way.pop_front() else {
             return Bytes::new();
         };
-        let end = reply.as_ref().map_or(End::Unknown, End::of);
+        let end = if let Ok(Ok(reply)) = &reply { End::of(reply) } else { End::Unknown };
         self.context.http.timings.count(kind, end, began.elapsed());
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);
-        let line = lines::result(&asked, reply.ok());
+        let line = match reply {
+            Ok(reply) => lines::result(&asked, reply.ok()),
+            Err(stalled) => stalled.document(),
+        };
         self.largest = self.largest.max(line.len());
         counted(&self.context.http.room, line.into())
             .unwrap_or_else(|problem| problem.document().into())

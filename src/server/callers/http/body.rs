@@ -10,15 +10,20 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
+use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 
 use crate::http::Whole;
+use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
 use crate::rt;
 use crate::server::channels::http_state::{Held, Room};
 
 /// How long the body of one request may take.
 const BODY_TIME: Duration = Duration::from_secs(120);
+/// How much of a refused request's body is read, and for how long, to keep its connection open.
+const DISCARD_BYTES: usize = 64 * 1024;
+const DISCARD_TIME: Duration = Duration::from_millis(250);
 
 /// The body of a response.
 pub(super) type Content = UnsyncBoxBody<Bytes, Infallible>;
@@ -48,41 +53,91 @@ pub(super) fn sized(room: &Room, response: Whole) -> Response<Content> {
     response.map(|body| Full::new(body).boxed_unsync())
 }
 
-/// Reads the body of a request. One that is too long is refused before it is read.
-pub(super) async fn read(
-    room: &Room,
-    body: Incoming,
-    most: usize,
-) -> Result<(Bytes, Held), Problem> {
-    let too_large = || {
-        Problem::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too_large",
-            format!("the body has more than {most} bytes; nothing was done"),
-            "split it into parts with a key each",
-        )
-    };
-    if body.size_hint().lower() > most as u64 {
-        return Err(too_large());
+/// The body of a request, before or after it is read.
+pub(super) struct Upload {
+    /// `None` once a batch has taken it.
+    body: Option<Incoming>,
+    /// Whether the client still waits for `100 Continue`, which hyper sends when the body is first polled.
+    waits: bool,
+}
+
+impl Upload {
+    /// The body of the request with this head.
+    pub(super) fn of(head: &Parts, body: Incoming) -> Self {
+        let waits = waits_for_continue(head) && !body.is_end_stream();
+        Upload { body: Some(body), waits }
     }
-    let all = collect(room, body, most, too_large);
-    rt::timeout(BODY_TIME, all).await.unwrap_or_else(|_| {
-        let message = format!("the body took longer than {BODY_TIME:?}; nothing was done");
-        Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again"))
-    })
+
+    /// Whether the client sends nothing before the body is polled.
+    pub(super) fn waits(&self) -> bool {
+        self.waits
+    }
+
+    /// Hands the body to a caller that reads it while it answers.
+    pub(super) fn stream(&mut self) -> Option<Incoming> {
+        self.body.take()
+    }
+
+    /// Reads the whole body. One that is too long is refused before it is read.
+    pub(super) async fn read(
+        &mut self,
+        room: &Room,
+        most: usize,
+    ) -> Result<(Bytes, Held), Problem> {
+        let Some(body) = &mut self.body else { return Err(Problem::wrong_answer()) };
+        let too_large = || {
+            Problem::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "too_large",
+                format!("the body has more than {most} bytes; nothing was done"),
+                "split it into parts with a key each",
+            )
+        };
+        if body.size_hint().lower() > most as u64 {
+            return Err(too_large());
+        }
+        self.waits = false;
+        let all = collect(room, body, most, too_large);
+        rt::timeout(BODY_TIME, all).await.unwrap_or_else(|_| {
+            let message = format!("the body took longer than {BODY_TIME:?}; nothing was done");
+            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again"))
+        })
+    }
+
+    /// Discards a short unread rest of the body. Returns whether the connection can take another request.
+    pub(super) async fn finish(self) -> bool {
+        let Some(mut body) = self.body.filter(|body| !body.is_end_stream()) else { return true };
+        if self.waits || body.size_hint().lower() > DISCARD_BYTES as u64 {
+            return false;
+        }
+        let discard = async {
+            let mut bytes = 0;
+            while let Some(frame) = body.frame().await {
+                let Ok(frame) = frame else { return false };
+                bytes += frame.data_ref().map_or(0, Bytes::len);
+                if bytes > DISCARD_BYTES {
+                    return false;
+                }
+            }
+            true
+        };
+        rt::timeout(DISCARD_TIME, discard).await.unwrap_or(false)
+    }
 }
 
 async fn collect(
     room: &Room,
-    mut body: Incoming,
+    body: &mut Incoming,
     most: usize,
     too_large: impl Fn() -> Problem,
 ) -> Result<(Bytes, Held), Problem> {
     let (mut all, mut held) = (BytesMut::new(), room.take(0)?);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
-            Problem::invalid(format!("the body did not arrive: {error}"), "send all of it")
+            let message = format!("the body did not arrive: {error}; nothing was done");
+            Problem::invalid(message, "send all of it")
         })?;
+        frame.trailers_ref().map(check_trailers).transpose()?;
         let Ok(data) = frame.into_data() else { continue };
         if all.len() + data.len() > most {
             return Err(too_large());

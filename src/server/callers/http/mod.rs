@@ -6,6 +6,7 @@
 //! | time for a head, and time between two requests | 60 s | the connection closes |
 //! | body of a PUT | a value's 8 MiB | 413, before it is read |
 //! | time for a body | 120 s; in a batch, 60 s without a byte | 408 |
+//! | time for the node's own threads | the request's `timeout` and 10 s; 120 s without one | 503, or 504 for a change |
 //! | requests on one connection | one after the other | the next one waits |
 //! | bodies of all connections together | as much as a shard holds of requests | 503 |
 //!
@@ -13,7 +14,7 @@
 //! ([`rt::end_when_gone`]).
 //!
 //! hyper reads the requests, and decides where each one ends. It refuses differing lengths, lengths that are no numbers,
-//! and an unknown transfer encoding; where a length and chunks are given, the chunks count and the connection closes after
+//! and a last transfer coding other than chunked; where a length and chunks are given, the chunks count and the connection closes after
 //! the answer (RFC 9112, section 6.3). So a proxy in front and this node cannot take different bytes for a request.
 //!
 //! Invariant: no task of this front outlives its node. Not here: what requests mean ([`crate::http`]).
@@ -68,6 +69,8 @@ pub(in crate::server) async fn serve(
     let connection = http1::Builder::new()
         .timer(SmolTimer::new())
         .header_read_timeout(HEAD_TIME)
+        // A client may close its side after its last request, and still waits for the answers.
+        .half_close(true)
         .max_buf_size(HEAD_BYTES)
         .serve_connection(FuturesIo::new(stream), service);
     let mut connection = pin!(connection);

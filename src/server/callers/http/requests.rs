@@ -6,19 +6,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyper::body::{Bytes, Incoming};
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
 
 use super::ask::{Asker, ask, question};
-use super::body::{self, Content};
+use super::body::{self, Content, Upload};
 use super::{batch, health, keys, metrics};
-use crate::http::headers::{bearer, check_type};
-use crate::http::problem::{Problem, wrong_method};
+use crate::http::headers::{bearer, check_type, check_unconditional};
+use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
 use crate::http::reads::{self, Form};
 use crate::http::route::{Route, View};
 use crate::http::writes::{self, Written};
-use crate::http::{Whole, changes, guard, json, openapi};
+use crate::http::{Whole, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::server::channels::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
 use crate::server::channels::context::NodeContext;
@@ -39,29 +40,44 @@ pub(super) async fn answer(
 ) -> Response<Content> {
     let (head, body) = request.into_parts();
     let mut asker = Asker { context: Arc::clone(context), access: access.clone(), from };
-    let (routed, context) = (routed(&mut asker, &head), &asker);
-    let room = &context.http.room;
-    match routed {
-        Ok(route) if !route.takes(&head.method) => {
-            body::sized(room, wrong_method(&head.method, route.allows()))
-        }
-        Ok(Route::Bucket(bucket)) if head.method == Method::POST => {
-            match batch::answer(context, bucket, &head, body).await {
-                Ok(response) => response,
-                Err(problem) => body::sized(room, problem.response()),
-            }
-        }
-        Ok(route) => {
-            let answered = asked(context, route, &head, body).await;
-            body::sized(room, answered.unwrap_or_else(|problem| problem.response()))
-        }
-        Err(problem) => body::sized(room, problem.response()),
+    let mut body = Upload::of(&head, body);
+    let response = respond(&mut asker, &head, &mut body).await;
+    let mut response =
+        response.unwrap_or_else(|problem| body::sized(&context.http.room, problem.response()));
+    // hyper closes a connection whose body is unread. A client that is not told would send its next request there.
+    if !body.finish().await {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
+    response
+}
+
+async fn respond(
+    asker: &mut Asker,
+    head: &Parts,
+    body: &mut Upload,
+) -> Result<Response<Content>, Problem> {
+    let route = routed(asker, head)?;
+    let room = &asker.http.room;
+    if !route.takes(&head.method) {
+        return Ok(body::sized(room, wrong_method(&head.method, route.allows())));
+    }
+    content::check(head)?;
+    let response = match (route, &head.method) {
+        (Route::Bucket(bucket), &Method::POST) => {
+            return batch::answer(asker, bucket, head, body).await;
+        }
+        (route, &Method::GET | &Method::HEAD) => {
+            negotiation::select(&head.headers, asked(asker, route, head, body).await?)?
+        }
+        (route, _) => asked(asker, route, head, body).await?,
+    };
+    Ok(body::sized(room, response))
 }
 
 /// Finds out what a request names, and what its client may do. Nothing of the body is read before.
 fn routed(asker: &mut Asker, head: &Parts) -> Result<Route, Problem> {
     guard::check((&head.uri, head.version, &head.headers), &asker.http.names)?;
+    check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
     // The connection may be older than the secret.
     if matches!(asker.access, Access::Free) && !asker.secrets.take_plain() {
@@ -82,7 +98,7 @@ async fn asked(
     context: &Asker,
     route: Route,
     head: &Parts,
-    body: Incoming,
+    body: &mut Upload,
 ) -> Result<Whole, Problem> {
     let query = Query::of(head.uri.query())?;
     match route {
@@ -101,8 +117,9 @@ async fn asked(
         Route::Cluster(view) => cluster(context, view, query).await,
         Route::Plan | Route::Apply => {
             query.end()?;
+            check_unconditional(&head.headers)?;
             check_type(&head.headers, &["application/json"])?;
-            let (body, _held) = body::read(&context.http.room, body, CHANGES_BYTES).await?;
+            let (body, _held) = body.read(&context.http.room, CHANGES_BYTES).await?;
             match route {
                 Route::Plan => plan(context, &body).await,
                 _ => apply(context, &body).await,
@@ -144,10 +161,10 @@ async fn write(
     key: Key,
     query: Query,
     head: &Parts,
-    body: Incoming,
+    body: &mut Upload,
 ) -> Result<Whole, Problem> {
     let mut put = writes::put(key, query, &head.headers)?;
-    let (value, _held) = body::read(&context.http.room, body, VALUE_BYTES_MAX).await?;
+    let (value, _held) = body.read(&context.http.room, VALUE_BYTES_MAX).await?;
     if head.method == Method::PUT {
         put.value = Some(value);
     } else if !value.is_empty() {
