@@ -3,7 +3,7 @@
 //! Invariant: `live` and `ready` look at this node alone. If they looked at others, one failure could have every node
 //! restarted, or taken out of service.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 
@@ -79,8 +79,8 @@ fn unhealthy(message: String) -> Problem {
     Problem { retryable: true, ..problem }
 }
 
-/// The figures of all shards; `None` for one whose driver does not answer.
-pub(super) async fn figures(context: &NodeContext) -> Vec<Option<Figures>> {
+/// The figures of all shards; `None` for one whose driver does not answer within `patience`.
+pub(super) async fn figures(context: &NodeContext, patience: Duration) -> Vec<Option<Figures>> {
     let asked = context.drivers.iter().map(|driver| {
         let (asker, answer) = async_channel::bounded(1);
         driver.complete(Completion::Look(asker));
@@ -88,14 +88,18 @@ pub(super) async fn figures(context: &NodeContext) -> Vec<Option<Figures>> {
     });
     let asked: Vec<_> = asked.collect();
     let mut figures = Vec::with_capacity(asked.len());
+    // One deadline for all, so that a hanging disk under many shards does not outlast a probe's timeout.
+    let deadline = Instant::now() + patience;
     for answer in asked {
-        figures.push(rt::timeout(PATIENCE, answer.recv()).await.ok().and_then(Result::ok));
+        let left = deadline.saturating_duration_since(Instant::now());
+        figures.push(rt::timeout(left, answer.recv()).await.ok().and_then(Result::ok));
     }
     figures
 }
 
 async fn live(context: &NodeContext) -> Vec<Check> {
-    let silent = figures(context).await.iter().filter(|figures| figures.is_none()).count();
+    let silent =
+        figures(context, PATIENCE).await.iter().filter(|figures| figures.is_none()).count();
     let shards = match silent {
         0 => Ok(()),
         some => Err(format!("{some} of {} did not answer within {PATIENCE:?}", context.shards)),
@@ -108,7 +112,7 @@ async fn live(context: &NodeContext) -> Vec<Check> {
 async fn ready(context: &NodeContext) -> Vec<Check> {
     let ring = context.ring().map(drop);
     let ring = ring.ok_or_else(|| "this node is in no cluster yet".to_owned());
-    let figures = figures(context).await;
+    let figures = figures(context, PATIENCE).await;
     let worst = figures.iter().map(|figures| figures.map(|figures| figures.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
         Some(Some(Disks::Fine)) => Ok(()),

@@ -4,6 +4,9 @@
 //! no sample.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_lite::future::zip;
 
 use super::health::figures;
 use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
@@ -12,7 +15,7 @@ use crate::http::{Whole, respond};
 use crate::rt;
 use crate::server::channels::context::NodeContext;
 use crate::server::channels::desk::Desk;
-use crate::server::channels::inbox::Mailbox;
+use crate::server::channels::inbox::{Books, Mailbox, Permit};
 use crate::server::measures::figures::Figures;
 use crate::server::measures::metrics::Metrics;
 use crate::server::measures::timings::{BOUNDS, End, Kind, Sums, Timings};
@@ -20,28 +23,60 @@ use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::Disks;
 use crate::wire::{Answer, HintBooks, LogBooks, MemberLine, Message, Question, Status};
 
+/// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
+/// metrics before it makes `/health/live` fail.
+const SHARD_PATIENCE: Duration = Duration::from_millis(500);
+/// How long the control thread and the disk have to answer. Prometheus gives a scrape 10 s by default.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// How many threads may wait for a hanging disk. Without a limit each scrape would leave one more behind.
+const MAX_DISK_PROBES: usize = 16;
+
 /// Answers with the page.
 pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
     let mut page = Page::default();
     let version: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION"))];
     page.gauge("ringdove_build_info", "The release of this node.", &[(version, 1)]);
     requests(&mut page, context);
-    let figures: Vec<Figures> = figures(context).await.into_iter().flatten().collect();
+    // At the same time, because a hanging disk stalls all of them and the scrape has a timeout.
+    let control = zip(look(context, Question::Status), look(context, Question::Members));
+    let ((figures, disk), (status, all)) =
+        zip(zip(figures(context, SHARD_PATIENCE), measure_disk(context)), control).await;
     shards(&mut page, &figures);
-    hints(&mut page, context);
-    let data = context.http.data().to_owned();
-    let disk = rt::blocking(move || (free_bytes(&data), key_file_bytes(&data))).await;
-    log(&mut page, context, disk);
-    if let Ok(Message::Answer(Answer::Status(status))) = Desk::look(context, Question::Status).await
-    {
+    // A silent shard's last published counts may be of any age.
+    let books: Option<Vec<Books>> = figures
+        .iter()
+        .all(Option::is_some)
+        .then(|| context.drivers.iter().map(Mailbox::books).collect());
+    hints(&mut page, books.as_deref());
+    log(&mut page, books.as_deref(), disk);
+    if let Some(Answer::Status(status)) = status {
         cluster(&mut page, context, &status);
     }
-    if let Ok(Message::Answer(Answer::Members(all))) = Desk::look(context, Question::Members).await
-    {
+    if let Some(Answer::Members(all)) = all {
         members(&mut page, &all);
     }
+    notices(&mut page, context);
     drivers(&mut page, context);
     Ok(respond(hyper::StatusCode::OK, CONTENT_TYPE, page.finish()))
+}
+
+/// The control thread's answer, if it comes in time.
+async fn look(context: &NodeContext, question: Question) -> Option<Answer> {
+    match rt::timeout(PATIENCE, Desk::look(context, question)).await {
+        Ok(Ok(Message::Answer(answer))) => Some(answer),
+        _ => None,
+    }
+}
+
+/// The free bytes of the disk and the size of the key files, if the disk answers in time.
+async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, u64)> {
+    let permit = Permit::take(&context.http.disk_probes, MAX_DISK_PROBES)?;
+    let data = context.http.data().to_owned();
+    let measured = rt::blocking(move || {
+        let _permit = permit;
+        (free_bytes(&data), key_file_bytes(&data))
+    });
+    rt::timeout(PATIENCE, measured).await.ok()
 }
 
 /// The sample of a figure, if it is known.
@@ -87,10 +122,20 @@ fn requests(page: &mut Page, context: &NodeContext) {
     page.gauge("ringdove_clients", "Clients connected to this node.", &[(&[], clients)]);
 }
 
-/// The sums over the shards.
-fn shards(page: &mut Page, figures: &[Figures]) {
-    let sum = |of: &dyn Fn(&Figures) -> u64| figures.iter().map(of).sum::<u64>();
-    let gauges: [(&str, &str, u64); 8] = [
+/// The sums over the shards. A sum has no sample unless all shards answered: it would be too small, and Prometheus would
+/// take a counter that falls for a restart.
+fn shards(page: &mut Page, figures: &[Option<Figures>]) {
+    let silent = figures.iter().filter(|it| it.is_none()).count();
+    page.gauge("ringdove_shards", "Shards of this node.", &[(&[], figures.len())]);
+    let help = "Shards that did not answer this scrape. Sums over shards are absent meanwhile.";
+    page.gauge("ringdove_shards_stalled", help, &[(&[], silent)]);
+    let sum = |of: &dyn Fn(&Figures) -> u64| {
+        figures.iter().try_fold(0u64, |sum, it| Some(sum.saturating_add(of(it.as_ref()?))))
+    };
+    // One disk that refuses writes settles this, whatever the silent shards would say.
+    let refuses = figures.iter().flatten().any(|it| it.disk != Disks::Fine);
+    let writable = (refuses || silent == 0).then_some(u64::from(!refuses));
+    let gauges: [(&str, &str, Option<u64>); 8] = [
         ("keys", "Keys with a value on this node.", sum(&|it| it.keys)),
         ("key_memory_bytes", "Memory that the keys take.", sum(&|it| it.key_memory)),
         ("conflicts", "Keys with conflicting values on this node.", sum(&|it| it.shard.conflicts)),
@@ -106,20 +151,15 @@ fn shards(page: &mut Page, figures: &[Figures]) {
             sum(&|it| it.shard.recovering),
         ),
         ("hint_bytes", "Bytes of the hints that are kept.", sum(&|it| it.shard.hint_bytes)),
-        (
-            "storage_writable",
-            "1 if all disks of this node take writes, else 0.",
-            figures.iter().all(|it| it.disk == Disks::Fine).into(),
-        ),
+        ("storage_writable", "1 if all disks of this node take writes, else 0.", writable),
     ];
     for (name, help, value) in gauges {
-        page.gauge(&format!("ringdove_{name}"), help, &[(&[], value)]);
+        page.gauge(&format!("ringdove_{name}"), help, &known(value));
     }
     // A machine that does not tell its memory sets no limit.
-    let most = figures.iter().map(|it| it.key_memory_max).reduce(u64::saturating_add);
-    let most = most.filter(|most| *most < u64::MAX);
+    let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
-    let counters: [(&str, &str, u64); 10] = [
+    let counters: [(&str, &str, Option<u64>); 10] = [
         ("usual_frames", "Frames about keys that took the short path.", sum(&|it| it.shard.usual)),
         (
             "unusual_frames",
@@ -144,33 +184,36 @@ fn shards(page: &mut Page, figures: &[Figures]) {
         ("values_healed", "Unreadable values copied from a replica.", sum(&|it| it.shard.healed)),
     ];
     for (name, help, value) in counters {
-        page.counter(&format!("ringdove_{name}_total"), help, &[(&[], value)]);
+        page.counter(&format!("ringdove_{name}_total"), help, &known(value));
     }
 }
 
 /// Writes kept for other members.
-fn hints(page: &mut Page, context: &NodeContext) {
-    let hints: HintBooks = context.drivers.iter().map(|driver| driver.books().hints).sum();
+fn hints(page: &mut Page, books: Option<&[Books]>) {
+    let hints = books.map(|books| books.iter().map(|books| books.hints).sum::<HintBooks>());
+    let of = |field: fn(HintBooks) -> u64| known(hints.map(field));
     let help = "Hints kept for members that are down.";
-    page.gauge("ringdove_hints_pending", help, &[(&[], hints.pending)]);
-    let (created, delivered) = (hints.created, hints.delivered);
-    page.counter("ringdove_hints_created_total", "Hints created.", &[(&[], created)]);
-    page.counter("ringdove_hints_delivered_total", "Hints delivered.", &[(&[], delivered)]);
+    page.gauge("ringdove_hints_pending", help, &of(|it| it.pending));
+    page.counter("ringdove_hints_created_total", "Hints created.", &of(|it| it.created));
+    page.counter("ringdove_hints_delivered_total", "Hints delivered.", &of(|it| it.delivered));
     let help = "Hints dropped because a later write replaced theirs.";
-    page.counter("ringdove_hints_superseded_total", help, &[(&[], hints.superseded)]);
+    page.counter("ringdove_hints_superseded_total", help, &of(|it| it.superseded));
 }
 
 /// The log and its disk.
-fn log(page: &mut Page, context: &NodeContext, (free, keys): (Option<u64>, u64)) {
-    let copied = context.drivers.iter().map(|driver| driver.books().copied).sum();
+fn log(page: &mut Page, books: Option<&[Books]>, disk: Option<(Option<u64>, u64)>) {
+    let copied = books.map(|books| books.iter().map(|books| books.copied).sum());
     let help = "Bytes copied from other members, to catch up or to rebalance.";
-    page.counter("ringdove_copied_bytes_total", help, &[(&[], copied)]);
-    let log: LogBooks = context.drivers.iter().map(|driver| driver.books().log).sum();
-    page.gauge("ringdove_log_bytes", "Size of the log on the disk.", &[(&[], log.bytes + keys)]);
-    page.gauge("ringdove_log_live_bytes", "Live data in the log.", &[(&[], log.live)]);
-    page.counter("ringdove_log_written_bytes_total", "Bytes written.", &[(&[], log.written)]);
+    page.counter("ringdove_copied_bytes_total", help, &known(copied));
+    let log = books.map(|books| books.iter().map(|books| books.log).sum::<LogBooks>());
+    let of = |field: fn(LogBooks) -> u64| known(log.map(field));
+    let bytes = log.zip(disk).map(|(log, (_, key_files))| log.bytes + key_files);
+    page.gauge("ringdove_log_bytes", "Size of the log on the disk.", &known(bytes));
+    page.gauge("ringdove_log_live_bytes", "Live data in the log.", &of(|it| it.live));
+    page.counter("ringdove_log_written_bytes_total", "Bytes written.", &of(|it| it.written));
     let help = "Bytes written again to free space.";
-    page.counter("ringdove_log_moved_bytes_total", help, &[(&[], log.moved)]);
+    page.counter("ringdove_log_moved_bytes_total", help, &of(|it| it.moved));
+    let free = disk.and_then(|(free, _)| free);
     page.gauge("ringdove_disk_free_bytes", "Free bytes on the disk.", &known(free));
 }
 
@@ -184,6 +227,12 @@ fn cluster(page: &mut Page, context: &NodeContext, status: &Status) {
     let samples: Vec<_> = health.iter().map(|(labels, value)| (&labels[..], *value)).collect();
     let help = "1 for the health of the cluster as this node sees it.";
     page.gauge("ringdove_cluster_health", help, &samples);
+    // A node that is in no cluster yet knows nothing of partitions.
+    if status.cluster_id.is_empty() {
+        return;
+    }
+    let id: Labels<'_> = &[("cluster_id", &status.cluster_id)];
+    page.gauge("ringdove_cluster_info", "The cluster of this node.", &[(id, 1)]);
     let partitions = [
         ([("replicas", "all")], status.partitions_whole),
         ([("replicas", "quorum")], status.partitions_degraded),
@@ -232,6 +281,18 @@ fn members(page: &mut Page, members: &[MemberLine]) {
     page.gauge("ringdove_member_heard_seconds", "Seconds since a member was heard.", &samples);
 }
 
+/// The problems that this node has found in itself.
+fn notices(page: &mut Page, context: &NodeContext) {
+    let mut counts: BTreeMap<[(&str, &str); 2], u32> = BTreeMap::new();
+    for notice in context.notices.all() {
+        let grade = notice.severity.name();
+        *counts.entry([("code", notice.code), ("grade", grade)]).or_default() += 1;
+    }
+    let samples: Vec<_> = counts.iter().map(|(labels, count)| (&labels[..], *count)).collect();
+    let help = "Problems of this node, by their code and grade in `ringdove doctor`.";
+    page.gauge("ringdove_notices", help, &samples);
+}
+
 /// The work of the drivers.
 fn drivers(page: &mut Page, context: &NodeContext) {
     let mut sum = Metrics::default();
@@ -239,4 +300,44 @@ fn drivers(page: &mut Page, context: &NodeContext) {
     sum.each(|name, help, value| {
         page.counter(&format!("ringdove_driver_{name}_total"), help, &[(&[], value)]);
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shard(disk: Disks) -> Option<Figures> {
+        let shard = crate::shard::Metrics { usual: 5, ..Default::default() };
+        Some(Figures { shard, keys: 3, key_memory: 10, key_memory_max: 100, disk })
+    }
+
+    /// The samples of a page, without its comments.
+    fn samples(write: impl FnOnce(&mut Page)) -> Vec<String> {
+        let mut page = Page::default();
+        write(&mut page);
+        page.finish().lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn sums_have_no_sample_while_a_shard_is_stalled() {
+        let all = samples(|page| shards(page, &[shard(Disks::Fine); 2]));
+        for sample in ["keys 6", "usual_frames_total 10", "storage_writable 1", "shards_stalled 0"]
+        {
+            assert!(all.contains(&format!("ringdove_{sample}")), "{sample}: {all:?}");
+        }
+        let stalled = ["ringdove_shards 2", "ringdove_shards_stalled 1"];
+        assert_eq!(samples(|page| shards(page, &[shard(Disks::Fine), None])), stalled);
+        let full = samples(|page| shards(page, &[None, shard(Disks::Full)]));
+        assert_eq!(full[2..], ["ringdove_storage_writable 0"]);
+        assert_eq!(samples(|page| hints(page, None)), [""; 0]);
+        let disk = Some((Some(7), 2));
+        assert_eq!(samples(|page| log(page, None, disk)), ["ringdove_disk_free_bytes 7"]);
+    }
+
+    #[test]
+    fn the_size_of_the_log_has_no_sample_while_the_disk_hangs() {
+        let all = samples(|page| log(page, Some(&[Books::default()]), None));
+        assert!(all.contains(&"ringdove_log_live_bytes 0".to_owned()), "{all:?}");
+        assert!(!all.iter().any(|line| line.starts_with("ringdove_log_bytes")), "{all:?}");
+    }
 }

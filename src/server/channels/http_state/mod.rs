@@ -5,6 +5,8 @@
 mod room;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use crate::server::data::config::NodeConfig;
 use crate::server::measures::timings::Timings;
@@ -18,6 +20,8 @@ pub(in crate::server) struct HttpState {
     pub(in crate::server) names: Vec<String>,
     /// The data directory.
     data: PathBuf,
+    /// How many threads are measuring the data directory for `/metrics`.
+    pub(in crate::server) disk_probes: Arc<AtomicUsize>,
     /// The memory for bodies.
     pub(in crate::server) room: Room,
     /// The requests so far.
@@ -30,6 +34,7 @@ impl HttpState {
         HttpState {
             names: config.hosts.clone(),
             data: config.data.clone(),
+            disk_probes: Arc::default(),
             room: Room::of(config.limits.request_bytes),
             timings: Timings::default(),
         }
