@@ -145,16 +145,20 @@ async fn follow(
                 return Exit::Ok;
             }
             if ring.paused {
-                screen.say("rebalancing is paused; to continue: `ringdove resume`\n");
+                screen.say(
+                    &screen
+                        .advice
+                        .complete("rebalancing is paused; to continue: `ringdove resume`\n"),
+                );
                 return Exit::Degraded;
             }
         }
         if Instant::now() >= until {
-            screen.say(if moved {
+            screen.say(&screen.advice.complete(if moved {
                 "rebalancing is complete, but the leaving node is still a member; `ringdove doctor` says why\n"
             } else {
                 "rebalancing is not complete yet; `ringdove doctor` says why\n"
-            });
+            }));
             return Exit::Degraded;
         }
         rt::sleep(LOOK).await;

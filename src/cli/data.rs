@@ -12,11 +12,12 @@ use super::keys::delete_prefix;
 use super::lines;
 use super::link::{connect, context_of, member_names, named_key};
 use super::screen::Screen;
-use super::show::{self, Shown};
-use super::trouble::Trouble;
+use super::show::{self, Shown, key_command};
+use super::trouble::{Trouble, explained};
 use super::words::{self, count};
 use crate::client::{Client, ClientError, Got, NotStable, PutDone, PutRequest};
 use crate::key::{Key, VALUE_BYTES_MAX};
+use crate::shell;
 use crate::wire::{Outcome, Source};
 
 /// Reads a key.
@@ -29,7 +30,7 @@ pub(crate) async fn get(
         return lines::get(common, args, path, screen).await;
     }
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
-    let key = named_key(&args.bucket, bytes)?;
+    let key = named_key(&args.bucket, args.encoding, bytes)?;
     let floor = args.floor.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
     let request = client.get(&key).level(args.level.read_level);
@@ -75,23 +76,22 @@ pub(crate) fn not_found(key: &Key, got: &Got) -> Trouble {
         Exit::NotFound,
         format!("{key} has no value"),
         format!("nothing was changed; {said}"),
-        format!("write it: ringdove put {} VALUE", show::key_words(key)),
+        format!("write it: {}", show::put_command(key, "VALUE")),
     )
 }
 
 /// The error for a key with several values where one was expected. It lists them.
 async fn conflict(client: &Client, key: &Key, got: &Got, screen: &Screen) -> Trouble {
     let all = got.values.len() + usize::from(got.omitted);
-    let words = show::key_words(key);
     let mut trouble = Trouble::new(
         Exit::Conflict,
         format!("{key} has {all} conflicting values"),
         "all of them are kept until one write replaces them",
-        format!(
-            "ringdove explain {words}                    how it came about\n\
-             ringdove siblings resolve {words} --pick 1  keep value #1\n\
-             ringdove get {words} --all                  print all values"
-        ),
+        explained(&[
+            (key_command("explain", key, ""), "how it came about"),
+            (key_command("siblings resolve", key, "--pick 1"), "keep value #1"),
+            (key_command("get", key, "--all"), "print all values"),
+        ]),
     );
     let names = member_names(client).await;
     let width = screen.width.saturating_sub(10);
@@ -117,7 +117,7 @@ pub(crate) async fn put(
         return lines::put(common, args, path, screen).await;
     }
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
-    let key = named_key(&args.bucket, bytes)?;
+    let key = named_key(&args.bucket, args.encoding, bytes)?;
     let context = args.context.as_deref().map(context_of).transpose()?;
     let value = value_of(args.value.as_deref().unwrap_or_default(), screen)?;
     let client = connect(common).await?;
@@ -154,7 +154,7 @@ pub(crate) async fn delete(
         return delete_prefix(common, args, prefix, screen).await;
     }
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
-    let key = named_key(&args.bucket, bytes)?;
+    let key = named_key(&args.bucket, args.encoding, bytes)?;
     let context = args.context.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
     let mut request = client.delete(&key).level(args.level.write_level);
@@ -204,8 +204,7 @@ pub(crate) async fn write(
             }
             let mut trouble = Trouble::from(error);
             if trouble.exit == Exit::Conflict {
-                let words = show::key_words(key);
-                trouble.next = format!("resolve them:\nringdove siblings show {words}");
+                trouble.next = format!("resolve them:\n{}", key_command("siblings show", key, ""));
             }
             return Err(trouble);
         }
@@ -226,18 +225,15 @@ pub(crate) async fn write(
 /// Notes that the key has conflicting values after a write.
 fn note_conflict(key: &Key, done: &PutDone, screen: &mut Screen) {
     if done.siblings > 1 && screen.format == Format::Table {
-        screen.note(&format!(
-            "{key} has {} conflicting values now: ringdove explain {}",
-            done.siblings,
-            show::key_words(key)
-        ));
+        let explain = screen.advice.complete(&key_command("explain", key, ""));
+        screen.note(&format!("{key} has {} conflicting values now: {explain}", done.siblings));
     }
 }
 
 /// The error for a write that is done, but did not reach every replica in time.
 fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> Trouble {
     let NotStable { done, after, lacking, why } = unstable;
-    let (words, wait) = (show::key_words(key), humantime::format_duration(*after));
+    let wait = humantime::format_duration(*after);
     let what = match lacking.as_slice() {
         [] => format!(
             "{key} is {verb}, but after {wait} some replicas still lack older writes: {why}"
@@ -248,18 +244,17 @@ fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> Trouble {
         ),
     };
     let context = data_encoding::BASE64URL_NOPAD.encode(&done.context);
-    let explain = format!("ringdove explain {words}");
-    let width = explain.len().max("ringdove members".len());
+    let look = explained(&[
+        ("ringdove members".to_owned(), "shows members that are down"),
+        (key_command("explain", key, ""), "shows which replica has it"),
+    ]);
+    let floor = shell::option("--floor", context);
+    let read = key_command("get", key, &format!("-r all --timeout 1m {floor}"));
     let mut trouble = Trouble::new(
         Exit::LevelNotMet,
         what,
         format!("it is {}; the other replicas get it when they are back", acks(done)),
-        format!(
-            "{:width$}  shows members that are down\n{explain:width$}  shows which replica has it\n\
-             to wait again, run this until it answers:\n\
-             ringdove get {words} -r all --timeout 1m --floor {context}",
-            "ringdove members",
-        ),
+        format!("{look}\nto wait again, run this until it answers:\n{read}"),
     );
     trouble.detail = Some("not_stable".to_owned());
     trouble

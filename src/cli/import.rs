@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::args::{Common, Format, ImportArgs, WriteArgs};
 use super::exit::Exit;
+use super::expiry::{self, Expiry};
 use super::lines;
 use super::link::connect;
 use super::screen::Screen;
@@ -26,7 +27,7 @@ use crate::key::Key;
 use crate::rt;
 use crate::server::ran_alone;
 use crate::storage::{Notes, Options, ReadResult, RealDisk, Store, StoreError};
-use crate::wire::{Basis, Message, with_ttl};
+use crate::wire::{Basis, Message};
 
 /// The number of writes in progress at once, and of values read ahead.
 const IN_FLIGHT: usize = 16;
@@ -46,7 +47,9 @@ struct Summary {
     imported: u64,
     /// Values that are not in the cluster, or may not be.
     failed: u64,
-    /// The reasons for the first of them.
+    /// Values that were left out because they had expired.
+    expired: u64,
+    /// The reasons for the first failures.
     problems: Vec<String>,
 }
 
@@ -77,6 +80,7 @@ pub(crate) async fn import(
         let part = writer.await;
         summary.imported += part.imported;
         summary.failed += part.failed;
+        summary.expired += part.expired;
         summary.problems.extend(part.problems);
     }
     reader.await?;
@@ -84,10 +88,14 @@ pub(crate) async fn import(
     for problem in &summary.problems {
         screen.say(&format!("{problem}\n"));
     }
+    let expired = match summary.expired {
+        0 => String::new(),
+        some => format!(", {} expired", grouped(some)),
+    };
     match screen.format {
         Format::Json => screen.print(json_line(&summary)),
         Format::Table => screen.print(format!(
-            "{} imported from {}, {} failed\n",
+            "{} imported from {}, {} failed{expired}\n",
             count(summary.imported, "value", "values"),
             args.source.display(),
             grouped(summary.failed),
@@ -173,7 +181,8 @@ async fn write(client: Client, values: Receiver<Old>, level: WriteArgs) -> Summa
             Err(why) => Err(why),
         };
         match written {
-            Ok(()) => summary.imported += 1,
+            Ok(Imported::Written) => summary.imported += 1,
+            Ok(Imported::Expired) => summary.expired += 1,
             Err(why) => {
                 summary.failed += 1;
                 if summary.problems.len() < NAMED_MAX {
@@ -185,12 +194,18 @@ async fn write(client: Client, values: Receiver<Old>, level: WriteArgs) -> Summa
     summary
 }
 
+/// What became of a value that did not fail.
+enum Imported {
+    Written,
+    Expired,
+}
+
 async fn write_one(
     client: &Client,
     key: &Key,
     value: &Value,
     level: WriteArgs,
-) -> Result<(), ClientError> {
+) -> Result<Imported, ClientError> {
     let mut put = client.put(key, value.bytes.clone()).basis(Basis::Blind);
     put = put.level(level.write_level);
     if level.strict {
@@ -199,19 +214,16 @@ async fn write_one(
     let mut message = put.retry(value.meta.operation).into_message();
     if let Message::Put(put) = &mut message {
         put.writer.clone_from(&value.meta.writer);
-        if let Some(at) = value.meta.expires_at() {
-            // Its time goes on. One that has expired is gone at once.
-            let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0);
-            *put = with_ttl(put.clone(), at.saturating_sub(now).max(1));
-        }
     }
-    let mut pause = PAUSE;
-    for _ in 1..TRIES {
-        match client.submit(message.clone()).await {
-            Err(error) if error.retryable() => rt::sleep(pause).await,
-            ended => return ended.map(drop),
+    let expiry = value.meta.expires_at().map(Expiry::At);
+    let (mut pause, mut tries) = (PAUSE, 0);
+    while let Some(attempt) = expiry::attempt(&message, expiry) {
+        tries += 1;
+        match client.submit(attempt).await {
+            Err(error) if error.retryable() && tries < TRIES => rt::sleep(pause).await,
+            ended => return ended.map(|_| Imported::Written),
         }
         pause *= 2;
     }
-    client.submit(message).await.map(drop)
+    Ok(Imported::Expired)
 }

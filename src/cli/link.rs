@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-use super::args::{BucketArgs, Common, KeyArgs};
+use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::credentials::credentials;
 use super::exit::Exit;
 use super::trouble::Trouble;
@@ -59,12 +59,27 @@ pub(crate) fn with_port(endpoint: &str) -> String {
 
 /// The key from the command line.
 pub(crate) fn key_of(args: &KeyArgs) -> Result<Key, Trouble> {
-    named_key(&args.bucket, args.key.as_encoded_bytes())
+    named_key(&args.bucket, args.encoding, args.key.as_encoded_bytes())
 }
 
 /// The key with these bytes in the bucket from the command line.
-pub(crate) fn named_key(args: &BucketArgs, key: &[u8]) -> Result<Key, Trouble> {
-    Ok(Key::new(args.name(), key)?)
+pub(crate) fn named_key(
+    args: &BucketArgs,
+    encoding: KeyEncoding,
+    typed: &[u8],
+) -> Result<Key, Trouble> {
+    Ok(Key::new(args.name(), &key_bytes(encoding, typed)?)?)
+}
+
+/// The bytes of a key as it was typed.
+pub(crate) fn key_bytes(encoding: KeyEncoding, typed: &[u8]) -> Result<Vec<u8>, Trouble> {
+    if !encoding.key_base64 {
+        return Ok(typed.to_vec());
+    }
+    data_encoding::BASE64.decode(typed).map_err(|error| {
+        let next = "use the `key_base64` that -o json prints, or leave out --key-base64";
+        Trouble::usage(format!("the key is not base64: {error}"), next)
+    })
 }
 
 /// Parses a context as it was printed.
@@ -141,9 +156,9 @@ impl From<ClientError> for Trouble {
             }
             ClientError::Undecided(_) => {
                 "look at the ring, and repeat the change only if it was not made:\n\
-                 ringdove status   shows its epoch and pending changes\n\
-                 ringdove members  lists its members and their states\n\
-                 ringdove plan …   previews the change as of now"
+                 ringdove status   # shows its epoch and pending changes\n\
+                 ringdove members  # lists its members and their states\n\
+                 then preview the change as of now with `plan`"
                     .to_owned()
             }
             other => other.next().to_owned(),

@@ -7,6 +7,7 @@
 //! of the exit codes in [`Exit`]. Every error has the event, the state that it leaves, and the next step. Not here:
 //! anything that a program could not do through [`crate::client`].
 
+mod advice;
 mod apply;
 mod args;
 mod backup;
@@ -17,6 +18,7 @@ mod credentials;
 mod data;
 mod demo;
 mod exit;
+mod expiry;
 mod import;
 mod input;
 mod inspect;
@@ -41,6 +43,7 @@ mod trouble;
 use std::borrow::Cow;
 use std::process::ExitCode;
 
+use self::advice::Advice;
 use self::args::{Command, Common, Format};
 use self::redacted::redacted;
 use self::screen::Screen;
@@ -59,6 +62,7 @@ pub fn main() -> ExitCode {
     };
     logging::begin(&cli.command);
     let mut screen = Screen::standard(cli.common.output);
+    screen.advice = Advice::of(&cli.common);
     let ended = run(&cli.common, &cli.command, &mut screen);
     let exit = match ended {
         Ok(exit) => exit,
@@ -67,19 +71,18 @@ pub fn main() -> ExitCode {
             trouble.exit
         }
     };
-    if screen.advised && endpoint_was_typed() {
-        let endpoint = cli.common.endpoint.join(",");
-        screen.say(&format!(
-            "(To run such commands here, too, add `--endpoint {endpoint}`, or set RINGDOVE_ENDPOINT.)\n"
-        ));
-    }
-    screen.end(exit).into()
+    screen.end(exit, without_output(&cli.command)).into()
 }
 
-/// Whether `--endpoint` was typed for this command: without it, the next command would go to another node.
-fn endpoint_was_typed() -> bool {
-    let is_endpoint = |arg: &str| arg == "--endpoint" || arg.starts_with("--endpoint=");
-    std::env::args_os().any(|arg| is_endpoint(&arg.to_string_lossy()))
+/// The state that a command leaves when its output cannot be written.
+fn without_output(command: &Command) -> &'static str {
+    match command {
+        Command::Export(_) => {
+            "the export is incomplete, so do not rely on its file; the cluster is unchanged"
+        }
+        Command::Get(_) | Command::Keys(_) => "the output is incomplete; the cluster is unchanged",
+        _ => "the output is incomplete; any change that the command made stays in effect",
+    }
 }
 
 fn run(common: &Common, command: &Command, screen: &mut Screen) -> Result<Exit, Trouble> {

@@ -7,8 +7,8 @@ use super::link::{connect, wrong_answer};
 use super::screen::Screen;
 use super::show;
 use super::trouble::Trouble;
-use super::words::quoted;
 use crate::client::Client;
+use crate::shell;
 use crate::wire::{Answer, PlanShown, Proposed, Question};
 
 /// Asks for the plan of a change, and shows it.
@@ -69,7 +69,7 @@ fn proposed(change: &PlanChange) -> Result<Vec<Proposed>, Trouble> {
 /// The command, or the steps, that carry out a plan.
 fn does(id: &str, plan: &PlanShown, change: &PlanChange) -> String {
     let apply = |change: &str, lost: bool, words: &[String]| {
-        let words = words.iter().map(|word| format!(" {}", quoted(word))).collect::<String>();
+        let words = arguments(words);
         let lost = if lost { " --lost" } else { "" };
         format!("To apply: ringdove apply --plan {id} {change}{lost}{words}")
     };
@@ -86,12 +86,21 @@ fn does(id: &str, plan: &PlanShown, change: &PlanChange) -> String {
     }
 }
 
+/// The last arguments of a command, each after a space.
+fn arguments(words: &[String]) -> String {
+    let separator = if words.iter().any(|word| word.starts_with('-')) { " --" } else { "" };
+    words.iter().fold(separator.to_owned(), |all, word| format!("{all} {}", shell::quote(word)))
+}
+
 /// How to start a new node, so that it is in the zone of the plan.
 fn start(plan: &PlanShown) -> String {
     let new = plan.members.iter().find(|member| member.fate == "joins");
     let zone = new.map_or("", |new| &new.zone);
-    let zone =
-        if zone.is_empty() { String::new() } else { format!("--zone {} and ", quoted(zone)) };
+    let zone = if zone.is_empty() {
+        String::new()
+    } else {
+        format!("{} and ", shell::option("--zone", zone))
+    };
     format!("with {zone}a member's address as its seed")
 }
 
@@ -111,7 +120,7 @@ fn joins(plan: &PlanShown, weight: u32) -> String {
 /// Joins must be manual meanwhile: otherwise the new node gets a share of its own first, and data move twice.
 fn replaces(plan: &PlanShown, member: &str, lost: bool) -> String {
     let lost = if lost { " --lost" } else { "" };
-    let replace = format!("ringdove apply replace{lost} {} NEW", quoted(member));
+    let replace = format!("ringdove apply replace{lost}{} NEW", arguments(&[member.to_owned()]));
     let start = format!("start the new node {}", start(plan));
     if plan.manual {
         return format!("To apply:\n  {start}\n  {replace}");

@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal, Write};
 
 use serde::Serialize;
 
+use super::advice::{Advice, has_bare_command};
 use super::args::Format;
 use super::exit::Exit;
 use super::paint::Paint;
@@ -38,8 +39,8 @@ pub(crate) struct Screen {
     pub progress: bool,
     /// Whether `-` may read standard input.
     pub reads_stdin: bool,
-    /// Whether any output suggested further commands.
-    pub advised: bool,
+    /// The flags that advised commands need.
+    pub advice: Advice,
 }
 
 impl Screen {
@@ -55,7 +56,7 @@ impl Screen {
             newline: out.is_terminal(),
             progress: err.is_terminal(),
             reads_stdin: true,
-            advised: false,
+            advice: Advice::default(),
             failed: None,
             out: Box::new(io::BufWriter::new(out)),
             err: Some(Box::new(err)),
@@ -73,7 +74,7 @@ impl Screen {
             newline: true,
             progress: false,
             reads_stdin: false,
-            advised: false,
+            advice: Advice::default(),
             failed: None,
             out,
             err: None,
@@ -89,14 +90,12 @@ impl Screen {
         }
     }
 
-    /// Prints an answer that may suggest further commands.
+    /// Prints an answer that may suggest further commands, and has no keys or values in it.
     pub(crate) fn advise(&mut self, text: &str) {
-        self.notice_advice(text);
-        self.print(text);
-    }
-
-    fn notice_advice(&mut self, text: &str) {
-        self.advised |= self.format == Format::Table && text.contains("ringdove ");
+        match self.format {
+            Format::Table => self.print(self.advice.complete(text)),
+            Format::Json => self.print(text),
+        }
     }
 
     /// Prints a message about the answer.
@@ -118,18 +117,19 @@ impl Screen {
         }
         let text = match (self.format, self.width_err) {
             (Format::Json, _) => json_line(&Note { note: text }),
-            (Format::Table, Some(width)) => wrapped(text, "note: ", "      ", width),
-            (Format::Table, None) => format!("note: {text}\n"),
+            // Wrapping would break a command or a quoted word.
+            (Format::Table, Some(width)) if !has_bare_command(text) && !text.ends_with('\'') => {
+                wrapped(text, "note: ", "      ", width)
+            }
+            (Format::Table, _) => format!("note: {text}\n"),
         };
         self.say(&text);
     }
 
     /// Prints an error.
     pub(crate) fn trouble(&mut self, trouble: &Trouble) {
-        // When no node answers, further commands would not work.
-        if !matches!(trouble.exit, Exit::Usage | Exit::Unreachable) {
-            self.notice_advice(&trouble.next);
-        }
+        let mut trouble = trouble.clone();
+        trouble.next = self.advice.complete(&trouble.next);
         let text = match self.format {
             Format::Table => trouble.text(self.paint_err, self.width_err),
             Format::Json => trouble.json(),
@@ -151,15 +151,15 @@ impl Screen {
         self.failed.is_some()
     }
 
-    /// Ends the output. Returns the exit code, which changes if something could not be printed.
-    pub(crate) fn end(&mut self, exit: Exit) -> Exit {
+    /// Ends the output. Returns the exit code, which changes if something could not be printed. `state` tells
+    /// the user what that leaves.
+    pub(crate) fn end(&mut self, exit: Exit, state: &str) -> Exit {
         self.flush();
         match self.failed.take() {
             None => exit,
             Some(error) if error.kind() == io::ErrorKind::BrokenPipe => exit,
             Some(error) => {
-                let state = "the command itself is done";
-                self.trouble(&Trouble::io("the answer could not be printed", &error, state));
+                self.trouble(&Trouble::io("the output could not be written", &error, state));
                 Exit::Error
             }
         }

@@ -41,7 +41,7 @@ async fn list(
         return Err(wrong_answer());
     };
     screen.print(match screen.format {
-        Format::Table => show::siblings_text(&found, screen.paint),
+        Format::Table => show::siblings_text(&found, screen.paint, |it| screen.advice.complete(it)),
         Format::Json => show::siblings_json(&found),
     });
     if screen.format == Format::Json && !found.missing.is_empty() {
@@ -79,12 +79,10 @@ async fn show_one(
         screen.print(format!("  {line}\n"));
     }
     if all > 1 {
-        let words = show::key_words(&key);
-        screen.print(format!(
-            "\nnext:  ringdove siblings resolve {words} --pick 1\n       \
-             ringdove siblings resolve {words} --value MERGED\n       \
-             ringdove siblings resolve {words} --edit\n"
-        ));
+        let resolve =
+            |flags| screen.advice.complete(&show::key_command("siblings resolve", &key, flags));
+        let commands = ["--pick 1", "--value MERGED", "--edit"].map(resolve);
+        screen.print(format!("\nnext:  {}\n", commands.join("\n       ")));
     }
     note_omitted(&got, screen);
     Ok(Exit::Ok)
@@ -103,7 +101,10 @@ pub(crate) async fn explain(
         return Err(wrong_answer());
     };
     screen.print(match screen.format {
-        Format::Table => show::explain_text(&key, &explanation, screen.width, screen.paint),
+        Format::Table => {
+            let complete = |command: &str| screen.advice.complete(command);
+            show::explain_text(&key, &explanation, screen.width, screen.paint, complete)
+        }
         Format::Json => show::explain_json(&key, &explanation),
     });
     Ok(Exit::Ok)

@@ -3,11 +3,12 @@
 //! Invariant: every error has all three. Not here: which errors exist; the commands define them.
 
 use std::fmt::Write as _;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::ops::{Deref, DerefMut};
 
 use serde::Serialize;
 
+use super::advice::has_bare_command;
 use super::exit::Exit;
 use super::paint::Paint;
 use super::words::wrapped;
@@ -58,12 +59,22 @@ impl Trouble {
 
     /// A failure on this machine: of a file, a pipe.
     pub(crate) fn io(what: impl std::fmt::Display, error: &io::Error, state: &str) -> Self {
-        Trouble::new(
-            Exit::Error,
-            format!("{what}: {error}"),
-            state,
-            "check that it exists and that you have permission",
-        )
+        let next = match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => {
+                "check that it exists, and how its path is spelled"
+            }
+            ErrorKind::PermissionDenied => "check that you have permission",
+            ErrorKind::IsADirectory => "name a file, not a directory",
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+                "free some space on that disk, or write to another one"
+            }
+            ErrorKind::FileTooLarge => {
+                "raise the limit on the size of files (ulimit -f), or write to another file system"
+            }
+            ErrorKind::ReadOnlyFilesystem => "write to a file system that is not read-only",
+            _ => "correct that cause, then run the command again",
+        };
+        Trouble::new(Exit::Error, format!("{what}: {error}"), state, next)
     }
 
     /// The text for standard error; with a width, wrapped for a terminal.
@@ -106,18 +117,28 @@ impl Trouble {
     }
 }
 
+/// Commands on a line each, with their explanations as comments, so that a whole line can be copied.
+pub(crate) fn explained(commands: &[(String, &str)]) -> String {
+    let width = commands.iter().map(|(command, _)| command.chars().count()).max().unwrap_or(0);
+    let line = |(command, comment): &(String, &str)| format!("{command:width$}  # {comment}");
+    commands.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
 /// The text under a label. Commands stay on their lines, so that they can be copied.
 fn said(label: &str, painted: &str, text: &str, width: Option<usize>) -> String {
     let indent = " ".repeat(label.len() + 1);
     let mut all = String::new();
+    // A line that ends in a colon announces commands, also those of other programs.
+    let mut announced = false;
     for (index, line) in text.lines().enumerate() {
         let front = if index == 0 { format!("{label} ") } else { indent.clone() };
         match width {
-            Some(width) if !line.contains("  ") && !line.starts_with("ringdove ") => {
+            Some(width) if !line.contains("  ") && !announced && !has_bare_command(line) => {
                 all.push_str(&wrapped(line, &front, &indent, width));
             }
             _ => all.push_str(&format!("{front}{line}\n")),
         }
+        announced = line.ends_with(':');
     }
     all.replacen(label, painted, 1)
 }
@@ -164,6 +185,8 @@ mod tests {
         assert_eq!(text, expected);
         let narrow = trouble.text(Paint::Plain, Some(40));
         assert_eq!(narrow, expected);
+        let long = "write it: ringdove put 'a key that is longer than the terminal is wide' VALUE";
+        assert!(Trouble::usage("no value", long).text(Paint::Plain, Some(40)).contains(long));
         let json: serde_json::Value = serde_json::from_str(&trouble.json()).expect("JSON");
         assert_eq!(json["error"]["code"], "level_not_met");
         assert_eq!(json["error"]["exit"], 5);

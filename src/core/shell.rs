@@ -40,7 +40,7 @@ pub fn path(path: impl AsRef<Path>) -> String {
 }
 
 /// Whether a terminal shows a character so that copying it gives the same character.
-fn survives_copying(character: char) -> bool {
+pub fn survives_copying(character: char) -> bool {
     !character.is_control() && (character == ' ' || !character.is_whitespace())
 }
 

@@ -26,7 +26,7 @@ pub(crate) use backup::{
 };
 pub(crate) use doctor::doctor_text;
 pub(crate) use explain::{explain_json, explain_text};
-pub(crate) use keys::{key_json, key_page_json, key_text};
+pub(crate) use keys::{key_json, key_page_json};
 pub(crate) use members::members_text;
 pub(crate) use moves::{Ahead, bars, changed_text};
 pub(crate) use plan::{COPY_RATE, Volume, plan_json, plan_text};
@@ -35,7 +35,8 @@ pub(crate) use ring::{ring_rows, ring_text};
 pub(crate) use siblings::{siblings_json, siblings_text};
 pub(crate) use status::status_text;
 pub(crate) use values::{
-    Shown, ShownValue, get_form, get_json, key_words, put_json, siblings_lines,
+    Shown, ShownValue, get_form, get_json, key_argument, key_command, put_command, put_json,
+    siblings_lines,
 };
 
 /// Compact JSON of an answer on one line.

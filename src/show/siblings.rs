@@ -4,12 +4,16 @@ use super::columns::columns;
 use super::json_line;
 use super::keys::{KeyJson, key_text};
 use super::paint::Paint;
-use super::words::{count, list, quoted};
-use crate::key::DEFAULT_BUCKET;
-use crate::wire::{SiblingLine, SiblingList};
+use super::values::command_with_key;
+use super::words::{count, list};
+use crate::wire::SiblingList;
 
-/// The keys with conflicting values, and the command to look at one.
-pub(crate) fn siblings_text(answer: &SiblingList, paint: Paint) -> String {
+/// The keys with conflicting values, and the command to look at one, to which `complete` adds flags.
+pub(crate) fn siblings_text(
+    answer: &SiblingList,
+    paint: Paint,
+    complete: impl Fn(&str) -> String,
+) -> String {
     let mut text = String::new();
     if let Some(first) = answer.keys.first() {
         let mut rows = vec![["BUCKET", "KEY", "VALUES"].map(str::to_owned).to_vec()];
@@ -26,7 +30,8 @@ pub(crate) fn siblings_text(answer: &SiblingList, paint: Paint) -> String {
         let keys = count(answer.keys.len() as u64, "key has", "keys have");
         let more = if answer.more { ", and there are more: raise --limit" } else { "" };
         text.push_str(&format!("{keys} conflicting values{more}.\n"));
-        text.push_str(&format!("next:  ringdove siblings show {}\n", command_words(first)));
+        let show = command_with_key("siblings show", (&first.bucket, &first.key), "", "");
+        text.push_str(&format!("next:  {}\n", complete(&show)));
     } else {
         text.push_str("No key has conflicting values.\n");
     }
@@ -35,14 +40,6 @@ pub(crate) fn siblings_text(answer: &SiblingList, paint: Paint) -> String {
         text.push_str(&format!("No answer from {missing}, so some keys may be missing here.\n"));
     }
     text
-}
-
-fn command_words(line: &SiblingLine) -> String {
-    let key = quoted(&key_text(&line.key));
-    match line.bucket.as_str() {
-        DEFAULT_BUCKET => key,
-        bucket => format!("{key} -b {bucket}"),
-    }
 }
 
 /// An array of `{bucket, key, siblings}`; a key that is not text is `key_base64`.

@@ -10,6 +10,7 @@ use super::words;
 use super::{Shape, json_line};
 use crate::client::{Got, PutDone};
 use crate::key::{DEFAULT_BUCKET, Key};
+use crate::shell;
 use crate::wire::{Outcome, Source};
 
 /// A key's live values in the order of their displayed numbers: by timestamp, then by dot.
@@ -45,15 +46,40 @@ impl Shown {
     }
 }
 
-/// The key as an argument of a command: quoted, with its bucket if it has one.
-pub(crate) fn key_words(key: &Key) -> String {
-    let text = match std::str::from_utf8(key.key()) {
-        Ok(text) if !text.contains(char::is_control) => words::quoted(text),
-        _ => format!("$'{}'", key.key().escape_ascii()),
+/// The command `ringdove VERB KEY FLAGS` for a shell, with the key's bucket unless that is the default one.
+pub(crate) fn key_command(verb: &str, key: &Key, flags: &str) -> String {
+    command_with_key(verb, (key.bucket(), key.key()), "", flags)
+}
+
+/// The command that writes a value to a key. `value` is ready for a shell.
+pub(crate) fn put_command(key: &Key, value: &str) -> String {
+    command_with_key("put", (key.bucket(), key.key()), value, "")
+}
+
+pub(super) fn command_with_key(
+    verb: &str,
+    (bucket, key): (&str, &[u8]),
+    value: &str,
+    flags: &str,
+) -> String {
+    let bucket = if bucket == DEFAULT_BUCKET { String::new() } else { shell::option("-b", bucket) };
+    let (encoding, key) = key_argument(key);
+    let word = shell::quote(&key);
+    // A dash begins a flag, and at the demo's prompt `@` begins the name of a node.
+    let words = if key.starts_with(['-', '@']) {
+        ["ringdove", verb, encoding, &bucket, flags, "--", &word, value]
+    } else {
+        ["ringdove", verb, encoding, &word, value, &bucket, flags, ""]
     };
-    match key.bucket() {
-        DEFAULT_BUCKET => text,
-        bucket => format!("{text} -b {bucket}"),
+    words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+/// A key as the text of an argument, and before it the flag that this text needs, or an empty string.
+pub(crate) fn key_argument(key: &[u8]) -> (&'static str, String) {
+    match std::str::from_utf8(key) {
+        Ok(text) if text.chars().all(shell::survives_copying) => ("", text.to_owned()),
+        // No quoting could pass a zero byte, and base64 also works at the demo's prompt.
+        _ => ("--key-base64", data_encoding::BASE64.encode(key)),
     }
 }
 

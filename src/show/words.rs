@@ -78,12 +78,34 @@ pub(crate) fn apart(milliseconds: u64) -> String {
     }
 }
 
-/// RFC 3339 in UTC with milliseconds, or a word for an invalid timestamp.
+/// The calendar repeats itself after 400 years, which have this many milliseconds.
+const CALENDAR_CYCLE_MS: u64 = 146_097 * 86_400_000;
+
+/// RFC 3339 in UTC with milliseconds. A year after 9999 has a sign and at least six digits, as in ISO 8601.
 pub(crate) fn time(milliseconds: u64) -> String {
-    i64::try_from(milliseconds)
-        .ok()
-        .and_then(|milliseconds| jiff::Timestamp::from_millisecond(milliseconds).ok())
-        .map_or_else(|| format!("{milliseconds} ms (no time)"), |time| format!("{time:.3}"))
+    let (cycles, rest) = (milliseconds / CALENDAR_CYCLE_MS, milliseconds % CALENDAR_CYCLE_MS);
+    let time = jiff::Timestamp::UNIX_EPOCH + Duration::from_millis(rest);
+    let year = u64::from(jiff::tz::Offset::UTC.to_datetime(time).year().unsigned_abs());
+    let (year, after_year) = (year + 400 * cycles, &format!("{time:.3}")[4..]);
+    if year <= 9999 { format!("{year}{after_year}") } else { format!("+{year:06}{after_year}") }
+}
+
+/// The milliseconds since 1970 in the output of [`time`], or in any RFC 3339 time. Earlier times give 0.
+pub(crate) fn parse_time(text: &str) -> Option<u64> {
+    // Earlier releases exported times after the year 9999 in this form.
+    if let Some(milliseconds) = text.strip_suffix(" ms (no time)") {
+        return milliseconds.parse().ok();
+    }
+    let (cycles, near) = match text.split_once('-').map(|(year, rest)| (year.parse::<u32>(), rest))
+    {
+        // jiff ends on 30 December 9999, so later times are moved by whole cycles.
+        Some((Ok(year @ 9999..), rest)) => {
+            (year / 400 - 5, format!("{}-{rest}", 2000 + year % 400))
+        }
+        _ => (0, text.to_owned()),
+    };
+    let near = u64::try_from(near.parse::<jiff::Timestamp>().ok()?.as_millisecond()).unwrap_or(0);
+    Some(near.saturating_add(u64::from(cycles).saturating_mul(CALENDAR_CYCLE_MS)))
 }
 
 /// The time of day alone, `10:02:11.120`, for rows that share a day.
@@ -154,9 +176,11 @@ pub(crate) fn fitted(text: &str, width: usize) -> String {
 /// The words of a text. A command between backticks is one, so that it can be copied from its line.
 fn unbroken(text: &str) -> Vec<String> {
     let (mut words, mut inside) = (Vec::<String>::new(), false);
-    for word in text.split_whitespace() {
+    for word in text.split(|c: char| c.is_ascii_whitespace()) {
         match words.last_mut().filter(|_| inside) {
+            // Several spaces in a row may be part of a quoted name.
             Some(last) => *last = format!("{last} {word}"),
+            None if word.is_empty() => {}
             None => words.push(word.to_owned()),
         }
         inside ^= word.matches('`').count() % 2 == 1;
@@ -226,12 +250,7 @@ pub(crate) fn members(names: &[&str]) -> String {
 
 /// A word for a shell: quoted if necessary.
 pub(crate) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_alphanumeric() || "._-/:@+,=".contains(c);
-    if !word.is_empty() && !word.starts_with('-') && word.chars().all(plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', "'\\''"))
-    }
+    crate::shell::quote(word)
 }
 
 /// The reason why a line is not a command.
@@ -246,6 +265,8 @@ pub(crate) fn split(line: &str) -> Result<Vec<String>, OpenQuote> {
     let mut characters = line.chars();
     while let Some(character) = characters.next() {
         match character {
+            // Advised commands are explained in such a comment.
+            ' ' if characters.as_str().starts_with(" # ") => break,
             blank if blank.is_whitespace() => words.extend(word.take()),
             '\'' => {
                 let word = word.get_or_insert_default();
@@ -301,7 +322,22 @@ mod tests {
         assert_eq!(time(1_794_000_131_120), "2026-11-06T21:22:11.120Z");
         assert_eq!(time_of_day(1_794_000_131_120), "21:22:11.120");
         assert_eq!(day(0), "1970-01-01");
-        assert_eq!(time(u64::MAX), "18446744073709551615 ms (no time)");
+    }
+
+    #[test]
+    fn far_times_are_read_as_they_are_printed() {
+        let end_of_9999 = 253_402_300_799_999;
+        assert_eq!(time(end_of_9999), "9999-12-31T23:59:59.999Z");
+        assert_eq!(time(end_of_9999 + 1), "+010000-01-01T00:00:00.000Z");
+        // The last time that JavaScript knows.
+        assert_eq!(time(8_640_000_000_000_000), "+275760-09-13T00:00:00.000Z");
+        for far in [0, CALENDAR_CYCLE_MS, end_of_9999, end_of_9999 + 1, 1 << 63, u64::MAX] {
+            assert_eq!(parse_time(&time(far)), Some(far), "{}", time(far));
+        }
+        assert_eq!(parse_time("1790000000000000 ms (no time)"), Some(1_790_000_000_000_000));
+        assert_eq!(parse_time("1970-01-01T01:00:02+01:00"), Some(2_000));
+        assert_eq!(parse_time("1969-07-20T20:17:00Z"), Some(0));
+        assert_eq!(parse_time("2030-01-01T00:00:00"), None, "its time zone is unknown");
     }
 
     #[test]
@@ -345,6 +381,6 @@ mod tests {
             ["put", "k", "a b", "c\"d", "e f", ""]
         );
         assert_eq!(split("put 'k"), Err(OpenQuote));
-        assert_eq!(words(&format!("get {}", quoted("it's"))), ["get", "it's"]);
+        assert_eq!(words(&format!("get {}", crate::shell::quote("it's"))), ["get", "it's"]);
     }
 }

@@ -14,6 +14,7 @@ mod reader;
 mod refusal;
 
 pub(crate) use decoder::Decoder;
+pub(crate) use lines::{LineEnds, Lines, with_line_feeds};
 #[cfg(feature = "cli")]
 pub(crate) use reader::Reader;
 pub(crate) use refusal::NotText;
@@ -23,7 +24,7 @@ use zeroize::Zeroizing;
 ///
 /// It leaves no other copy in memory, so a caller can put the result into `Zeroizing`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    Ok(lines::with_line_feeds(&Zeroizing::new(decode_keeping_line_ends(bytes)?)))
+    Ok(with_line_feeds(&Zeroizing::new(decode_keeping_line_ends(bytes)?)))
 }
 
 /// A whole file as text without a byte order mark, for texts whose line ends are data.
@@ -34,8 +35,9 @@ pub(crate) fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> 
     match std::str::from_utf8(&decoded) {
         Ok(text) => Ok(text.to_owned()),
         Err(error) => {
-            let line = 1 + lines::count_ends(&decoded[..error.valid_up_to()]);
-            Err(NotText::of_invalid_utf8(&decoded, line))
+            let mut lines = Lines::new(LineEnds::Any);
+            lines.count(&decoded[..error.valid_up_to()]);
+            Err(NotText::of_invalid_utf8(&decoded, lines.number()))
         }
     }
 }

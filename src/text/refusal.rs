@@ -29,6 +29,9 @@ pub(crate) enum NotText {
     /// An unknown binary format.
     #[error("line {0} has binary data, not text")]
     Binary(u64),
+    /// Lines that end in CR alone, in a format in which a CR may also be data.
+    #[error("line {0} has carriage returns (CR) that seem to end lines, as on old Macs")]
+    Returns(u64),
     /// A gzip file that ends early or fails its checksum.
     #[error("it is compressed with gzip, and is truncated or corrupt")]
     CorruptGzip,
@@ -58,10 +61,13 @@ impl NotText {
             }
             NotText::FormatInGzip(_) => ("unpack it", Some("gzip -dc <")),
             NotText::Binary(_) => ("name a text file; decrypt or unpack this one first", None),
+            NotText::Returns(_) => ("convert its line ends", Some(r"tr '\r' '\n' <")),
             NotText::CorruptGzip => ("copy it again, or make it again", None),
         };
         let Some(command) = command else { return advice.to_owned() };
-        let Some(file) = file else {
+        // A pipe that has a name, such as /dev/stdin, cannot be read again.
+        let Some(file) = file.filter(|file| file.is_file() && !file.starts_with("/dev/stdin"))
+        else {
             let program = command.split(' ').next().unwrap_or(command);
             return format!("{advice} first, with {program}");
         };

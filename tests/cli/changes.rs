@@ -29,7 +29,7 @@ fn a_change_that_nobody_answers_is_told_as_unknown_and_sent_once() {
             "error: the outcome of the ring change is unknown: ",
             "state: the ring may have changed, or may yet change",
             "ringdove status ",
-            "ringdove plan ",
+            "with `plan`",
         ] {
             assert!(told.err.contains(part), "{part}: {}", told.err);
         }
@@ -75,12 +75,15 @@ fn what_is_applied_is_what_was_planned() {
     let lost = peer.run(&["plan", "replace", "ann", "--lost"]).with(7).err;
     assert!(lost.contains("ann answers, so its data is not lost"), "{lost}");
     let replace = peer.run(&["plan", "replace", "ann", "--zone", "attic"]).with(0).out;
-    assert!(replace.ends_with(steps), "{replace}");
+    let endpoint = format!(" --endpoint {}", peer.addr);
+    assert_eq!(replace.matches(&endpoint).count(), 3, "{replace}");
+    assert!(replace.replace(&endpoint, "").ends_with(steps), "{replace}");
     let joins = peer.run(&["plan", "join", "--weight", "2"]).with(0).out;
-    assert!(joins.ends_with("Then: ringdove apply weight NODE 2\n"), "{joins}");
+    assert!(joins.ends_with(&format!("Then: ringdove apply weight NODE 2{endpoint}\n")), "{joins}");
     let planned = peer.run(&["plan", "weight", "ann=3"]).with(0).out;
     let command = planned.lines().last().expect("what to type");
     let command = command.strip_prefix("To apply: ringdove ").expect("a command");
+    let command = command.strip_suffix(&endpoint).expect("for the same node");
     let command: Vec<&str> = command.split(' ').collect();
     let plan = peer.run(&["plan", "weight", "ann=3", "-o", "json"]).with(0).json();
     assert_eq!(
@@ -104,7 +107,7 @@ fn what_is_applied_is_what_was_planned() {
     let paused = peer.run(&["pause"]).with(0).out;
     assert!(paused.starts_with("Rebalancing paused: "), "{paused}");
     let told = peer.run(&["apply", "zone", "ann", "cellar"]).with(0).out;
-    assert!(told.ends_with("Rebalancing is paused. To continue: `ringdove resume`.\n"));
+    assert!(told.ends_with(&format!("is paused. To continue: `ringdove resume{endpoint}`.\n")));
     let joins = peer.run(&["apply", "joins", "manual"]).with(0).out;
     assert!(joins.starts_with("New members get no data until"), "{joins}");
     assert!(peer.run(&["ring"]).with(0).out.contains("joins are manual"));

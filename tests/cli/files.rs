@@ -1,12 +1,19 @@
 //! Files as people save them: spreadsheets, editors on Windows, other encodings; unreadable ones are reported before
 //! anything is written.
 
+use std::io::Write;
 use std::path::Path;
 
 use super::process::{Ended, Peer, directory, fed, ringdove, run};
 
 fn utf16(text: &str) -> Vec<u8> {
     format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(bytes).expect("memory");
+    encoder.finish().expect("memory")
 }
 
 fn saved(dir: &Path, name: &str, bytes: &[u8]) -> String {
@@ -21,7 +28,7 @@ fn lines_are_read_as_people_save_them() {
     let peer = Peer::start(&dir.path().join("data"));
     let two = "user/1\tAnna\nuser/2\tJosé\n";
     let (tsv, csv) = (&["--format", "tsv"][..], &["--format", "csv"][..]);
-    let cases: [(&str, Vec<u8>, &[&str], &str); 10] = [
+    let cases: [(&str, Vec<u8>, &[&str], &str); 13] = [
         ("mark", format!("\u{feff}{two}").into(), &[], "Anna"),
         ("crlf", "user/1\tAnna\r\n\r\nuser/2\tJosé\r\n".into(), &[], "Anna"),
         ("utf16", utf16("user/1\tAnna\r\nuser/2\tJosé\r\n"), &[], "Anna"),
@@ -33,6 +40,9 @@ fn lines_are_read_as_people_save_them() {
             "buy milk\nand tea",
         ),
         ("returns", "user/1\tAnna\ruser/2\tJosé\r".into(), tsv, "Anna"),
+        ("mac", "key\tvalue\ruser/1\tAnna\ruser/2\tJosé\r".into(), &["--skip-header"], "Anna"),
+        ("joined", "\u{feff}user/1\tAnna\n\u{feff}user/2\tJosé\n".into(), &[], "Anna"),
+        ("gzip", gzip(&utf16(two)), &[], "Anna"),
         ("header", format!("key\tvalue\n{two}").into(), &["--skip-header"], "Anna"),
         ("commas", "user/1,Anna\nuser/2,José\n".into(), csv, "Anna"),
         (
@@ -73,7 +83,8 @@ fn lines_are_read_as_people_save_them() {
 fn what_is_of_another_form_is_refused_before_anything_is_written() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
-    let cases: [(&str, &[u8], &[&str], &str); 9] = [
+    let packed = gzip(b"a\t1\n");
+    let cases: [(&str, &[u8], &[&str], &str); 13] = [
         (
             "commas",
             b"a,1\nb,2\n",
@@ -82,7 +93,11 @@ fn what_is_of_another_form_is_refused_before_anything_is_written() {
         ),
         ("quoted", b"a\t1\nb\t\"[\"\"tea\"\"]\"\n", &[], "line 2: it has a cell in quotes"),
         ("newline", b"a\t1\nb\t\"buy milk\nand tea\"\n", &[], "line 2: it has a cell in quotes"),
-        ("returns", b"a\t1\rb\t2\r", &[], "line 1: lines end in carriage returns alone"),
+        ("returns", b"a\t1\rb\t2\r\n", &[], "line 1 has carriage returns"),
+        ("hidden", b"k\tv\ra\t1\r", &["--format", "lines", "--skip-header"], "carriage returns"),
+        ("unclosed", b"\"k,v\na,1\n", &["--format", "csv", "--skip-header"], "never closed"),
+        ("truncated", &packed[..packed.len() - 1], &[], "gzip, and is truncated or corrupt"),
+        ("xz", b"\xfd7zXZ\0\0\x04", &[], "it is compressed with xz"),
         ("latin1", b"a\t1\nb\tJos\xe9\n", &[], "line 2 is not UTF-8; it may be Windows-1252"),
         ("utf32", b"\xff\xfe\0\0a\0\0\0", &[], "it is UTF-32"),
         (
@@ -156,9 +171,26 @@ fn what_is_read_as_json_can_be_written_again() {
 }
 
 #[test]
+fn an_export_to_a_full_disk_is_not_called_done() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    peer.run(&["put", "cart", "tea"]).with(0);
+    let full = std::fs::File::create("/dev/full").expect("Linux has it");
+    let export = ringdove(&["export", "--endpoint", &peer.addr]).stdout(full).output();
+    let told = Ended::of(export.expect("it runs")).with(1).err;
+    assert!(
+        told.contains("state: the export is incomplete") && told.contains("free some space"),
+        "{told}"
+    );
+    assert!(!told.contains("exported"), "{told}");
+}
+
+#[test]
 fn a_script_of_the_demo_is_read_as_it_was_saved() {
     let script = "\u{feff}split a | b,c\r\nput cart 'book, pen' --on a -w one\r\n";
-    for script in [script.as_bytes().to_vec(), utf16(script.trim_start_matches('\u{feff}'))] {
+    for script in
+        [script.replace('\n', "").into_bytes(), utf16(script.trim_start_matches('\u{feff}'))]
+    {
         let ended = fed(&["demo", "--nodes", "3", "--strict"], &script).with(0);
         assert!(ended.out.contains("\nsplit: a | b and c."), "{}", ended.out);
     }

@@ -116,7 +116,7 @@ fn an_export_keeps_all_values_and_an_import_doubles_none() {
     from.run(&["import", file]).with(0);
     assert_eq!(values(&from, "k7"), ["7"]);
     let wrong = from.fed(&["import", "-"], b"k7\t7\n").with(2);
-    assert!(wrong.err.contains("`ringdove put --lines` reads other forms"), "{}", wrong.err);
+    assert!(wrong.err.contains("`put --lines` reads other forms"), "{}", wrong.err);
     let data = dir.path().join("to");
     from.run(&["import", data.to_str().expect("UTF-8"), "--skip-existing"]).with(2);
 }

@@ -111,8 +111,8 @@ fn what_is_read_as_lines_can_be_written_as_lines() {
     let read = peer.fed(&["get", "--lines", "-"], keys).with(1);
     assert_eq!(read.out, "plain\t a value\twith a tab \nempty\t\n");
     for part in [
-        "line 3: no line: a\\tb is not printed because its key has a tab: ringdove get $'a\\tb'\n",
-        "line 4: no line: poem is not printed because its value has more than one line: ringdove get poem\n",
+        "line 3: no line: a\\tb is not printed because its key has a tab: ringdove get --key-base64 YQli --endpoint ",
+        "line 4: no line: poem is not printed because its value has more than one line: ringdove get poem --endpoint ",
         "line 5: conflict: both has 2 conflicting values\n",
         "line 6: not found: absent\n",
         "\n6 lines: 3 found, 1 of them in conflict, 1 not found, 2 failed\n",

@@ -2,6 +2,7 @@
 //!
 //! Waits are for conditions, within a bound; every process started here is ended here.
 
+mod advice;
 mod apart;
 mod backup;
 mod bench;
@@ -20,6 +21,7 @@ mod silent;
 mod stable;
 #[path = "../tools/mod.rs"]
 mod tools;
+mod ttls;
 mod typed;
 
 use std::path::Path;
@@ -82,14 +84,14 @@ fn a_value_comes_back_as_it_was_and_outlives_its_node() {
 fn who_named_a_node_is_told_how_to_ask_it_again() {
     let dir = directory();
     let peer = Peer::start(dir.path());
-    let again = format!("add `--endpoint {}`", peer.addr);
+    let again = format!("weight ann 2 --endpoint {}\n", peer.addr);
     let plan = peer.run(&["plan", "weight", "ann", "2"]).with(0);
-    assert!(plan.out.contains("ringdove apply") && plan.err.contains(&again), "{}", plan.err);
+    assert!(plan.out.ends_with(&again), "{}", plan.out);
     assert_eq!(peer.run(&["plan", "weight", "ann", "2", "-o", "json"]).with(0).err, "");
     assert_eq!(peer.run(&["status"]).with(0).err, "", "nothing is to be run");
     let plan =
         ringdove(&["plan", "weight", "ann", "2"]).env("RINGDOVE_ENDPOINT", &peer.addr).output();
-    assert_eq!(Ended::of(plan.expect("it runs")).with(0).err, "");
+    assert!(Ended::of(plan.expect("it runs")).with(0).out.ends_with("weight ann 2\n"));
 }
 
 #[test]
@@ -221,7 +223,8 @@ fn the_ring_is_changed_and_what_is_refused_changes_nothing() {
     assert!(shown.contains(&format!("ringdove apply --plan {id} weight ann 2")), "{shown}");
 
     let wrong = peer.run(&["apply", "--plan", "nonsense", "weight", "ann", "2"]).with(7);
-    assert!(wrong.err.contains("next:  run `ringdove plan` again\n"), "{}", wrong.err);
+    let again = format!("next:  run `ringdove plan --endpoint {}` again\n", peer.addr);
+    assert!(wrong.err.contains(&again), "{}", wrong.err);
     for refused in [&["leave", "ann"][..], &["leave", "bob"], &["leave", "--lost", "ann"]] {
         peer.run(&[&["apply"], refused].concat()).with(7);
     }

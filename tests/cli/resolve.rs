@@ -227,7 +227,7 @@ fn a_text_that_was_left_is_written_when_it_is_finished() {
         let told = desk.edit("drink", "echo milk >>\"$1\"").with(1);
         let command = told.err.lines().find_map(|line| line.split_once("ringdove siblings "));
         let words: Vec<&str> = command.expect("a command").1.split(' ').collect();
-        let file = words.last().expect("a file");
+        let file = words.iter().skip_while(|word| **word != "--edited").nth(1).expect("a file");
         let again = [&["siblings"], &words[..]].concat();
         let told = desk.peer.run(&again).with(1);
         assert!(told.err.contains("is still a conflict marker"), "{}", told.err);
@@ -321,7 +321,7 @@ fn an_unknown_outcome_is_followed_by_a_command_that_exists() {
     node.reply(&write, Message::Failure(full));
     let told = put.join().expect("it ends").with(4);
     assert!(
-        told.err.contains("next:  resolve them:\n       ringdove siblings show k\n"),
+        told.err.contains("next:  resolve them:\n       ringdove siblings show k --endpoint "),
         "{}",
         told.err
     );

@@ -71,8 +71,8 @@ fn a_delete_is_stable_when_every_owner_has_it() {
     for part in [
         "error: cart is deleted, but after 300ms not every replica has it: no confirmation from cyd\n",
         "state: it is on disk at 2 replicas (2 required); the other replicas get it when they are back",
-        "ringdove members       shows members that are down\n",
-        "ringdove explain cart  shows which replica has it\n",
+        "  # shows members that are down\n       ringdove explain cart --endpoint ",
+        "  # shows which replica has it\n",
     ] {
         assert!(told.err.contains(part), "{part}: {}", told.err);
     }

@@ -18,7 +18,17 @@ pub(crate) struct KeyArgs {
     #[arg(value_name = "KEY")]
     pub key: OsString,
     #[command(flatten)]
+    pub encoding: KeyEncoding,
+    #[command(flatten)]
     pub bucket: BucketArgs,
+}
+
+/// How a key is typed.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct KeyEncoding {
+    /// KEY is in base64, for keys with bytes that cannot be typed
+    #[arg(long)]
+    pub key_base64: bool,
 }
 
 /// Names one bucket.
@@ -146,6 +156,8 @@ pub(crate) struct GetArgs {
     #[arg(value_name = "KEY", required_unless_present = "lines", conflicts_with = "lines")]
     pub key: Option<OsString>,
     #[command(flatten)]
+    pub encoding: KeyEncoding,
+    #[command(flatten)]
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: ReadArgs,
@@ -169,7 +181,7 @@ pub(crate) struct LinesArgs {
     /// lines takes every byte after the first tab as the value [default: lines, or jsonl if line 1 is an object]
     #[arg(long, value_enum, value_name = "tsv|csv|jsonl|lines", hide_possible_values = true)]
     pub format: Option<LinesFormat>,
-    /// With --lines: skip the first line. In tsv and csv it may name the columns `key` and `value`
+    /// With --lines: skip the first line. In tsv and csv it may name the columns `key`, `value`, and `ttl` or `expires_at`
     #[arg(long)]
     pub skip_header: bool,
     /// With --lines: skip the lines before this one, to go on with a load that stopped
@@ -216,8 +228,9 @@ Without --context or --blind, put replaces every value that was acknowledged bef
 the same time, or on the other side of a network split, is kept as a sibling. `get -o json` prints
 the context that --context takes.
 
---lines reads UTF-8 and UTF-16, with any line ends. A file that looks like another format is refused
-before anything is written. Ctrl-C stops it and prints how many lines were written.";
+--lines reads UTF-8 and UTF-16, with any line ends, and gzip. A file that looks like another format
+is refused before anything is written. Values keep their `expires_at` or `ttl`, and those that have
+expired are counted and left out. Ctrl-C stops it and prints how many lines were written.";
 
 /// `put`
 #[derive(Debug, Clone, Args)]
@@ -239,6 +252,8 @@ pub(crate) struct PutArgs {
     )]
     pub value: Option<OsString>,
     #[command(flatten)]
+    pub encoding: KeyEncoding,
+    #[command(flatten)]
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: WriteArgs,
@@ -252,7 +267,7 @@ pub(crate) struct PutArgs {
     /// Replace nothing: the value becomes a sibling of the others
     #[arg(long)]
     pub blind: bool,
-    /// Delete the value after this time, by the clocks of the nodes
+    /// Delete the value after this time, by the clocks of the nodes. With --lines it replaces the expiries in the file
     #[arg(long, value_name = "TIME", value_parser = typed_lifetime)]
     pub ttl: Option<Duration>,
     #[command(flatten)]
@@ -298,6 +313,8 @@ pub(crate) struct DeleteArgs {
     )]
     pub key: Option<OsString>,
     #[command(flatten)]
+    pub encoding: KeyEncoding,
+    #[command(flatten)]
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: WriteArgs,
@@ -312,7 +329,7 @@ pub(crate) struct DeleteArgs {
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["wait", "retry", "prefix"])]
     pub lines: Option<PathBuf>,
     /// Delete all keys of the bucket that begin with this. The command counts them first
-    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["wait", "retry"])]
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["wait", "retry", "key_base64"])]
     pub prefix: Option<OsString>,
     /// With --prefix: do not ask
     #[arg(long)]
@@ -403,6 +420,9 @@ Examples:
 It replaces exactly the values that it read. A value that is written meanwhile stays as a sibling,
 and the command exits with 4.
 
+A picked value keeps its TTL. Any other new value expires when the last of the replaced values would
+have, so never if one of them has no TTL. --ttl and --no-ttl choose otherwise.
+
 --merge json-union merges objects member by member, and unites lists. Where values contradict each
 other, it names the places, writes nothing and exits with 4.
 
@@ -445,6 +465,12 @@ pub(crate) struct ResolveArgs {
         conflicts_with_all = ["pick", "value", "edited"]
     )]
     pub base: Option<PathBuf>,
+    /// Delete the new value after this time, whatever TTLs the replaced values have
+    #[arg(long, value_name = "TIME", value_parser = typed_lifetime)]
+    pub ttl: Option<Duration>,
+    /// Never expire the new value, whatever TTLs the replaced values have
+    #[arg(long, conflicts_with = "ttl")]
+    pub no_ttl: bool,
 }
 
 /// How values are merged without a person.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::data::{BucketArgs, ReadArgs, WriteArgs};
+use super::data::{BucketArgs, KeyEncoding, ReadArgs, WriteArgs};
 
 const KEYS_EXAMPLES: &str = "\
 Examples:
@@ -40,6 +40,8 @@ pub(crate) struct KeysArgs {
     /// List only keys behind this one
     #[arg(long, value_name = "KEY", conflicts_with = "unsorted")]
     pub after: Option<OsString>,
+    #[command(flatten)]
+    pub encoding: KeyEncoding,
     /// Print keys as they come, and do not sort them
     #[arg(long)]
     pub unsorted: bool,
@@ -99,11 +101,13 @@ const IMPORT_EXAMPLES: &str = "\
 Examples:
   ringdove import all.jsonl                 what `ringdove export` printed
   ringdove import all.jsonl --skip-existing
+  ringdove import all.jsonl.gz              gzip is unpacked
   ringdove import - < all.jsonl
   ringdove import /var/lib/ringdove.old     the data of a node that ran alone
 
 A key that has other values keeps them: they and the imported ones become siblings. With
---skip-existing such keys are left as they are.
+--skip-existing such keys are left as they are. Values expire when they would have in their old
+cluster. Those that have expired already are counted and left out.
 
 If an import does not finish, run it again: no value is doubled. But values that were replaced or
 deleted since the first import come back.

@@ -29,8 +29,8 @@ pub(crate) use cluster::{
     copy_count, shard_count,
 };
 pub(crate) use data::{
-    BucketArgs, DeleteArgs, ExplainArgs, GetArgs, KeyArgs, LinesArgs, LinesFormat, MergeKind,
-    PutArgs, ReadArgs, ResolveArgs, SiblingsArgs, SiblingsCommand, WriteArgs,
+    BucketArgs, DeleteArgs, ExplainArgs, GetArgs, KeyArgs, KeyEncoding, LinesArgs, LinesFormat,
+    MergeKind, PutArgs, ReadArgs, ResolveArgs, SiblingsArgs, SiblingsCommand, WriteArgs,
 };
 pub(crate) use keys::{ExportArgs, ImportArgs, KeysArgs};
 pub(crate) use manual::ManualArgs;
@@ -41,6 +41,9 @@ pub(crate) use plan::{
 
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
 pub(crate) use typed::parse;
+
+/// The node that commands ask unless they are given another.
+pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
 
 const ABOUT: &str = "A leaderless key-value store: every node takes reads and writes, also in a \
 split.\n\nConcurrent writes of one key are all kept, as siblings, and `explain` shows how they came to conflict.";
@@ -101,7 +104,7 @@ pub(crate) struct Common {
         env = "RINGDOVE_ENDPOINT",
         hide_env = true,
         value_delimiter = ',',
-        default_value = "127.0.0.1:7400",
+        default_value = DEFAULT_ENDPOINT,
         help_heading = "Everywhere"
     )]
     pub endpoint: Vec<String>,
@@ -274,7 +277,7 @@ mod tests {
     }
 
     /// Flags that say something of one call. Another one must not be told the same by a variable that is left.
-    const ONE_CALL: [&str; 36] = [
+    const ONE_CALL: &[&str] = &[
         "after",
         "all",
         "all_buckets",
@@ -290,11 +293,13 @@ mod tests {
         "from",
         "from_line",
         "keep_id",
+        "key_base64",
         "left",
         "lines",
         "lost",
         "merge",
         "most",
+        "no_ttl",
         "only",
         "others_are_gone",
         "pick",

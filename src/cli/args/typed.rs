@@ -38,16 +38,18 @@ const ALSO_CALLED: [(&str, &str); 12] = [
 
 /// Flags that do nothing without one of these others, in commands that have the first of them. Clap's own `requires` holds
 /// neither for flags with a variable nor beside a KEY, which excludes the other flag.
-const NEEDED: [(&str, &[&str]); 6] = [
+const NEEDED: [(&str, &[&str]); 7] = [
     ("format", &["lines"]),
     ("skip_header", &["lines"]),
     ("from_line", &["lines"]),
     ("in_flight", &["lines", "prefix"]),
     ("wait_time", &["wait"]),
     ("from", &["unsorted"]),
+    ("key_base64", &["after"]),
 ];
 /// Flags that do nothing beside another argument. Clap's own `conflicts_with` would also count their variables.
-const EXCLUDED: [(&str, &str); 2] = [("bucket", "all_buckets"), ("zone", "with")];
+const EXCLUDED: [(&str, &str); 3] =
+    [("bucket", "all_buckets"), ("zone", "with"), ("key_base64", "lines")];
 
 /// Understands a command line, the program's name first.
 pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Error> {

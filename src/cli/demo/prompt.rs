@@ -1,6 +1,6 @@
 //! The source of the demo's lines: an editor on a terminal, plain lines from anything else.
 
-use std::io::{BufRead, BufReader, Stdin};
+use std::io::{BufReader, Stdin};
 
 use clap::CommandFactory;
 use rustyline::completion::Completer;
@@ -12,10 +12,10 @@ use rustyline::validate::Validator;
 use rustyline::{Config, Context, Editor, Helper};
 
 use super::super::args::Cli;
-use super::super::input::{STDIN, not_text, unread};
+use super::super::input::{not_text, unread};
 use super::super::trouble::Trouble;
 use super::verb::VERBS;
-use crate::text::{NotText, Reader};
+use crate::text::{LineEnds, Lines, NotText, Reader};
 
 /// The input from the prompt.
 pub(super) enum Said {
@@ -31,14 +31,17 @@ pub(super) enum Said {
 pub(super) enum Prompt {
     /// A terminal, with history and completion.
     Editor(Box<Editor<Completion, MemHistory>>),
-    /// A file or a pipe, and the number of the line that was read last.
-    Lines(BufReader<Reader<Stdin>>, u64),
+    /// A file or a pipe, and the count of its lines.
+    Lines(BufReader<Reader<Stdin>>, Lines),
 }
 
 impl Prompt {
     pub(super) fn new(terminal: bool) -> Result<Self, Trouble> {
         if !terminal {
-            return Ok(Prompt::Lines(BufReader::new(Reader::new(std::io::stdin())), 0));
+            return Ok(Prompt::Lines(
+                BufReader::new(Reader::new(std::io::stdin())),
+                Lines::new(LineEnds::Any),
+            ));
         }
         let mut editor =
             Editor::with_history(Config::default(), MemHistory::new()).map_err(|e| failed(&e))?;
@@ -48,17 +51,15 @@ impl Prompt {
 
     pub(super) fn read(&mut self, prompt: &str) -> Result<Said, Trouble> {
         match self {
-            Prompt::Lines(source, number) => {
-                let state = "the commands before it were run";
-                let mut line = Vec::new();
-                let read = source.read_until(b'\n', &mut line);
-                if read.map_err(|error| unread("the commands", &error, state))? == 0 {
+            Prompt::Lines(source, lines) => {
+                let (state, number) = ("the commands before it were run", lines.number());
+                let read = lines.read(source, usize::MAX);
+                let Some(line) = read.map_err(|error| unread(None, &error, state))? else {
                     return Ok(Said::End);
-                }
-                *number += 1;
-                let line = String::from_utf8(line);
-                let line = line.map_err(|_| not_text(STDIN, &NotText::Line(*number), state))?;
-                Ok(Said::Line(line.trim_end_matches(['\r', '\n']).to_owned()))
+                };
+                String::from_utf8(line).map(Said::Line).map_err(|error| {
+                    not_text(None, &NotText::of_invalid_utf8(error.as_bytes(), number), state)
+                })
             }
             Prompt::Editor(editor) => match editor.readline(prompt) {
                 Ok(line) => {

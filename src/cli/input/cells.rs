@@ -7,6 +7,8 @@ use std::io::{self, BufRead};
 
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
+use crate::text::Lines;
+
 /// A row with more cells than this is not a key and a value.
 const CELLS_MAX: usize = 1024;
 
@@ -28,9 +30,13 @@ impl Cells {
         Cells { reader, most, text: vec![0; 1 << 12], ends: vec![0; 16] }
     }
 
-    /// The next row that is not blank, and its number of lines.
-    pub(super) fn next(&mut self, source: &mut impl BufRead) -> io::Result<Option<(Row, u64)>> {
-        let (mut len, mut cells, mut lines) = (0, 0, 0);
+    /// The next row that is not blank, whose line ends are counted in `lines`.
+    pub(super) fn next(
+        &mut self,
+        source: &mut impl BufRead,
+        lines: &mut Lines,
+    ) -> io::Result<Option<Row>> {
+        let (mut len, mut cells) = (0, 0);
         loop {
             let input = source.fill_buf()?;
             // At the end, an added newline tells a complete row from one with an open quote.
@@ -39,13 +45,13 @@ impl Cells {
             let (text, ends) = (&mut self.text[len..], &mut self.ends[cells..]);
             let (result, read, written, ended_cells) = self.reader.read_record(input, text, ends);
             if !ended {
-                lines += newlines(&input[..read]);
+                lines.count(&input[..read]);
                 source.consume(read);
             }
             len += written;
             cells += ended_cells;
             let why = match result {
-                ReadRecordResult::Record => return Ok(Some((Ok(self.row(cells)), lines))),
+                ReadRecordResult::Record => return Ok(Some(Ok(self.row(cells)))),
                 ReadRecordResult::End => return Ok(None),
                 ReadRecordResult::InputEmpty if !ended => continue,
                 ReadRecordResult::InputEmpty if (len, cells) == (0, 0) => return Ok(None),
@@ -63,7 +69,7 @@ impl Cells {
                 }
                 ReadRecordResult::OutputEndsFull => "it has more than 1,000 cells",
             };
-            return Ok(Some((Err(why), lines)));
+            return Ok(Some(Err(why)));
         }
     }
 
@@ -74,19 +80,20 @@ impl Cells {
     }
 }
 
-pub(super) fn newlines(bytes: &[u8]) -> u64 {
-    bytes.iter().filter(|byte| **byte == b'\n').count() as u64
+/// The first line of a text that is not blank, without its end.
+pub(super) fn first_line(front: &[u8]) -> &[u8] {
+    let mut lines = front.split(|byte| matches!(byte, b'\n' | b'\r'));
+    lines.find(|line| !line.trim_ascii().is_empty()).unwrap_or_default()
 }
 
 /// The separator of a CSV file's cells, from its first line: `sep=;` names it, as some spreadsheets do; otherwise it is
-/// the one that occurs. The second number is the length of a line that only names it.
+/// the one that occurs. The second number is the length of a line that only names it, without its end.
 pub(super) fn delimiter(front: &[u8]) -> Result<(u8, usize), &'static str> {
-    let end = front.iter().position(|byte| *byte == b'\n');
-    let line = &front[..end.unwrap_or(front.len())];
-    if let [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', delimiter, rest @ ..] = line
-        && matches!(rest, b"" | b"\r")
+    let line = first_line(front);
+    if let [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', delimiter] = line
+        && front.starts_with(line)
     {
-        return Ok((*delimiter, end.map_or(front.len(), |end| end + 1)));
+        return Ok((*delimiter, line.len()));
     }
     let has = |wanted: u8| {
         let mut quoted = false;
@@ -110,10 +117,11 @@ mod tests {
     fn rows(delimiter: u8, mut text: &[u8]) -> Vec<(Result<String, &'static str>, u64)> {
         let mut cells = Cells::new(delimiter, 1 << 14);
         let mut rows = Vec::new();
-        while let Some((row, lines)) = cells.next(&mut text).expect("memory") {
+        let mut lines = Lines::new(crate::text::LineEnds::Any);
+        while let Some(row) = cells.next(&mut text, &mut lines).expect("memory") {
             let over = row.is_err();
             let words = |row: Vec<Vec<u8>>| String::from_utf8(row.join(&b'|')).expect("text");
-            rows.push((row.map(words), lines));
+            rows.push((row.map(words), lines.number()));
             if over {
                 break;
             }
@@ -126,15 +134,15 @@ mod tests {
         let text = b"a,b\r\n\"x,\"\"1\"\"\",\"two\nlines\"\n\n,\nlast,one";
         let row = |text: &str| Ok(text.to_owned());
         let expected =
-            [(row("a|b"), 0), (row("x,\"1\"|two\nlines"), 3), (row("|"), 2), (row("last|one"), 0)];
+            [(row("a|b"), 2), (row("x,\"1\"|two\nlines"), 4), (row("|"), 6), (row("last|one"), 6)];
         assert_eq!(rows(b',', text), expected);
-        assert_eq!(rows(b'\t', b"a\tb\rc\td\r"), [(row("a|b"), 0), (row("c|d"), 0)]);
+        assert_eq!(rows(b'\t', b"a\tb\rc\td\r"), [(row("a|b"), 2), (row("c|d"), 3)]);
     }
 
     #[test]
     fn an_open_quote_is_told() {
         let open = "a quote is opened and never closed";
-        assert_eq!(rows(b',', b"a,\"b\nc,d\n"), [(Err(open), 2)]);
+        assert_eq!(rows(b',', b"a,\"b\nc,d\n"), [(Err(open), 3)]);
         let long = [b"a,\"".as_slice(), &[b'x'; 1 << 16]].concat();
         assert!(rows(b',', &long)[0].0.as_ref().is_err_and(|why| why.contains("longer")));
     }
@@ -144,8 +152,9 @@ mod tests {
         assert_eq!(delimiter(b"key,value\na;b"), Ok((b',', 0)));
         assert_eq!(delimiter(b"key;value\n1;2,5"), Ok((b';', 0)));
         assert_eq!(delimiter(b"\"a;b\",c"), Ok((b',', 0)));
-        assert_eq!(delimiter(b"sep=|\r\na|b"), Ok((b'|', 7)));
+        assert_eq!(delimiter(b"sep=|\r\na|b"), Ok((b'|', 5)));
         assert_eq!(delimiter(b"a\tb\n"), Ok((b'\t', 0)));
+        assert_eq!(delimiter(b"\nkey;value\r1;2,5\r"), Ok((b';', 0)));
         assert!(delimiter(b"1;2,5\n").is_err());
     }
 }

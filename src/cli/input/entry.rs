@@ -2,7 +2,19 @@
 //!
 //! Invariant: both are the same for every format of the text. Not here: parsing (`records`, `json`).
 
+use crate::cli::expiry::Expiry;
 use crate::text::NotText;
+
+/// The parts that are needed of each record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// Its key.
+    Keys,
+    /// Its key, which must be alone in its line: nothing would tell that a longer one names no key.
+    KeysAlone,
+    /// Its key and its values.
+    Values,
+}
 
 /// A parsed record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,13 +26,18 @@ pub(crate) struct Entry {
     pub values: Vec<Vec<u8>>,
     /// The writer of each value, where the record names it. Empty in formats that name none.
     pub writers: Vec<Option<String>>,
-    /// When each value expires, in milliseconds since 1970, where the record says so. As long as `writers`.
-    pub expiries: Vec<Option<u64>>,
+    /// When each value expires, where the record says so. Empty in formats that cannot say it.
+    pub expiries: Vec<Option<Expiry>>,
     /// How many values a list of keys told, 0 where it did not.
     pub siblings: u16,
 }
 
 impl Entry {
+    /// When the value with this index expires.
+    pub(crate) fn expiry(&self, index: usize) -> Option<Expiry> {
+        self.expiries.get(index).copied().flatten()
+    }
+
     /// The size of its key and values.
     pub(crate) fn len(&self) -> usize {
         self.key.len() + self.values.iter().map(Vec::len).sum::<usize>()
@@ -32,6 +49,8 @@ impl Entry {
 pub(crate) enum Flaw {
     /// Only this record is invalid; others may be valid.
     Record(String),
+    /// A field of this record is invalid, although the text has the expected format.
+    Field(String),
     /// The text probably has another format.
     Form(String),
     /// It is not text.
@@ -42,7 +61,7 @@ impl Flaw {
     /// The reason in words.
     pub(crate) fn what(&self) -> String {
         match self {
-            Flaw::Record(why) | Flaw::Form(why) => why.clone(),
+            Flaw::Record(why) | Flaw::Field(why) | Flaw::Form(why) => why.clone(),
             Flaw::NotText(why) => why.to_string(),
         }
     }

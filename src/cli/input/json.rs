@@ -1,11 +1,12 @@
 //! A record as a line of JSON: the output of `get -o json`, and the same with a single value.
 
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
+use super::cells::first_line;
 use super::entry::{Entry, Flaw, Parsed};
+use super::times::expiry;
 use crate::text::NotText;
 
 #[derive(Deserialize)]
@@ -18,6 +19,11 @@ struct Line<'a> {
     value_base64: Option<String>,
     #[serde(borrow)]
     values: Option<Vec<One<'a>>>,
+    /// For each value that has no expiry of its own.
+    #[serde(borrow)]
+    expires_at: Option<&'a RawValue>,
+    #[serde(borrow)]
+    ttl: Option<&'a RawValue>,
     /// In lists of keys.
     #[serde(default)]
     siblings: u16,
@@ -32,12 +38,15 @@ struct One<'a> {
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
     written_by: Option<String>,
-    expires_at: Option<String>,
+    #[serde(borrow)]
+    expires_at: Option<&'a RawValue>,
+    #[serde(borrow)]
+    ttl: Option<&'a RawValue>,
 }
 
 /// Whether a text begins with a JSON record, and not with a line that has a tab.
 pub(super) fn is_record(front: &[u8]) -> bool {
-    let line = front.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let line = first_line(front);
     let has = |word: &[u8]| line.windows(word.len()).any(|part| part == word);
     line.trim_ascii_start().starts_with(b"{")
         && !line.contains(&b'\t')
@@ -52,12 +61,18 @@ pub(super) fn is_value(bytes: &[u8]) -> bool {
 /// Parses a line.
 pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
     let Ok(text) = std::str::from_utf8(line) else {
-        return Err(Flaw::NotText(NotText::Line(number)));
+        return Err(Flaw::NotText(NotText::of_invalid_utf8(line, number)));
     };
+    // Files that were joined with `cat` have a byte order mark where each of them began.
+    let text = text.trim_start_matches('\u{feff}');
     if text.trim().is_empty() {
         return Ok(None);
     }
     let said: Line<'_> = serde_json::from_str(text).map_err(|error| {
+        if error.is_eof() {
+            let why = "the file is truncated, or has an object on several lines";
+            return Flaw::Form(format!("not a JSON object that ends in this line: {why}"));
+        }
         // The error's text may contain a part of the value; its column does not.
         let column = error.column();
         Flaw::Form(format!("not a JSON object with a key and a value (column {column})"))
@@ -82,7 +97,9 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
             (Some(_), Some(_)) => return Err(wrong("it has both `value` and `value_base64`")),
         }
         writers.push(one.written_by);
-        expiries.push(one.expires_at.as_deref().map(milliseconds).transpose()?);
+        let own = expiry(&field(one.expires_at), &field(one.ttl))?;
+        let shared = || expiry(&field(said.expires_at), &field(said.ttl));
+        expiries.push(if own.is_some() { own } else { shared()? });
     }
     let (bucket, siblings) = (said.bucket, said.siblings);
     Ok(Some(Entry { bucket, key, values, writers, expiries, siblings }))
@@ -96,11 +113,9 @@ fn bytes(value: &RawValue) -> Vec<u8> {
     }
 }
 
-/// A time as milliseconds since 1970.
-fn milliseconds(text: &str) -> Result<u64, Flaw> {
-    let time: Result<Timestamp, _> = text.parse();
-    let wrong = || Flaw::Record(format!("invalid `expires_at`: {text:?}"));
-    time.ok().and_then(|time| time.as_millisecond().try_into().ok()).ok_or_else(wrong)
+/// The text of a field; empty if the field is missing or null.
+fn field(value: Option<&RawValue>) -> String {
+    String::from_utf8_lossy(&value.map(bytes).unwrap_or_default()).into_owned()
 }
 
 fn base64(text: &str) -> Result<Vec<u8>, Flaw> {
@@ -111,6 +126,7 @@ fn base64(text: &str) -> Result<Vec<u8>, Flaw> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::expiry::Expiry;
 
     fn read(line: &str) -> Result<(String, Vec<String>), String> {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
@@ -141,7 +157,13 @@ mod tests {
     fn values_bring_the_time_when_they_expire() {
         let line = r#"{"key":"a","values":[{"value":"1","expires_at":"1970-01-01T00:00:02Z"},{"value":"2"}]}"#;
         let Ok(Some(entry)) = entry(line.as_bytes(), 1) else { panic!("a record") };
-        assert_eq!(entry.expiries, [Some(2_000), None]);
+        assert_eq!(entry.expiries, [Some(Expiry::At(2_000)), None]);
+        let expiries =
+            |line: &str| super::entry(line.as_bytes(), 1).map(|it| it.map(|it| it.expiries));
+        let in_a_minute = Some(Expiry::After(std::time::Duration::from_secs(60)));
+        assert_eq!(expiries(r#"{"key":"a","value":1,"ttl":"1m"}"#), Ok(Some(vec![in_a_minute])));
+        assert_eq!(expiries(r#"{"key":"a","value":1,"ttl":null}"#), Ok(Some(vec![None])));
+        assert!(read(r#"{"key":"a","value":1,"ttl":60}"#).is_err_and(|why| why.contains("unit")));
         assert!(read(r#"{"key":"a","values":[{"value":"1","expires_at":"soon"}]}"#).is_err());
     }
 

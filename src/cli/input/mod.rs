@@ -1,57 +1,65 @@
-//! Text from users: files, pipes and edited drafts, all read in one place.
+//! Text from users: files, pipes and edited drafts, and the records in them.
 //!
-//! A byte order mark, UTF-16, CR LF and blank lines come from the programs that saved a text, and are not part of it.
-//! An error names the unreadable line and the next step. Not here: raw values, which stay byte for byte.
+//! An error names the unreadable line and the next step. Not here: encodings and line ends (`crate::text`), and raw
+//! values, which stay byte for byte.
 
 mod cells;
 mod entry;
 mod json;
 mod records;
 mod survey;
+mod table;
+mod times;
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-pub(crate) use entry::{Entry, Flaw};
-pub(crate) use records::{Record, Records, Wanted};
+pub(crate) use entry::{Entry, Flaw, Wanted};
+pub(crate) use records::{Record, Records, ends_in_returns};
 pub(crate) use survey::{Against, Survey, survey};
 
 use super::exit::Exit;
 use super::trouble::Trouble;
 use crate::text::{self, NotText};
 
-/// Reads a whole text file of at most `most` bytes.
+/// Reads a whole text file of at most `most` bytes. Its lines end in LF.
 pub(crate) fn text_file(path: &Path, most: u64, state: &str) -> Result<String, Trouble> {
+    text::decode(&file_bytes(path, most, state)?).map_err(|why| not_text(Some(path), &why, state))
+}
+
+/// Reads a whole file of at most `most` bytes.
+pub(crate) fn file_bytes(path: &Path, most: u64, state: &str) -> Result<Vec<u8>, Trouble> {
     let read = || -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    let bytes = read().map_err(|error| unread(&path.display().to_string(), &error, state))?;
+    let bytes = read().map_err(|error| unread(Some(path), &error, state))?;
     if bytes.len() as u64 > most {
         let what = format!("{} has more than {most} bytes", path.display());
         return Err(Trouble::new(Exit::Usage, what, state, "name another file"));
     }
-    text::decode(&bytes).map_err(|why| not_text(&path.display().to_string(), &why, state))
+    Ok(bytes)
 }
 
-/// The error for a file or pipe that cannot be read, or is not text.
-pub(crate) fn unread(name: &str, error: &io::Error, state: &str) -> Trouble {
+/// The error for a file that cannot be read, or is not text. `None` is standard input.
+pub(crate) fn unread(file: Option<&Path>, error: &io::Error, state: &str) -> Trouble {
     match NotText::of(error) {
-        Some(why) => not_text(name, why, state),
-        None => Trouble::io(name, error, state),
+        Some(why) => not_text(file, why, state),
+        None => Trouble::io(name(file), error, state),
     }
 }
 
-/// The error for a text in an unsupported encoding.
-pub(crate) fn not_text(name: &str, why: &NotText, state: &str) -> Trouble {
-    let file = (name != STDIN).then(|| Path::new(name));
-    Trouble::new(Exit::Usage, format!("{name}: {why}"), state, why.advice(file))
+/// The error for a file that is not text in a supported encoding. `None` is standard input.
+pub(crate) fn not_text(file: Option<&Path>, why: &NotText, state: &str) -> Trouble {
+    Trouble::new(Exit::Usage, format!("{}: {why}", name(file)), state, why.advice(file))
 }
 
-/// The name of standard input in errors.
-pub(crate) const STDIN: &str = "standard input";
+/// The name of a file in errors. `None` is standard input.
+pub(crate) fn name(file: Option<&Path>) -> String {
+    file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string())
+}
 
 /// A path whose `~` means the home directory. Shells do not expand it in files, in variables and after `=`.
 pub(crate) fn at_home(path: &Path) -> Result<PathBuf, Trouble> {

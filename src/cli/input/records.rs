@@ -9,30 +9,20 @@
 //! Invariant: a record is read as it was meant, or it is an error with its line. Not here: guessing the format of the
 //! whole text (`survey`).
 
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead};
 
-use super::cells::{Cells, delimiter, newlines};
-use super::entry::{Entry, Flaw, Parsed};
+use super::cells::{Cells, delimiter};
+use super::entry::{Entry, Flaw, Parsed, Wanted};
 use super::json;
+use super::table::{Columns, of_cells};
 use crate::cli::args::LinesFormat;
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::text::NotText;
+use crate::text::{LineEnds, Lines, NotText};
 
 /// The longest line: a key, a tab, a value, and the end of a line.
 const LINE_BYTES_MAX: usize = KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX + 1;
 /// The longest line of JSON, where one byte may need six.
 const JSON_BYTES_MAX: usize = 8 * LINE_BYTES_MAX;
-
-/// The parts that are needed of each record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    /// Its key.
-    Keys,
-    /// Its key, which must be alone in its line: nothing would tell that a longer one names no key.
-    KeysAlone,
-    /// Its key and its values.
-    Values,
-}
 
 /// A record, and the line in which it begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,11 +45,10 @@ pub(crate) struct Records<R> {
     source: R,
     form: Form,
     wanted: Wanted,
-    /// The line that is read next.
-    line: u64,
+    lines: Lines,
     skip: bool,
-    /// The columns of the key and the value, if a header names them.
-    columns: Option<[usize; 2]>,
+    /// The columns, if a header names them.
+    columns: Option<Columns>,
     over: bool,
 }
 
@@ -72,7 +61,7 @@ impl<R: BufRead> Records<R> {
         wanted: Wanted,
     ) -> io::Result<Result<Self, Flaw>> {
         let front = source.fill_buf()?;
-        let (mut line, mut used) = (1, 0);
+        let mut used = 0;
         let form = match format {
             None if json::is_record(front) => Form::Json,
             None => Form::Lines { checked: true },
@@ -80,7 +69,7 @@ impl<R: BufRead> Records<R> {
             Some(LinesFormat::Tsv) => Form::Cells(Box::new(Cells::new(b'\t', LINE_BYTES_MAX))),
             Some(LinesFormat::Csv) => match delimiter(front) {
                 Ok((delimiter, said)) => {
-                    (line, used) = (line + newlines(&front[..said]), said);
+                    used = said;
                     Form::Cells(Box::new(Cells::new(delimiter, LINE_BYTES_MAX)))
                 }
                 Err(why) => {
@@ -90,12 +79,19 @@ impl<R: BufRead> Records<R> {
             },
             Some(LinesFormat::Jsonl) => Form::Json,
         };
+        let ends = match form {
+            Form::Lines { checked } if !(checked && ends_in_returns(front, wanted)) => {
+                LineEnds::Feeds
+            }
+            // In cells and in JSON, a CR that is data is quoted or escaped.
+            _ => LineEnds::Any,
+        };
         source.consume(used);
         Ok(Ok(Records {
             source,
             form,
             wanted,
-            line,
+            lines: Lines::new(ends),
             skip: skip_header,
             columns: None,
             over: false,
@@ -110,130 +106,87 @@ impl<R: BufRead> Records<R> {
     /// The next record; `None` at the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<Record>> {
         while !self.over {
-            self.blank_lines()?;
-            let line = self.line;
+            self.lines.skip_empty(&mut self.source)?;
+            let line = self.lines.number();
             let Some(entry) = self.entry()? else { break };
             let Some(entry) = entry.transpose() else { continue };
-            if !std::mem::take(&mut self.skip) {
+            // A header that hides the other lines in it is not skipped silently.
+            let hides_lines = matches!(entry, Err(Flaw::NotText(NotText::Returns(_))));
+            if !std::mem::take(&mut self.skip) || hides_lines {
                 return Ok(Some(Record { line, entry }));
             }
         }
         Ok(None)
     }
 
-    /// Skips blank lines, so that a record begins in the counted line.
-    fn blank_lines(&mut self) -> io::Result<()> {
-        loop {
-            let blank = match self.source.fill_buf()? {
-                [b'\n', ..] => 1,
-                [b'\r', b'\n', ..] => 2,
-                _ => return Ok(()),
-            };
-            self.line += 1;
-            self.source.consume(blank);
-        }
-    }
-
     /// Parses the next record; the inner option is `None` if it is blank.
-    fn entry(&mut self) -> io::Result<Option<Result<Option<Entry>, Flaw>>> {
-        let wanted = self.wanted;
-        let most = match &mut self.form {
+    fn entry(&mut self) -> io::Result<Option<Parsed>> {
+        let (wanted, number) = (self.wanted, self.lines.number());
+        let checked = match &mut self.form {
             Form::Cells(cells) => {
-                let Some((row, lines)) = cells.next(&mut self.source)? else { return Ok(None) };
-                let line = self.line;
-                self.line += lines;
-                self.over = row.is_err();
-                let row = match row {
-                    Ok(header) if std::mem::take(&mut self.skip) => {
-                        self.columns = named(&header);
-                        return Ok(Some(Ok(None)));
-                    }
-                    Ok(row) => Ok(chosen(row, self.columns)),
-                    Err(why) => Err(why.to_owned()),
+                let Some(row) = cells.next(&mut self.source, &mut self.lines)? else {
+                    return Ok(None);
                 };
-                return Ok(Some(of_cells(row, line, wanted)));
+                self.over = row.is_err();
+                return Ok(Some(match row {
+                    Ok(row) if row.iter().all(|cell| cell.trim_ascii().is_empty()) => Ok(None),
+                    Ok(header) if std::mem::take(&mut self.skip) => {
+                        self.columns = Columns::named(&header, wanted);
+                        Ok(None)
+                    }
+                    Ok(row) => of_cells(row, self.columns, number, wanted),
+                    Err(why) => {
+                        // Nothing can be read after it, so it must not be taken for the header.
+                        self.skip = false;
+                        Err(Flaw::Form(why.to_owned()))
+                    }
+                }));
             }
-            Form::Json => JSON_BYTES_MAX,
-            Form::Lines { .. } => LINE_BYTES_MAX,
+            Form::Json => None,
+            Form::Lines { checked } => Some(*checked),
         };
-        let mut bytes = Vec::new();
-        let number = self.line;
-        if self.source.by_ref().take(most as u64 + 1).read_until(b'\n', &mut bytes)? == 0 {
-            return Ok(None);
-        }
-        self.line += 1;
-        if bytes.last() == Some(&b'\n') {
-            bytes.pop();
-        } else if bytes.len() > most {
-            self.source.skip_until(b'\n')?;
-            let why = "it is longer than a key and a value can be";
-            return Ok(Some(Err(Flaw::Record(why.to_owned()))));
-        }
-        if bytes.last() == Some(&b'\r') {
-            bytes.pop();
-        }
-        Ok(Some(match self.form {
-            Form::Json => json::entry(&bytes, number),
+        let most = if checked.is_some() { LINE_BYTES_MAX } else { JSON_BYTES_MAX };
+        let Some(bytes) = self.lines.read(&mut self.source, most)? else { return Ok(None) };
+        Ok(Some(match (checked, wanted) {
             _ if bytes.is_empty() => Ok(None),
-            Form::Lines { checked } if wanted == Wanted::Keys => of_key(bytes, checked),
-            Form::Lines { checked } if wanted == Wanted::KeysAlone => {
-                of_key_alone(bytes, number, checked)
+            _ if self.skip && bytes.trim_ascii().contains(&b'\r') => Err(returns(number)),
+            _ if bytes.len() > most => {
+                Err(Flaw::Record("it is longer than a key and a value can be".to_owned()))
             }
-            Form::Lines { checked } => of_line(&bytes, number, checked),
-            Form::Cells(_) => Ok(None),
+            (None, _) => json::entry(&bytes, number),
+            (Some(checked), Wanted::Keys) => of_key(bytes, number, checked),
+            (Some(checked), Wanted::KeysAlone) => of_key_alone(bytes, number, checked),
+            (Some(checked), Wanted::Values) => of_line(&bytes, number, checked),
         }))
     }
 }
 
-/// The positions of the columns `key` and `value` in a header, in any order and among any others.
-fn named(header: &[Vec<u8>]) -> Option<[usize; 2]> {
-    let at =
-        |name: &[u8]| header.iter().position(|cell| cell.trim_ascii().eq_ignore_ascii_case(name));
-    Some([at(b"key")?, at(b"value")?])
+/// Whether a text of plain lines with these first bytes has CR alone as its line end.
+pub(crate) fn ends_in_returns(front: &[u8], wanted: Wanted) -> bool {
+    let mut pieces = front.split(|byte| *byte == b'\r').filter(|piece| !piece.is_empty());
+    let first = pieces.next().unwrap_or_default();
+    let (records, others): (Vec<_>, Vec<_>) = pieces.partition(|piece| piece.contains(&b'\t'));
+    if front.contains(&b'\n') || (records.is_empty() && others.is_empty()) {
+        return false;
+    }
+    // A single value may have CRs in it, too. Then the text after them does not look like keys and values.
+    wanted != Wanted::Values || !first.contains(&b'\t') || records.len() >= others.len()
 }
 
-/// The cells of these columns; all cells if `columns` is `None`.
-fn chosen(mut row: Vec<Vec<u8>>, columns: Option<[usize; 2]>) -> Vec<Vec<u8>> {
-    match columns {
-        Some(columns) => {
-            columns.map(|column| row.get_mut(column).map(std::mem::take).unwrap_or_default()).into()
-        }
-        None => row,
-    }
+fn returns(line: u64) -> Flaw {
+    Flaw::NotText(NotText::Returns(line))
 }
 
-fn of_cells(row: Result<Vec<Vec<u8>>, String>, line: u64, wanted: Wanted) -> Parsed {
-    let row = row.map_err(Flaw::Form)?;
-    if row.iter().any(|cell| std::str::from_utf8(cell).is_err()) {
-        return Err(Flaw::NotText(NotText::Line(line)));
-    }
-    if row.iter().all(|cell| cell.trim_ascii().is_empty()) {
-        return Ok(None);
-    }
-    let used = row.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
-    let mut cells = row.into_iter();
-    match (used, cells.next(), cells.next()) {
-        (_, Some(key), _) if wanted != Wanted::Values => {
-            Ok(Some(Entry { key, ..Entry::default() }))
-        }
-        (..=2, Some(key), Some(value)) => {
-            Ok(Some(Entry { key, values: vec![value], ..Entry::default() }))
-        }
-        (1, ..) => Err(Flaw::Form("it has one cell, not a key and a value".to_owned())),
-        (some, ..) => Err(Flaw::Form(format!("it has {some} cells, not a key and a value"))),
-    }
-}
-
-fn of_key(key: Vec<u8>, checked: bool) -> Parsed {
+fn of_key(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
     if checked && key.contains(&b'\r') {
-        return Err(Flaw::Form(BARE_RETURNS.to_owned()));
+        return Err(returns(number));
     }
     Ok(Some(Entry { key, ..Entry::default() }))
 }
 
 fn of_key_alone(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
     if checked && std::str::from_utf8(&key).is_err() {
-        return Err(Flaw::NotText(NotText::Line(number)));
+        return Err(Flaw::NotText(NotText::of_invalid_utf8(&key, number)));
     }
     let why = match key.as_slice() {
         _ if !checked => None,
@@ -244,15 +197,18 @@ fn of_key_alone(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
     };
     match why {
         Some(why) => Err(Flaw::Form(why.to_owned())),
-        None => of_key(key, checked),
+        None => of_key(key, number, checked),
     }
 }
 
-const BARE_RETURNS: &str = "lines end in carriage returns alone, as on old Macs";
-
 fn of_line(line: &[u8], number: u64, checked: bool) -> Parsed {
+    // Files that were joined with `cat` have a byte order mark where each of them began.
+    let line = line.strip_prefix("\u{feff}".as_bytes()).filter(|_| checked).unwrap_or(line);
     if line.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
+    }
+    if checked && std::str::from_utf8(line).is_err() {
+        return Err(Flaw::NotText(NotText::of_invalid_utf8(line, number)));
     }
     let Some(tab) = line.iter().position(|byte| *byte == b'\t') else {
         let looks = match line {
@@ -264,12 +220,10 @@ fn of_line(line: &[u8], number: u64, checked: bool) -> Parsed {
     };
     let (key, value) = (&line[..tab], &line[tab + 1..]);
     if checked {
-        if std::str::from_utf8(line).is_err() {
-            return Err(Flaw::NotText(NotText::Line(number)));
-        }
-        let mut pieces = value.split(|byte| *byte == b'\r').skip(1).peekable();
+        let pieces = value.split(|byte| *byte == b'\r').skip(1);
+        let mut pieces = pieces.filter(|piece| !piece.is_empty()).peekable();
         if pieces.peek().is_some() && pieces.all(|piece| piece.contains(&b'\t')) {
-            return Err(Flaw::Form(BARE_RETURNS.to_owned()));
+            return Err(returns(number));
         }
         if is_cell(key) || (is_cell(value) && !json::is_value(value)) {
             let why = "it has a cell in quotes, as spreadsheets save them";
@@ -331,6 +285,19 @@ mod tests {
     }
 
     #[test]
+    fn lines_that_end_in_carriage_returns_are_read_and_numbered() {
+        let expected = [good(1, "a|1"), good(3, "b|2")];
+        for (format, text) in [
+            (None, "a\t1\r\rb\t2\r"),
+            (Some(LinesFormat::Tsv), "a\t1\r\rb\t2\r"),
+            (Some(LinesFormat::Csv), "a,1\r\n\r\nb,2"),
+            (None, "{\"key\":\"a\",\"value\":1}\r\r{\"key\":\"b\",\"value\":2}\r"),
+        ] {
+            assert_eq!(read(format, text), expected, "{text:?}");
+        }
+    }
+
+    #[test]
     fn a_key_is_alone_in_its_line() {
         let read = |wanted, text: &str| {
             let records = Records::new(text.as_bytes(), None, false, wanted).expect("memory");
@@ -351,7 +318,7 @@ mod tests {
     #[test]
     fn signs_of_another_form_are_told() {
         for (text, why) in [
-            ("a\t1\rb\t2\r", "carriage returns"),
+            ("a\t1\rb\t2\r\n", "carriage returns"),
             ("a\t\"[\"\"tea\"\",\"\"milk\"\"]\"\n", "in quotes"),
             ("a\t\"buy milk\nand bread\"\n", "in quotes"),
             ("\"a\"\t1", "in quotes"),

@@ -23,6 +23,8 @@ pub(crate) enum Against {
     NotText(NotText),
     /// Another format; the text is the next step for the user.
     Form(&'static str),
+    /// The expected format, with an invalid field in every record.
+    Fields,
 }
 
 const AS_IT_IS: &str =
@@ -52,7 +54,10 @@ pub(crate) fn survey<R: BufRead>(
                 }
                 good += 1;
             }
-            Err(Flaw::Record(why)) => drop(first_bad.get_or_insert((line, why))),
+            Err(Flaw::Record(why)) => {
+                first_bad.get_or_insert((line, why, Against::Form(AS_IT_IS)));
+            }
+            Err(Flaw::Field(why)) => drop(first_bad.get_or_insert((line, why, Against::Fields))),
             Err(Flaw::Form(why)) => {
                 survey.against = Some((format!("line {line}: {why}"), Against::Form(AS_IT_IS)));
                 return Ok(survey);
@@ -67,8 +72,8 @@ pub(crate) fn survey<R: BufRead>(
         format!("line {line}: the quotes around its value are kept; --format tsv takes them off")
     }));
     survey.notes.extend(doubt);
-    if let (0, Some((line, why))) = (good, first_bad) {
-        survey.against = Some((format!("line {line}: {why}"), Against::Form(AS_IT_IS)));
+    if let (0, Some((line, why, against))) = (good, first_bad) {
+        survey.against = Some((format!("line {line}: {why}"), against));
     }
     Ok(survey)
 }

@@ -15,8 +15,9 @@ use crate::cli::link::connect;
 use crate::cli::screen::Screen;
 use crate::cli::show;
 use crate::cli::trouble::Trouble;
-use crate::cli::words::{count, quoted};
+use crate::cli::words::count;
 use crate::key::Key;
+use crate::shell;
 
 /// Deletes all keys of a bucket that begin alike.
 pub(crate) async fn delete_prefix(
@@ -25,14 +26,18 @@ pub(crate) async fn delete_prefix(
     prefix: &OsStr,
     screen: &mut Screen,
 ) -> Result<Exit, Trouble> {
-    if prefix.is_empty() {
-        return Err(Trouble::usage(
-            "an empty prefix would delete every key of the bucket",
-            "if you mean that: ringdove keys -o json | ringdove delete --lines -",
-        ));
-    }
     let bucket = args.bucket.name();
     Key::new(bucket, b"k")?;
+    if prefix.is_empty() {
+        // The lines name their bucket, but RINGDOVE_BUCKET would replace it.
+        let bucket = shell::option("-b", bucket);
+        return Err(Trouble::usage(
+            "an empty prefix would delete every key of the bucket",
+            format!(
+                "if you mean that: ringdove keys {bucket} -o json | ringdove delete {bucket} --lines -"
+            ),
+        ));
+    }
     let client = connect(common).await?;
     let (bytes, from) = (prefix.as_encoded_bytes().to_vec(), String::new());
     let mut pages = KeyPages::new(&client, Some(bucket.to_owned()), bytes, from)?;
@@ -41,7 +46,7 @@ pub(crate) async fn delete_prefix(
         let found = format!(
             "{} in bucket {bucket} with the prefix {}",
             count(found, "key", "keys"),
-            quoted(&prefix.to_string_lossy())
+            shell::quote(prefix.as_encoded_bytes())
         );
         agree(&found, screen)?;
     }

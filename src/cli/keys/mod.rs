@@ -13,12 +13,13 @@ use std::io;
 
 use super::args::{Common, Format, KeysArgs};
 use super::exit::Exit;
-use super::link::connect;
+use super::link::{connect, key_bytes};
 use super::screen::Screen;
 use super::show;
 use super::trouble::Trouble;
-use super::words::{self, count};
+use super::words::count;
 use crate::key::Key;
+use crate::shell;
 use crate::wire::KeyLine;
 use pages::{KeyPages, PAGE};
 use sorter::Sorter;
@@ -92,11 +93,12 @@ async fn sorted(
     let most = args.most.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
     // One more tells whether there are more.
     let mut sorter = Sorter::new(most.saturating_add(1));
-    let after = args.after.as_ref().map(|after| after.as_encoded_bytes());
+    let after = args.after.as_ref().map(|after| key_bytes(args.encoding, after.as_encoded_bytes()));
+    let after = after.transpose()?;
     let bar = pages::progress(screen);
     while let Some(keys) = pages.next(PAGE).await? {
         bar.set_position(pages.done());
-        let wanted = |line: &KeyLine| after.is_none_or(|after| line.key.as_slice() > after);
+        let wanted = |line: &KeyLine| after.as_ref().is_none_or(|after| line.key > *after);
         for line in keys.into_iter().filter(wanted) {
             sorter.add(line).map_err(|error| no_space(&error))?;
         }
@@ -106,10 +108,10 @@ async fn sorted(
     for (at, line) in sorter.sorted().map_err(|error| no_space(&error))?.enumerate() {
         let line = line.map_err(|error| no_space(&error))?;
         if at == most {
-            let last: Option<KeyLine> = last;
-            let after =
-                last.map_or_else(String::new, |line| words::quoted(&show::key_text(&line.key)));
-            screen.note(&format!("there are more keys; to continue, use --after {after}"));
+            let last = last.map_or_else(Vec::new, |line: KeyLine| line.key);
+            let (encoding, key) = show::key_argument(&last);
+            let flags = format!("{} {encoding}", shell::option("--after", key));
+            screen.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
             break;
         }
         if screen.is_closed() {

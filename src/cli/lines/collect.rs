@@ -56,7 +56,7 @@ pub(super) async fn collect(
             News::Ended(one) => one,
             News::ReadOnly(said) => {
                 rest.begin();
-                progress.suspend(|| screen.note(&said));
+                progress.suspend(|| screen.note(&screen.advice.complete(&said)));
                 continue;
             }
         };

@@ -57,9 +57,8 @@ impl Summary {
         }
         self.failed += 1;
         let more = count(got.omitted.into(), "value does", "values do");
-        let words = show::key_words(key);
-        let message =
-            format!("{key}: {more} not fit into its line: ringdove siblings show {words}");
+        let command = screen.advice.complete(&show::key_command("siblings show", key, ""));
+        let message = format!("{key}: {more} not fit into its line: {command}");
         Some(("incomplete", message))
     }
 }

@@ -1,20 +1,23 @@
 //! A key from another cluster, or from an earlier time, with all its values.
 //!
-//! A value that has expired since is left out. Each other one is written beside those that the key has, unless it is one of
+//! A value that has expired since is left out, and counted. Each other one is written beside those that the key has, unless it is one of
 //! them already. So nothing is replaced, and a second import of the same lines changes nothing.
 //!
 //! The writes are new ones. Under its old operation ID a value that was deleted since would stay deleted, because a node that
 //! remembers the ID takes the write for a repeated one.
 
-use std::time::{Duration, SystemTime};
-
 use async_channel::Sender;
 
 use super::request::{How, News, Work};
-use crate::causality::lifetime;
+use crate::causality::Value;
+use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
 use crate::key::Key;
 use crate::wire::{Level, Message};
+
+/// Deadlines that differ by less count as the same. Each copy of a value moves its deadline by the time that the write
+/// took, and by the difference of two clocks.
+const SAME_DEADLINE_MS: u64 = 5_000;
 
 impl Work {
     /// Writes those values of a line that the key does not have.
@@ -29,62 +32,72 @@ impl Work {
         if entry.values.is_empty() {
             return How::Nothing;
         }
+        let is_live = |index: &usize| !entry.expiry(*index).is_some_and(Expiry::has_passed);
+        let live: Vec<usize> = (0..entry.values.len()).filter(is_live).collect();
+        if live.is_empty() {
+            return How::Expired;
+        }
         let got = match self.send(key, self.client.get(key).into_message(), done).await {
             How::Read(read) => read.1,
             other => return other,
         };
-        let there = got.values.iter().map(|(_, value)| value.bytes.as_ref()).collect();
-        let (new, others) = compared(&entry.values, there);
+        let there: Vec<&Value> = got.values.iter().map(|(_, value)| value).collect();
+        let (twins, others) = compared(
+            live.iter().map(|index| entry.values[*index].as_slice()),
+            there.iter().map(|value| value.bytes.as_ref()),
+        );
         // Values of an import that was interrupted do not count as others.
         if skip_existing && (others || got.omitted > 0) {
             return How::Skipped;
         }
-        let mut how = How::Unchanged;
-        let mut origins = entry.writers.into_iter().zip(entry.expiries);
-        for (value, is_new) in entry.values.into_iter().zip(new) {
-            let (writer, expires_at) = origins.next().unwrap_or_default();
-            let left = expires_at.map(|at| at.saturating_sub(now_ms()));
-            if !is_new || left == Some(0) {
+        let (mut how, mut expired) = (How::Unchanged, entry.values.len() - live.len());
+        for (index, twin) in live.into_iter().zip(twins) {
+            let expiry = entry.expiry(index);
+            if let Some(twin) = twin {
+                let same = match (expiry.map(Expiry::deadline), there[twin].meta.expires_at()) {
+                    (Some(ours), Some(theirs)) => ours.abs_diff(theirs) < SAME_DEADLINE_MS,
+                    (ours, theirs) => ours == theirs,
+                };
+                self.ttls.differing.add(usize::from(!same));
                 continue;
             }
-            let mut put = self.client.put(key, value).blind().level(level);
+            let mut put = self.client.put(key, entry.values[index].clone()).blind().level(level);
             if strict {
                 put = put.strict();
             }
-            if let Some(left) = left {
-                put = put.ttl(Duration::from_millis(left));
-            }
             let mut message = put.into_message();
-            if let (Message::Put(put), Some(writer)) = (&mut message, writer) {
-                put.writer = lifetime::join(&writer, left).into_owned();
+            if let (Message::Put(put), Some(Some(writer))) =
+                (&mut message, entry.writers.get(index))
+            {
+                put.writer.clone_from(writer);
             }
-            how = self.send(key, message, done).await;
-            if !matches!(how, How::Written) {
-                break;
+            match self.send_expiring(key, message, expiry, done).await {
+                How::Written => how = How::Written,
+                How::Expired => expired += 1,
+                failed => return failed,
             }
         }
+        if expired == entry.values.len() {
+            return How::Expired;
+        }
+        self.ttls.expired_siblings.add(expired);
         how
     }
 }
 
-/// The clock of this machine, in milliseconds since 1970.
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    now.map_or(0, |now| now.as_millis() as u64)
-}
-
-/// For each value of a line, whether the key lacks it; and whether the key has any that the line lacks. Equal values are
-/// counted: two of them are two writes.
-fn compared(line: &[Vec<u8>], mut there: Vec<&[u8]>) -> (Vec<bool>, bool) {
-    let mut is_new = |value: &Vec<u8>| match there.iter().position(|other| *other == value) {
-        Some(at) => {
-            there.swap_remove(at);
-            false
-        }
-        None => true,
+/// For each value of a line, the index of the same value among those of the key; and whether the key has any that the
+/// line lacks. Equal values are counted: two of them are two writes.
+fn compared<'a>(
+    line: impl Iterator<Item = &'a [u8]>,
+    there: impl Iterator<Item = &'a [u8]>,
+) -> (Vec<Option<usize>>, bool) {
+    let mut there: Vec<(usize, &[u8])> = there.enumerate().collect();
+    let twin = |value| {
+        let at = there.iter().position(|(_, other)| *other == value)?;
+        Some(there.swap_remove(at).0)
     };
-    let new = line.iter().map(&mut is_new).collect();
-    (new, !there.is_empty())
+    let twins = line.map(twin).collect();
+    (twins, !there.is_empty())
 }
 
 #[cfg(test)]
@@ -94,8 +107,10 @@ mod tests {
     #[test]
     fn only_missing_values_are_new() {
         let compared = |line: &[&str], there: &[&str]| {
-            let line: Vec<Vec<u8>> = line.iter().map(|value| value.as_bytes().to_vec()).collect();
-            compared(&line, there.iter().map(|value| value.as_bytes()).collect())
+            let (line, there) = (line.iter(), there.iter());
+            let (twins, others) =
+                compared(line.map(|it| it.as_bytes()), there.map(|it| it.as_bytes()));
+            (twins.iter().map(Option::is_none).collect::<Vec<_>>(), others)
         };
         assert_eq!(compared(&["tea", "milk"], &[]), (vec![true, true], false));
         assert_eq!(compared(&["tea", "milk"], &["milk"]), (vec![true, false], false));

@@ -3,6 +3,7 @@
 //! Not here: the requests (`request`), and their results (`collect`, `report`).
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -16,22 +17,23 @@ use super::report::Summary;
 use super::request::{Line, Request, Work};
 use super::room::Room;
 use super::source::{Form, Pieces, Source};
+use super::ttls::Ttls;
 use super::turns::Turns;
 use super::{AS_SAID, LineSource, NOTHING};
 use crate::cli::args::{Common, LinesArgs};
 use crate::cli::exit::Exit;
-use crate::cli::input::{self, Against, Entry, Record, Records, STDIN, Survey, Wanted};
+use crate::cli::input::{self, Against, Entry, Record, Records, Survey, Wanted};
 use crate::cli::link::connect;
 use crate::cli::screen::Screen;
 use crate::cli::trouble::Trouble;
 use crate::cli::words::count;
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::rt;
+use crate::text::NotText;
 
 /// The number of lines read ahead of the workers.
 const AHEAD: usize = 256;
-const OTHER_FORM: &str =
-    "import reads what `ringdove export` prints; `ringdove put --lines` reads other forms";
+const OTHER_FORM: &str = "import reads what `export` prints; `put --lines` reads other forms";
 
 /// The operation for each line.
 pub(super) struct Job<'a> {
@@ -49,7 +51,11 @@ impl Job<'_> {
         screen: &mut Screen,
         summary: &mut Summary,
     ) -> Result<(), Trouble> {
-        let name = name(&text);
+        let file = match text {
+            LineSource::Path(path) if path.as_os_str() != "-" => Some(path),
+            LineSource::Path(_) | LineSource::Listed(_) => None,
+        };
+        let name = if summary.listed { "the list of keys".to_owned() } else { input::name(file) };
         // Checks the bucket first, so that an invalid one is one error, not one for each line.
         Key::new(self.bucket.unwrap_or(DEFAULT_BUCKET), b"k")?;
         let source = Source::open(text, screen)?;
@@ -73,13 +79,13 @@ impl Job<'_> {
             summary.interrupted = true;
             return Ok(());
         };
-        let (source, survey) = looked.map_err(|error| input::unread(&name, &error, NOTHING))?;
-        let source = self.usable(source, &name, survey, screen)?;
+        let (source, survey) = looked.map_err(|error| input::unread(file, &error, NOTHING))?;
+        let source = self.usable(source, (file, &name), survey, screen)?;
 
         let client = connect(self.common).await?;
         let progress = progress(source.size, screen);
         let records = source.records(form, &progress);
-        let records = records.map_err(|error| input::unread(&name, &error, NOTHING))?;
+        let records = records.map_err(|error| input::unread(file, &error, NOTHING))?;
         let records = records.map_err(|flaw| refused(&name, &flaw.what(), AS_SAID))?;
         let turns = (!matches!(self.request, Request::Get { .. } | Request::Export { .. }))
             .then(Turns::default);
@@ -95,7 +101,16 @@ impl Job<'_> {
         let bucket = self.bucket.map(str::to_owned);
         let refusals = Refusals::new(self.common.timeout);
         let (stop, named) = (Arc::clone(&stop), summary.listed);
-        let work = Work { client, bucket, stop, request: self.request, refusals, named };
+        let ttls = Arc::new(Ttls::default());
+        let work = Work {
+            client,
+            bucket,
+            stop,
+            request: self.request,
+            refusals,
+            named,
+            ttls: Arc::clone(&ttls),
+        };
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();
         }
@@ -104,6 +119,8 @@ impl Job<'_> {
         let started = Instant::now();
         let stopped = collect(&ended, screen, summary, &progress).await;
         progress.finish_and_clear();
+        summary.expired_siblings = ttls.expired_siblings.get();
+        ttls.notes().iter().for_each(|note| screen.note(note));
         // Lines end in any order, and are reported in the order of the file.
         summary.problems.sort_by_key(|problem| problem.line);
         summary.seconds = started.elapsed().as_secs_f64();
@@ -130,7 +147,7 @@ impl Job<'_> {
                     0 => NOTHING,
                     _ => "the lines before were sent, with the results counted above",
                 };
-                Err(input::unread(&name, &error, state))
+                Err(input::unread(file, &error, state))
             }
             Err(panic) => std::panic::resume_unwind(panic),
         }
@@ -148,14 +165,16 @@ impl Job<'_> {
     fn usable(
         &self,
         source: Source,
-        name: &str,
+        (file, name): (Option<&Path>, &str),
         survey: Survey,
         screen: &mut Screen,
     ) -> Result<Source, Trouble> {
         match survey.against {
             Some((_, Against::NotText(why))) => {
-                let mut trouble = input::not_text(name, &why, NOTHING);
-                if self.lines.format.is_none() {
+                let mut trouble = input::not_text(file, &why, NOTHING);
+                let may_be_data =
+                    matches!(why, NotText::Line(_) | NotText::Binary(_) | NotText::Returns(_));
+                if self.lines.format.is_none() && may_be_data {
                     trouble.next.push_str("\nor add --format lines to take each byte as it is");
                 }
                 return Err(trouble);
@@ -168,21 +187,15 @@ impl Job<'_> {
                 };
                 return Err(refused(name, &what, next));
             }
+            Some((what, Against::Fields)) => {
+                return Err(refused(name, &what, "correct that field, or remove it from the file"));
+            }
             None => {}
         }
         if self.wanted() != Wanted::Keys {
             survey.notes.iter().for_each(|note| screen.note(note));
         }
         Ok(source)
-    }
-}
-
-/// The name of the text in errors.
-fn name(text: &LineSource<'_>) -> String {
-    match text {
-        LineSource::Path(path) if path.as_os_str() == "-" => STDIN.to_owned(),
-        LineSource::Path(path) => path.display().to_string(),
-        LineSource::Listed(_) => "the list of keys".to_owned(),
     }
 }
 

@@ -16,12 +16,14 @@ mod export;
 mod import;
 mod job;
 mod printed;
+mod put;
 mod read_only;
 mod report;
 mod request;
 mod rest;
 mod room;
 mod source;
+mod ttls;
 mod turns;
 
 use std::io::Read;
@@ -37,6 +39,7 @@ use super::exit::Exit;
 use super::screen::Screen;
 use super::show;
 use super::trouble::Trouble;
+use super::words::count;
 
 const NOTHING: &str = "nothing was sent";
 const AS_SAID: &str = "correct the file, or name its form with --format";
@@ -124,9 +127,16 @@ pub(crate) async fn get(
     let job = Job { common, bucket, lines: args.many, request };
     let mut summary = Summary::of_reads();
     job.run(LineSource::Path(path), screen, &mut summary).await?;
+    screen.flush();
     if screen.is_closed() {
         // The reader closed the output, as with `| head`: that is not a failure.
         return Ok(Exit::Ok);
+    }
+    if summary.without_ttl > 0 {
+        let values = count(summary.without_ttl, "value expires", "values expire");
+        screen.note(&format!(
+            "{values}, but these lines have no TTLs; to keep them for `put --lines`, add -o json"
+        ));
     }
     let exit = summary.exit();
     if exit != Exit::Ok {
@@ -149,6 +159,8 @@ pub(crate) async fn export(
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
     let ended = job.run(LineSource::Listed(keys), screen, &mut summary).await;
+    // Keys count as exported only once they have left the buffer.
+    screen.flush();
     if !screen.is_closed() {
         screen.say(&match screen.format {
             Format::Json => show::json_line(&summary),

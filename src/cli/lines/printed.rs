@@ -29,12 +29,14 @@ impl Summary {
             add_one(&mut self.found);
             if screen.format == Format::Table {
                 screen.print([key.key(), b"\t", value, b"\n"].concat());
+                let expires = got.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
+                self.without_ttl += u64::from(expires);
             }
             return None;
         };
         self.failed += 1;
-        let words = show::key_words(key);
-        let message = format!("{key} is not printed because {what}: ringdove get {words}");
+        let get = screen.advice.complete(&show::key_command("get", key, ""));
+        let message = format!("{key} is not printed because {what}: {get}");
         Some(("no line", message))
     }
 }

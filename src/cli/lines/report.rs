@@ -40,6 +40,15 @@ pub(super) struct Summary {
     /// Keys that were left alone because they have other values.
     #[serde(skip_serializing_if = "is_zero")]
     skipped: u64,
+    /// Lines that were not written because all their values had expired.
+    #[serde(skip_serializing_if = "is_zero")]
+    expired: u64,
+    /// Expired values that were left out of other lines.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub expired_siblings: u64,
+    /// Values that expire, and were printed in a format that cannot say so.
+    #[serde(skip)]
+    pub without_ttl: u64,
     /// Whether the rest of the lines was not sent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
@@ -141,6 +150,8 @@ impl Summary {
             (self.without_value, "without a value"),
             (self.unchanged.unwrap_or(0), "unchanged"),
             (self.skipped, "skipped"),
+            (self.expired, "expired"),
+            (self.expired_siblings, "expired among the siblings of other lines"),
         ];
         let others = others.into_iter().filter(|(some, _)| *some > 0);
         let others: String =
@@ -214,6 +225,10 @@ impl Summary {
             }
             How::Skipped => {
                 self.skipped += 1;
+                return (None, None);
+            }
+            How::Expired => {
+                self.expired += 1;
                 return (None, None);
             }
             How::Nothing => {

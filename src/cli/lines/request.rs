@@ -8,13 +8,15 @@ use async_channel::{Receiver, Sender};
 
 use super::read_only::{ReadOnly, Refusals};
 use super::room::Place;
+use super::ttls::Ttls;
 use super::turns::Turn;
+use crate::cli::expiry::{self, Expiry};
 use crate::cli::input::{Entry, Flaw};
 use crate::cli::trouble::Trouble;
 use crate::client::{Client, ClientError, Got};
 use crate::key::Key;
 use crate::rt;
-use crate::wire::{Basis, Level, Message};
+use crate::wire::{Level, Message};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const TRIES: u32 = 6;
@@ -58,6 +60,8 @@ pub(super) enum How {
     Skipped,
     /// The line names a key without a value.
     Nothing,
+    /// All values of the line had expired.
+    Expired,
     Read(Box<(Key, Got)>),
     /// The value may have been written.
     Unknown(String),
@@ -82,6 +86,7 @@ pub(super) struct Work {
     pub refusals: Refusals,
     /// Whether problems name the key, because the user does not know the line.
     pub named: bool,
+    pub ttls: Arc<Ttls>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -146,25 +151,7 @@ impl Work {
                 self.import(&key, entry, (level, strict), skip_existing, done).await
             }
             Request::Put { level, strict, blind, ttl } => {
-                let mut how = How::Nothing;
-                for (index, value) in entry.values.into_iter().enumerate() {
-                    let mut put = self.client.put(&key, value).level(level);
-                    if strict {
-                        put = put.strict();
-                    }
-                    if let Some(ttl) = ttl {
-                        put = put.ttl(ttl);
-                    }
-                    // Siblings become siblings again.
-                    if blind || index > 0 {
-                        put = put.basis(Basis::Blind);
-                    }
-                    how = self.send(&key, put.into_message(), done).await;
-                    if !matches!(how, How::Written) {
-                        break;
-                    }
-                }
-                how
+                self.put(&key, entry, (level, strict), blind, ttl, done).await
             }
         };
         match how {
@@ -175,11 +162,22 @@ impl Work {
     }
 
     pub(super) async fn send(&self, key: &Key, message: Message, done: &Sender<News>) -> How {
+        self.send_expiring(key, message, None, done).await
+    }
+
+    /// Sends a request whose value may expire. A retry has only the TTL that is left by then.
+    pub(super) async fn send_expiring(
+        &self,
+        key: &Key,
+        message: Message,
+        expiry: Option<Expiry>,
+        done: &Sender<News>,
+    ) -> How {
         let mut pause = PAUSE;
         let mut refused: Option<Instant> = None;
         for attempt in 1.. {
             // The same message has the same operation ID, so a repeated write is never shown twice.
-            let mut message = message.clone();
+            let Some(mut message) = expiry::attempt(&message, expiry) else { return How::Expired };
             if let Message::Put(put) = &mut message {
                 put.again = attempt > 1;
             }

@@ -80,7 +80,9 @@ impl Source {
             }
         } else {
             let front = self.text.fill_buf()?;
-            let whole = front.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            let returns = form.args.format.is_none() && input::ends_in_returns(front, form.wanted);
+            let end = if returns { b'\r' } else { b'\n' };
+            let whole = front.iter().rposition(|byte| *byte == end).map_or(0, |last| last + 1);
             // A cell may continue behind the bytes that are there.
             let cells = matches!(form.args.format, Some(LinesFormat::Tsv | LinesFormat::Csv));
             match form.records(&front[..if cells { 0 } else { whole }])? {

@@ -18,7 +18,7 @@ pub(super) fn editor() -> Result<String, Trouble> {
     said("VISUAL").or_else(|| said("EDITOR")).ok_or_else(|| {
         Trouble::usage(
             "no editor is known, because neither VISUAL nor EDITOR is set",
-            "name one: EDITOR=vi ringdove siblings resolve … --edit",
+            "name one, then run the command again:\nexport EDITOR=vi",
         )
     })
 }

@@ -10,6 +10,7 @@ mod ancestor;
 mod blocks;
 mod editor;
 mod json;
+mod ttl;
 mod union;
 
 use std::path::{Path, PathBuf};
@@ -24,15 +25,17 @@ use self::union::{Conflict, union};
 use super::args::{Common, MergeKind, ResolveArgs};
 use super::data::{check_value, not_found, note_omitted, value_of, write};
 use super::exit::Exit;
-use super::input::{not_text, text_file};
+use super::expiry::Expiry;
+use super::input::{file_bytes, not_text};
 use super::link::{connect, key_of, member_names};
 use super::screen::Screen;
-use super::show::{self, Shown, ShownValue};
-use super::trouble::Trouble;
+use super::show::{self, Shown, ShownValue, key_command};
+use super::trouble::{self, Trouble};
 use super::words::{self, count};
 use crate::client::{Client, Got, PutDone};
 use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::text;
+use crate::shell;
+use crate::text::{self, NotText};
 use crate::wire::{Answer, Explanation, Question};
 
 /// The most conflicts that are reported one by one.
@@ -75,14 +78,18 @@ pub(super) async fn resolve(
         return Err(too_large_to_merge(&key));
     } else {
         let base = match given {
-            Some(bytes) => Some(Base { label: "the common ancestor, as given".to_owned(), bytes }),
+            Some(text) => {
+                let bytes = with_line_ends_of(&shown, text).into();
+                Some(Base { label: "the common ancestor, as given".to_owned(), bytes })
+            }
             None if merges => known_base(explanation.as_ref(), &shown, screen),
             None => None,
         };
         match (args.merge, edits) {
             (Some(MergeKind::JsonUnion), _) => merged(&key, &shown, base.as_ref())?,
             (None, Some(edits)) => {
-                let (value, kept) = edited(&client, &key, &shown, base.as_ref(), edits).await?;
+                let (value, kept) =
+                    edited(&client, &key, &shown, base.as_ref(), edits, &ttl::flags(args)).await?;
                 draft = Some(kept);
                 value
             }
@@ -99,13 +106,18 @@ pub(super) async fn resolve(
     if args.write.strict {
         request = request.strict();
     }
+    let inherits = args.ttl.is_none() && !args.no_ttl;
+    let sources = picked.map_or(&shown.values[..], |index| &shown.values[index..=index]);
+    let deadline = ttl::inherited(sources).filter(|_| inherits);
+    if let Some(expiry) = args.ttl.map(Expiry::After).or(deadline.map(Expiry::At)) {
+        request = request.ttl(expiry.ttl().ok_or_else(|| expired(&key, expiry, draft.as_ref()))?);
+    }
     match (write(&key, request, None, screen, "resolved").await, draft) {
         (Err(mut trouble), draft) => {
             if trouble.detail.as_deref() == Some("unknown") {
                 // This command takes no --retry. It reads the values again instead.
-                let words = show::key_words(&key);
-                trouble.next =
-                    format!("see whether it is resolved:\nringdove siblings show {words}");
+                let show = key_command("siblings show", &key, "");
+                trouble.next = format!("see whether it is resolved:\n{show}");
             }
             trouble.lines.extend(draft.as_ref().map(kept_in));
             Err(trouble)
@@ -114,19 +126,40 @@ pub(super) async fn resolve(
             if let Some(draft) = draft {
                 draft.remove();
             }
+            if inherits && let Some(note) = ttl::note(&shown.values, picked.is_some(), deadline) {
+                screen.note(&note);
+            }
             if done.siblings > 1 { Err(left(&key, &done)) } else { Ok(Exit::Ok) }
         }
     }
 }
 
+/// The error when the new value would inherit a deadline that has passed, as after a long time in the editor.
+fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> Trouble {
+    let at = words::time(expiry.deadline());
+    let next = match draft {
+        Some(draft) => format!(
+            "to write the edited text without a TTL:\n{} < {}",
+            show::put_command(key, "-"),
+            shell::path(draft.path())
+        ),
+        None => {
+            "if the clock of this machine is wrong, set it, or add --ttl or --no-ttl".to_owned()
+        }
+    };
+    let what = format!("the new value of {key} would have expired at {at}, which has passed");
+    let mut trouble = Trouble::new(Exit::Error, what, "nothing was written", next);
+    trouble.lines.extend(draft.map(kept_in));
+    trouble
+}
+
 /// The error when the values that were read are resolved, but the key has others.
 fn left(key: &Key, done: &PutDone) -> Trouble {
-    let words = show::key_words(key);
     Trouble::new(
         Exit::Conflict,
         format!("{key} still has {} conflicting values", done.siblings),
         "the values that were read are replaced; those written since, or too large for one answer, remain",
-        format!("ringdove siblings show {words}"),
+        key_command("siblings show", key, ""),
     )
 }
 
@@ -141,7 +174,7 @@ fn picked(key: &Key, got: &Got, shown: &Shown, pick: &str) -> Result<usize, Trou
             Exit::Usage,
             format!("{key} has {values} now, and none has the number or dot {pick}"),
             "nothing was written",
-            format!("look again: ringdove siblings show {}", show::key_words(key)),
+            format!("look again: {}", key_command("siblings show", key, "")),
         )
     })
 }
@@ -194,9 +227,26 @@ fn known_base(
 }
 
 /// Reads the file that was given as the common ancestor.
-fn base_of(path: &Path) -> Result<Bytes, Trouble> {
-    let text = text_file(path, VALUE_BYTES_MAX as u64, "nothing was sent")?;
-    Ok(text.into())
+fn base_of(path: &Path) -> Result<String, Trouble> {
+    let state = "nothing was sent";
+    let bytes = file_bytes(path, VALUE_BYTES_MAX as u64, state)?;
+    text::decode_keeping_line_ends(&bytes).map_err(|why| not_text(Some(path), &why, state))
+}
+
+/// The text that an editor saved.
+fn saved_text(saved: &[u8], shown: &Shown) -> Result<String, NotText> {
+    text::decode_keeping_line_ends(saved).or_else(|why| {
+        // The siblings themselves may be in a format such as RTF, which an editor shows as text.
+        let is_alike = |value: &ShownValue| text::decode(&value.bytes).as_ref() == Err(&why);
+        let text = std::str::from_utf8(saved).ok().filter(|_| shown.values.iter().any(is_alike));
+        text.map(str::to_owned).ok_or(why)
+    })
+}
+
+/// The text of a file with LF for its line ends, which editors change. If a sibling has a CR, they are data and stay.
+fn with_line_ends_of(shown: &Shown, text: String) -> String {
+    let are_data = shown.values.iter().any(|value| value.bytes.contains(&b'\r'));
+    if are_data { text } else { text::with_line_feeds(&text) }
 }
 
 /// The union of all siblings as JSON.
@@ -256,11 +306,14 @@ fn conflicts(key: &Key, found: &[Conflict]) -> Trouble {
 }
 
 fn other_ways(key: &Key) -> String {
-    let words = show::key_words(key);
-    format!(
-        "ringdove siblings resolve {words} --edit     by hand\n\
-         ringdove siblings resolve {words} --pick 1   keep one of them"
-    )
+    trouble::explained(&[
+        (key_command("siblings resolve", key, "--edit"), "by hand"),
+        (key_command("siblings resolve", key, "--pick 1"), "keep one of them"),
+    ])
+}
+
+fn keep_one(key: &Key) -> String {
+    format!("keep one of them: {}", key_command("siblings resolve", key, "--pick 1"))
 }
 
 fn too_large_to_merge(key: &Key) -> Trouble {
@@ -268,7 +321,7 @@ fn too_large_to_merge(key: &Key) -> Trouble {
         Exit::Error,
         format!("the values of {key} are too large together to be merged"),
         "nothing was written",
-        format!("keep one of them: ringdove siblings resolve {} --pick 1", show::key_words(key)),
+        keep_one(key),
     )
 }
 
@@ -298,6 +351,7 @@ async fn edited(
     shown: &Shown,
     base: Option<&Base>,
     edits: Edits,
+    ttl_flags: &str,
 ) -> Result<(Bytes, Draft), Trouble> {
     let names = member_names(client).await;
     let label = |(index, value): (usize, &ShownValue)| {
@@ -326,10 +380,10 @@ async fn edited(
     };
     let name = draft.path().display().to_string();
     let saved = draft.read().map_err(|error| Trouble::io(&name, &error, "nothing was written"))?;
-    let saved = match text::decode_keeping_line_ends(&saved) {
-        Ok(saved) => saved,
+    let saved = match saved_text(&saved, shown) {
+        Ok(saved) => with_line_ends_of(shown, saved),
         Err(why) => {
-            let mut trouble = not_text(&name, &why, "nothing was written");
+            let mut trouble = not_text(Some(draft.path()), &why, "nothing was written");
             trouble.lines.push(kept_in(&draft));
             return Err(trouble);
         }
@@ -340,7 +394,7 @@ async fn edited(
         (None, Edited::Value(value)) => {
             return match check_value(value.len()) {
                 Ok(()) => Ok((value.into(), draft)),
-                Err(trouble) => Err(not_edited(key, &trouble.what, Some(&draft))),
+                Err(trouble) => Err(not_edited(key, &trouble.what, Some(&draft), ttl_flags)),
             };
         }
         (Some(why), _) => why,
@@ -350,9 +404,9 @@ async fn edited(
     };
     if unused {
         draft.remove();
-        return Err(not_edited(key, &why, None));
+        return Err(not_edited(key, &why, None, ttl_flags));
     }
-    Err(not_edited(key, &why, Some(&draft)))
+    Err(not_edited(key, &why, Some(&draft), ttl_flags))
 }
 
 /// A value as text to be edited.
@@ -363,27 +417,24 @@ fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, Trou
             Exit::Error,
             format!("{label} is not text, so it cannot be edited"),
             "nothing was written",
-            format!(
-                "keep one of them: ringdove siblings resolve {} --pick 1",
-                show::key_words(key)
-            ),
+            keep_one(key),
         )),
     }
 }
 
 /// The error when editing gave no value; a file with the user's work in it is kept.
-fn not_edited(key: &Key, why: &str, draft: Option<&Draft>) -> Trouble {
-    let words = show::key_words(key);
+fn not_edited(key: &Key, why: &str, draft: Option<&Draft>, ttl_flags: &str) -> Trouble {
+    let resolve =
+        |flags: &str| key_command("siblings resolve", key, &format!("{flags}{ttl_flags}"));
     let next = match draft {
-        Some(draft) => format!(
-            "finish the file, then write it:\n\
-             ringdove siblings resolve {words} --edited {}",
-            words::quoted(&draft.path().display().to_string())
-        ),
-        None => format!(
-            "ringdove siblings resolve {words} --edit       again\n\
-             ringdove siblings resolve {words} --value ''   to write an empty value"
-        ),
+        Some(draft) => {
+            let write = resolve(&format!("--edited {}", shell::path(draft.path())));
+            format!("finish the file, then write it:\n{write}")
+        }
+        None => trouble::explained(&[
+            (resolve("--edit"), "again"),
+            (resolve("--value ''"), "to write an empty value"),
+        ]),
     };
     let mut trouble = Trouble::new(Exit::Error, why, "nothing was written", next);
     trouble.lines.extend(draft.map(kept_in));

@@ -108,7 +108,7 @@ fn key() -> Key {
 }
 
 fn explained(name: &str, world: &World) {
-    golden(name, &explain_text(&key(), &world.explain(), WIDTH, Paint::Plain));
+    golden(name, &explain_text(&key(), &world.explain(), WIDTH, Paint::Plain, str::to_owned));
 }
 
 fn split() -> World {

@@ -15,7 +15,7 @@ pub(crate) use self::json::explain_json;
 use self::reasons::reasons;
 use self::story::Story;
 use self::timeline::timeline;
-use super::key_words;
+use super::key_command;
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::show::columns::{columns, folded};
@@ -23,12 +23,13 @@ use crate::show::paint::Paint;
 use crate::show::words::{count, day, list, wrapped};
 use crate::wire::{Explanation, ReplicaShown};
 
-/// The explanation as text.
+/// The explanation as text. `complete` adds flags to the commands that it advises.
 pub(crate) fn explain_text(
     key: &Key,
     explanation: &Explanation,
     width: usize,
     paint: Paint,
+    complete: impl Fn(&str) -> String,
 ) -> String {
     let story = Story::of(explanation);
     let mut text = format!("{}\n", paint.bold(&verdict(key, &story)));
@@ -59,10 +60,9 @@ pub(crate) fn explain_text(
         outlook.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
     }
     if story.live_writes() > 1 {
-        let words = key_words(key);
-        let _ =
-            writeln!(text, "\n{} ringdove siblings resolve {words} --pick 1", paint.bold("next:"));
-        let _ = writeln!(text, "      ringdove siblings resolve {words} --value MERGED");
+        let resolve = |flags| complete(&key_command("siblings resolve", key, flags));
+        let _ = writeln!(text, "\n{} {}", paint.bold("next:"), resolve("--pick 1"));
+        let _ = writeln!(text, "      {}", resolve("--value MERGED"));
     }
     text
 }

@@ -1,0 +1,63 @@
+//! The expiry of a value that is copied from a file, a directory or another value.
+//!
+//! A write carries a TTL, which a node counts from the moment when it takes the write. So a deadline is turned into a
+//! TTL just before each attempt, by the clock of this machine.
+//!
+//! Invariant: neither waiting nor retrying moves a deadline, and a value whose deadline has passed is not sent.
+
+use std::time::{Duration, SystemTime};
+
+use crate::wire::{Message, with_ttl};
+
+/// When a value expires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Expiry {
+    /// At this deadline, in milliseconds since 1970.
+    At(u64),
+    /// This long after it is written.
+    After(Duration),
+}
+
+impl Expiry {
+    /// The TTL of a write that is sent now; `None` if the value has expired.
+    pub(crate) fn ttl(self) -> Option<Duration> {
+        match self {
+            Expiry::At(deadline) => {
+                let left = deadline.saturating_sub(now_ms());
+                (left > 0).then(|| Duration::from_millis(left))
+            }
+            Expiry::After(ttl) => Some(ttl),
+        }
+    }
+
+    /// Whether the deadline has passed.
+    pub(crate) fn has_passed(self) -> bool {
+        self.ttl().is_none()
+    }
+
+    /// The deadline of a value that is written now, in milliseconds since 1970.
+    pub(crate) fn deadline(self) -> u64 {
+        match self {
+            Expiry::At(deadline) => deadline,
+            Expiry::After(ttl) => now_ms().saturating_add(milliseconds(ttl)),
+        }
+    }
+}
+
+/// One attempt at a request, with the TTL that is left now; `None` if its value has expired.
+pub(crate) fn attempt(message: &Message, expiry: Option<Expiry>) -> Option<Message> {
+    Some(match (message.clone(), expiry) {
+        (Message::Put(put), Some(expiry)) => {
+            Message::Put(with_ttl(put, milliseconds(expiry.ttl()?)))
+        }
+        (message, _) => message,
+    })
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, milliseconds)
+}

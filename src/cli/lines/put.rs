@@ -1,0 +1,53 @@
+//! A line of `put --lines`: its values replace those of the key, each with its own expiry.
+
+use std::time::Duration;
+
+use async_channel::Sender;
+
+use super::request::{How, News, Work};
+use crate::cli::expiry::Expiry;
+use crate::cli::input::Entry;
+use crate::key::Key;
+use crate::wire::Level;
+
+impl Work {
+    /// Writes the values of a line that have not expired. A `ttl` from the command line replaces their own expiries.
+    pub(super) async fn put(
+        &self,
+        key: &Key,
+        mut entry: Entry,
+        (level, strict): (Level, bool),
+        blind: bool,
+        ttl: Option<Duration>,
+        done: &Sender<News>,
+    ) -> How {
+        if ttl.is_some() {
+            self.ttls.replaced.add(entry.expiries.iter().flatten().count());
+        }
+        let (mut written, mut expired) = (0, 0);
+        for (index, value) in std::mem::take(&mut entry.values).into_iter().enumerate() {
+            let mut put = self.client.put(key, value).level(level);
+            if strict {
+                put = put.strict();
+            }
+            // Siblings become siblings again.
+            if blind || written > 0 {
+                put = put.blind();
+            }
+            let expiry = ttl.map(Expiry::After).or(entry.expiry(index));
+            match self.send_expiring(key, put.into_message(), expiry, done).await {
+                How::Written => written += 1,
+                How::Expired => expired += 1,
+                failed => return failed,
+            }
+        }
+        match (written, expired) {
+            (0, 0) => How::Nothing,
+            (0, _) => How::Expired,
+            _ => {
+                self.ttls.expired_siblings.add(expired);
+                How::Written
+            }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The TTL of the value that replaces siblings.
+//!
+//! Invariant: a picked value keeps its deadline. A value that is made from all siblings lives as long as the last of
+//! them would have. The command says so whenever a sibling had a TTL.
+
+use std::time::Duration;
+
+use crate::cli::args::ResolveArgs;
+use crate::cli::show::ShownValue;
+use crate::cli::words::time;
+
+/// The deadline that the new value inherits from `sources`, in milliseconds since 1970.
+pub(super) fn inherited(sources: &[ShownValue]) -> Option<u64> {
+    let deadlines: Option<Vec<u64>> = sources.iter().map(|value| value.expires_at_ms).collect();
+    deadlines?.into_iter().max()
+}
+
+/// The note about the inherited deadline, unless no sibling has a TTL.
+pub(super) fn note(siblings: &[ShownValue], picked: bool, deadline: Option<u64>) -> Option<String> {
+    siblings.iter().find(|value| value.expires_at_ms.is_some())?;
+    let source = match (picked, deadline) {
+        (true, _) => "like the picked value",
+        (false, Some(_)) => "when the last of the replaced values would have",
+        (false, None) => "because one of the replaced values had no TTL",
+    };
+    Some(match deadline {
+        Some(at) => format!("the new value expires at {}, {source}", time(at)),
+        None => format!("the new value does not expire, {source}"),
+    })
+}
+
+/// The flags about the TTL, for an advised command that continues this one.
+pub(super) fn flags(args: &ResolveArgs) -> String {
+    let typed = |ttl: Duration| humantime::format_duration(ttl).to_string().replace(' ', "");
+    match args.ttl {
+        Some(ttl) => format!(" --ttl {}", typed(ttl)),
+        None if args.no_ttl => " --no-ttl".to_owned(),
+        None => String::new(),
+    }
+}

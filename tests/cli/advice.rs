@@ -1,0 +1,128 @@
+//! Advised commands run as they are printed: in a real shell, for any key, and with the connection of the command that
+//! advised them.
+
+use std::path::Path;
+use std::process::Command;
+
+use data_encoding::BASE64;
+
+use super::process::{Ended, Peer, directory, ringdove, run};
+
+/// Runs a line in `sh`, in this directory and without any variable that would tell it where the node is.
+pub fn in_shell(line: &str, dir: &Path, variables: &[(&str, &str)]) -> Ended {
+    let binary = Path::new(env!("CARGO_BIN_EXE_ringdove")).parent().expect("its directory");
+    let path = format!("{}:{}", binary.display(), std::env::var("PATH").expect("a PATH"));
+    let mut shell = Command::new("sh");
+    shell.args(["-c", line]).current_dir(dir).env_clear().env("PATH", path);
+    Ended::of(shell.envs(variables.iter().copied()).output().expect("a shell"))
+}
+
+/// The rest of the last line of the output that has this command, from the command on.
+fn advised(ended: &Ended, command: &str) -> String {
+    let all = format!("{}{}", ended.out, ended.err);
+    let found = all.lines().rev().find_map(|line| line.find(command).map(|at| &line[at..]));
+    found.unwrap_or_else(|| panic!("no `{command}` in:\n{all}")).to_owned()
+}
+
+#[test]
+fn commands_about_any_key_reach_that_key_in_the_same_cluster() {
+    let dir = directory();
+    let secret = dir.path().join("-the cluster's secret");
+    in_shell("umask 077; ringdove secret new > \"./-the cluster's secret\"", dir.path(), &[])
+        .with(0);
+    let (secret, data) = (secret.to_str().expect("UTF-8"), dir.path().join("data"));
+    let data = data.to_str().expect("UTF-8");
+    let peer = Peer::serving(&[
+        "start",
+        "--listen",
+        "127.0.0.1:0",
+        "--data",
+        data,
+        "--secret-file",
+        secret,
+    ]);
+    let shell = |line: String| in_shell(&line, dir.path(), &[]);
+    let keys: [(&str, &[u8]); 6] = [
+        ("default", b"-key"),
+        ("-b", b"--help"),
+        ("quotes", b"it's \"$HOME\"  `x` # \\ | ringdove get y -- z"),
+        ("lines", b"two\nlines\n"),
+        ("java", b"\xac\xed\x00\x05t"),
+        ("dash", b"-"),
+    ];
+    for (bucket, key) in keys {
+        let (bucket, key) = (format!("--bucket={bucket}"), BASE64.encode(key));
+        let typed =
+            |words: &[&str]| peer.run(&[words, &[&bucket, "--secret-file", secret]].concat());
+        let of_key = |before: &[&str], after: &[&str]| {
+            typed(&[before, &["--key-base64", &key], after].concat())
+        };
+        shell(advised(&of_key(&["get"], &[]).with(3), "ringdove put ")).with(0);
+        assert_eq!(of_key(&["get"], &[]).with(0).out, "VALUE");
+
+        let second = of_key(&["put"], &["other", "--blind"]).with(0);
+        let explained = shell(advised(&second, "ringdove explain ")).with(0);
+        assert!(explained.out.contains("2 conflicting values"), "{}", explained.out);
+        let shown =
+            shell(advised(&typed(&["siblings", "list"]), "ringdove siblings show ")).with(0);
+        assert!(shown.out.contains("#2  \"other\""), "{}", shown.out);
+        let conflict = of_key(&["get"], &[]).with(4);
+        let all = conflict.err.lines().last().expect("advice").to_owned();
+        assert_eq!(shell(all).with(0).out, "VALUE\nother\n");
+        shell(advised(&explained, "ringdove siblings resolve ")).with(0);
+        assert_eq!(of_key(&["get"], &[]).with(0).out, "MERGED");
+    }
+}
+
+#[test]
+fn commands_about_many_keys_and_members_keep_their_arguments() {
+    let dir = directory();
+    let data = dir.path().join("data");
+    let data = data.to_str().expect("UTF-8");
+    let peer =
+        Peer::serving(&["start", "--listen", "127.0.0.1:0", "--data", data, "--name=-ann's"]);
+    let shell = |line: String| in_shell(&line, dir.path(), &[]);
+    peer.fed(&["put", "--lines", "-", "-b", "carts"], b"-a  b\t1\nc\t2\n").with(0);
+    peer.run(&["put", "kept", "3"]).with(0);
+
+    let after = advised(&peer.run(&["keys", "-b", "carts", "--limit", "1"]).with(0), "--after");
+    let rest = shell(format!("ringdove keys -b carts --endpoint {} {after}", peer.addr));
+    assert_eq!(rest.with(0).out, "c\n");
+
+    let refused = peer.run(&["delete", "--prefix", "", "-b", "carts"]).with(2);
+    shell(advised(&refused, "ringdove keys ")).with(0);
+    assert_eq!(peer.run(&["keys", "-b", "carts"]).with(0).out, "");
+    assert_eq!(peer.run(&["keys"]).with(0).out, "kept\n");
+
+    let variables = [("RINGDOVE_BUCKET", "carts"), ("RINGDOVE_ENDPOINT", peer.addr.as_str())];
+    let missing = ringdove(&["get", "new", "-b", "default"]).envs(variables).output();
+    let put = advised(&Ended::of(missing.expect("it runs")), "ringdove put ");
+    assert_eq!(put, "ringdove put new VALUE -b default");
+
+    let plan = run(&["--endpoint", &peer.addr, "plan", "zone", "--", "-ann's", "an attic"]).with(0);
+    shell(advised(&plan, "ringdove apply ")).with(0);
+}
+
+#[test]
+fn commands_that_convert_a_file_make_one_that_loads() {
+    let dir = directory();
+    let peer = Peer::start(&dir.path().join("data"));
+    let shell = |line: &str| in_shell(line, dir.path(), &[("RINGDOVE_ENDPOINT", &peer.addr)]);
+    let files = [
+        (r"printf 'a\tJos\351\n'", "line 1 is not UTF-8"),
+        (r"printf 'a\tJosé\n' | iconv -f UTF-8 -t UTF-32", "it is UTF-32"),
+        (r"printf 'a\tJosé\rb\t2\r\n'", "carriage returns"),
+        (r"printf 'a\tJosé\n' > t; tar -c t", "it is a tar archive,"),
+        (r"printf 'a\tJosé\n' > t; tar -cz t", "it is a tar archive inside a gzip file"),
+    ];
+    for (index, (make, cause)) in files.into_iter().enumerate() {
+        let file = "\"./-it's a: file\"";
+        let refused = shell(&format!("{make} > {file}; ringdove put --lines {file}")).with(2);
+        assert!(refused.err.contains(cause), "{}", refused.err);
+        let convert = refused.err.lines().find(|line| line.contains(" > ")).expect("a command");
+        shell(convert).with(0);
+        let (_, converted) = convert.split_once(" > ").expect("its output");
+        shell(&format!("ringdove put --lines {converted} -b b{index}")).with(0);
+        assert_eq!(shell(&format!("ringdove get a -b b{index}")).with(0).out, "José");
+    }
+}

@@ -1,0 +1,148 @@
+//! A TTL survives every way in which a value travels, or the command says that it does not.
+
+use ringdove::wire::{Failure, FailureCode, Message, ttl_of};
+use serde_json::Value;
+
+use super::played::{Port, written};
+use super::process::{Ended, Peer, directory, ringdove};
+
+const PAST: &str = "2001-01-01T00:00:00Z";
+/// In the middle of a day, so that the time which a copy takes never changes the date.
+const LATER: &str = "2201-06-15T12:00:00Z";
+const LAST: &str = "2301-06-15T12:00:00Z";
+
+/// Each value of a key with the day on which it expires, such as `tea 2201-06-15`.
+fn values(peer: &Peer, key: &str) -> Vec<String> {
+    let got = peer.run(&["get", key, "-o", "json"]).json();
+    let described = |value: &Value| {
+        let day = value["expires_at"].as_str().and_then(|time| time.split('T').next());
+        format!("{} {}", value["value"].as_str().expect("text"), day.unwrap_or("never"))
+    };
+    let mut values: Vec<_> =
+        got["values"].as_array().expect("values").iter().map(described).collect();
+    values.sort();
+    values
+}
+
+/// A line as `get -o json` prints it, for values with these deadlines. An empty deadline is none.
+fn line(key: &str, values: &[(&str, &str)]) -> String {
+    let value = |(value, at): &(&str, &str)| serde_json::json!({"value": value, "expires_at": (!at.is_empty()).then_some(at)});
+    let values: Vec<Value> = values.iter().map(value).collect();
+    format!("{}\n", serde_json::json!({"key": key, "values": values}))
+}
+
+#[test]
+fn loads_keep_deadlines_and_count_what_has_expired() {
+    let lines = [
+        line("gone", &[("open", PAST)]),
+        line("mixed", &[("old", PAST), ("tea", LATER), ("milk", "")]),
+        line(
+            "far",
+            &[("a", "+058692-11-03T12:00:00.000Z"), ("b", "1790000000000000 ms (no time)")],
+        ),
+    ]
+    .concat();
+    for (load, before) in
+        [(&["put", "--lines", "-"][..], &[][..]), (&["import", "-"], &["before never"])]
+    {
+        let dir = directory();
+        let peer = Peer::start(dir.path());
+        peer.run(&["put", "mixed", "before"]).with(0);
+        let summary = peer.fed(&[load, &["-o", "json"]].concat(), lines.as_bytes()).with(0).json();
+        let counts = ["written", "expired", "expired_siblings"].map(|name| summary[name].as_u64());
+        assert_eq!(counts, [Some(2), Some(1), Some(1)], "{summary}");
+        assert_eq!(values(&peer, "gone"), [""; 0]);
+        assert_eq!(values(&peer, "mixed"), [before, &["milk never", "tea 2201-06-15"]].concat());
+        let far = values(&peer, "far");
+        assert!(far.len() == 2 && far.iter().all(|value| value.contains(" +058692-")), "{far:?}");
+
+        peer.run(&["put", "overflows", "x", "--ttl", "900000000years"]).with(0);
+        let overflows = values(&peer, "overflows");
+        let exported = peer.run(&["export"]).with(0).out;
+        peer.fed(&["delete", "--lines", "-"], b"far\noverflows\n").with(0);
+        assert_eq!(peer.fed(load, exported.as_bytes()).with(0).err, "");
+        assert_eq!((values(&peer, "far"), values(&peer, "overflows")), (far, overflows));
+        let told = peer.fed(load, line("gone", &[("open", PAST)]).as_bytes()).with(0).out;
+        assert!(told.starts_with("1 line: 0 written, 0 unknown, 0 failed, 1 expired,"), "{told}");
+    }
+}
+
+#[test]
+fn a_ttl_that_does_not_travel_is_reported() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let table = format!("ttl,key,value,expires_at\n1h,a,1,\n,b,2,{LATER}\n,c,3,\n");
+    let csv = ["put", "--lines", "-", "--format", "csv", "--skip-header"];
+    peer.fed(&csv, table.as_bytes()).with(0);
+    assert_eq!([values(&peer, "b"), values(&peer, "c")], [["2 2201-06-15"], ["3 never"]]);
+    let unitless = peer.fed(&csv, b"key,value,ttl\nd,4,3600\n").with(1);
+    assert!(
+        unitless.err.contains("line 2: failed: `ttl` is 3600, without a unit"),
+        "{}",
+        unitless.err
+    );
+
+    let read = peer.fed(&["get", "--lines", "-"], b"a\nb\nc\n").with(0);
+    assert!(read.err.contains("2 values expire, but these lines have no TTLs"), "{}", read.err);
+    let other = line("b", &[("2", LAST)]);
+    let imported = peer.fed(&["import", "-"], other.as_bytes()).with(0);
+    assert!(imported.err.contains("had 1 value with another expiry"), "{}", imported.err);
+    let put = peer.fed(&["put", "--lines", "-", "--ttl", "1h"], other.as_bytes()).with(0);
+    assert!(put.err.contains("--ttl replaced the expiry"), "{}", put.err);
+}
+
+#[test]
+fn a_retry_does_not_move_a_deadline() {
+    let dir = directory();
+    let file = dir.path().join("lines");
+    std::fs::write(&file, line("a", &[("1", LATER)])).expect("written");
+    let port = Port::open();
+    let put =
+        ringdove(&["put", "--lines", file.to_str().expect("UTF-8"), "--endpoint", &port.addr()])
+            .spawn();
+    let put = put.expect("it runs");
+    let mut node = port.accept();
+    let busy = Message::Failure(Failure::new(FailureCode::Overloaded, "later"));
+    let [first, second] = [busy, written()].map(|reply| {
+        let request = node.request();
+        node.reply(&request, reply);
+        let Message::Put(put) = &request.message else { panic!("a put, not {request:?}") };
+        ttl_of(put).expect("a TTL")
+    });
+    assert!(second < first, "the pause before the retry counts: {first} ms, then {second} ms");
+    Ended::of(put.wait_with_output().expect("it ends")).with(0);
+}
+
+#[test]
+fn a_resolved_value_inherits_its_ttl() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let (both, one) = ([("[1]", LATER), ("[2]", LAST)], [("[1]", LATER), ("[2]", "")]);
+    for (siblings, how, expected, note) in [
+        (both, &["--pick", "1"][..], "[1] 2201-06-15", "expires at 2201-06-15T"),
+        (both, &["--merge", "json-union"], "[1,2] 2301-06-15", "expires at 2301-06-15T"),
+        (both, &["--value", "x"], "x 2301-06-15", "expires at 2301-06-15T"),
+        (one, &["--value", "x"], "x never", "does not expire"),
+        (both, &["--pick", "1", "--no-ttl"], "[1] never", ""),
+        (one, &["--pick", "2", "--ttl", "20000years"], "[2] +02", ""),
+    ] {
+        peer.fed(&["put", "--lines", "-"], line("cart", &siblings).as_bytes()).with(0);
+        let told = peer.run(&[&["siblings", "resolve", "cart"], how].concat()).with(0);
+        assert!(told.err.contains(note), "{how:?}: {}", told.err);
+        let values = values(&peer, "cart");
+        assert!(values.len() == 1 && values[0].starts_with(expected), "{how:?}: {values:?}");
+    }
+}
+
+#[test]
+fn an_import_of_a_directory_keeps_deadlines() {
+    let dir = directory();
+    let old = dir.path().join("old");
+    let peer = Peer::start(&old);
+    peer.fed(&["put", "--lines", "-"], line("cart", &[("tea", LATER)]).as_bytes()).with(0);
+    assert_eq!(peer.stop(), 0);
+    let peer = Peer::start(&dir.path().join("new"));
+    let summary = peer.run(&["import", old.to_str().expect("UTF-8"), "-o", "json"]).with(0).json();
+    assert_eq!((&summary["imported"], &summary["expired"]), (&1.into(), &0.into()));
+    assert_eq!(values(&peer, "cart"), ["tea 2201-06-15"]);
+}
