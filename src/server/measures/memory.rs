@@ -2,21 +2,30 @@
 //!
 //! Not here: what a node does with it (`node`).
 
-use std::fs::read_to_string;
+use std::path::Path;
 
-/// The memory of the machine, or less if the process may use less of it. `None` when the system does not say.
+use rustix::process::{Resource, getrlimit};
+
+use super::cgroup;
+
+/// The memory of the machine, or less if the process's cgroup or resource limits allow less. `None` when the system does
+/// not say.
 pub(in crate::server) fn of_machine() -> Option<u64> {
-    let machine =
-        read_to_string("/proc/meminfo").ok().and_then(|text| in_bytes(&text, "MemTotal:"));
-    let group = read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let group = group.and_then(|text| text.trim().parse().ok());
-    machine.into_iter().chain(group).min()
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| in_bytes(&text, "MemTotal:"));
+    // Beyond `ulimit -v` and `ulimit -d` an allocation fails, which ends the process.
+    let [address_space, data] = [Resource::As, Resource::Data].map(|it| getrlimit(it).current);
+    [machine, cgroup::memory_limit(&read), address_space, data].into_iter().flatten().min()
 }
 
 /// The memory that this process uses. 0 when the system does not say.
 pub(in crate::server) fn of_process() -> u64 {
-    let text = read_to_string("/proc/self/status").unwrap_or_default();
+    let text = read(Path::new("/proc/self/status")).unwrap_or_default();
     in_bytes(&text, "VmRSS:").unwrap_or_default()
+}
+
+/// The text of a file of the kernel. One name in it that is not UTF-8 must not hide the other lines.
+fn read(path: &Path) -> Option<String> {
+    std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// A line such as `MemTotal: 16384 kB`, in bytes.

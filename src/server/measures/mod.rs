@@ -2,6 +2,7 @@
 //!
 //! `timings` → `metrics`.
 
+pub(super) mod cgroup;
 pub(super) mod descriptors;
 #[cfg(feature = "http")]
 pub(super) mod figures;
