@@ -10,19 +10,25 @@ use super::input::at_home;
 use super::screen::Screen;
 use super::settings::data_of;
 use super::show::{
-    backed_up_json, backed_up_text, checked_json, checked_text, restored_json, restored_text,
+    Detached, backed_up_json, backed_up_text, checked_json, checked_text, restored_json,
+    restored_text,
 };
 use super::trouble::Trouble;
 use super::words::{count, quoted};
-use crate::server;
-use crate::storage::{BackupError, Checked, StoreError, lacks_room};
+use crate::server::{self, Coverage};
+use crate::shell;
+use crate::storage::{BackupError, Checked, DirectoryError, MANIFEST, StoreError, lacks_room};
+
+/// The advice for a backup without its manifest.
+const COPY_AGAIN: &str = "copy the backup again from its source, or use another backup";
 
 /// The command that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Doing {
+pub(super) enum Doing {
     BackUp,
     Verify,
     Restore,
+    Import,
 }
 
 impl Doing {
@@ -32,6 +38,7 @@ impl Doing {
             Doing::BackUp => "no backup was made",
             Doing::Verify => "nothing was changed",
             Doing::Restore => "nothing was restored",
+            Doing::Import => "nothing was imported",
         }
     }
 }
@@ -61,6 +68,9 @@ pub(crate) fn verify(args: &VerifyArgs, screen: &mut Screen) -> Result<Exit, Tro
 /// Puts a backup into a new data directory.
 pub(crate) fn restore(args: &RestoreArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
     let (data, backup) = (data_of(&args.data)?, at_home(&args.backup)?);
+    if args.detach {
+        return detach(&backup, &data, screen);
+    }
     let restored = server::restore(&backup, &data);
     let (checked, written) = restored.map_err(|why| failed(&why, Doing::Restore))?;
     let Some(written) = written else {
@@ -74,6 +84,39 @@ pub(crate) fn restore(args: &RestoreArgs, screen: &mut Screen) -> Result<Exit, T
     Ok(Exit::Ok)
 }
 
+/// Puts a backup into a new data directory, as a separate cluster.
+fn detach(backup: &Path, data: &Path, screen: &mut Screen) -> Result<Exit, Trouble> {
+    let restored = server::restore_detached(backup, data);
+    let (checked, restored) = restored.map_err(|why| failed(&why, Doing::Restore))?;
+    let Some((written, Coverage { share, catching_up, .. })) = restored else {
+        return Err(unusable(&checked, backup, Doing::Restore, screen));
+    };
+    let detached = Detached { checked: &checked, data, written, share, catching_up };
+    screen.print(match screen.format {
+        Format::Table => detached.text(),
+        Format::Json => detached.json(),
+    });
+    Ok(Exit::Ok)
+}
+
+/// Lists the damage of a backup that was to be used outside its cluster, and returns the error.
+pub(super) fn unusable(
+    checked: &Checked,
+    backup: &Path,
+    doing: Doing,
+    screen: &mut Screen,
+) -> Trouble {
+    tell(checked, backup, screen);
+    // The way through --salvage is not advised here, because it leads into the backup's own cluster.
+    let next = "use another backup, or copy this one again from its source";
+    Trouble::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
+}
+
+fn has_damage(checked: &Checked, dir: &Path) -> String {
+    let places = count(checked.damage.len() as u64, "damaged place", "damaged places");
+    format!("{} has {places}", dir.display())
+}
+
 fn tell(checked: &Checked, dir: &Path, screen: &mut Screen) {
     match screen.format {
         Format::Table => screen.print(checked_text(checked, dir)),
@@ -83,15 +126,17 @@ fn tell(checked: &Checked, dir: &Path, screen: &mut Screen) {
 
 /// The error for a directory with damage, which was to be restored to `data` if that is named.
 fn damaged(checked: &Checked, dir: &Path, data: Option<&Path>) -> Trouble {
-    let places = count(checked.damage.len() as u64, "damaged place", "damaged places");
     let only_logs = checked.damage.iter().all(|damage| damage.file.ends_with(".seg"));
-    let next = if checked.manifest.is_some() || dir.join("backup.manifest").exists() {
+    let has_manifest = dir.join(MANIFEST).exists();
+    let next = if !has_manifest && server::is_backup(dir) {
+        COPY_AGAIN.to_owned()
+    } else if has_manifest {
         let others = "use another backup; or start the node with an empty directory: it gets its data from the other \
                       replicas";
         if only_logs { format!("{others}\n{}", rescue(dir, data)) } else { others.to_owned() }
     } else if only_logs {
-        "stop the node and start it with --salvage: it keeps all readable data, and gets the rest from the \
-         other replicas"
+        "restart the node: it keeps all readable data, and gets the rest from the other replicas; if there are \
+         none, start it with --salvage"
             .to_owned()
     } else {
         "restore the node from a backup; or start it with an empty directory: it gets its data from the other \
@@ -99,7 +144,7 @@ fn damaged(checked: &Checked, dir: &Path, data: Option<&Path>) -> Trouble {
             .to_owned()
     };
     let doing = if data.is_some() { Doing::Restore } else { Doing::Verify };
-    Trouble::new(Exit::Error, format!("{} has {places}", dir.display()), doing.state(), next)
+    Trouble::new(Exit::Error, has_damage(checked, dir), doing.state(), next)
 }
 
 /// How to get what is readable out of a damaged backup.
@@ -110,14 +155,14 @@ fn rescue(backup: &Path, data: Option<&Path>) -> String {
             .to_owned();
     };
     // With the dot the files land in the directory itself, whether it exists or not.
-    let backup = quoted(&backup.join(".").display().to_string());
-    let data = quoted(&data.display().to_string());
+    let backup = shell::path(backup.join("."));
+    let data = shell::path(data);
     format!(
         "or keep all readable data:\ncp --recursive {backup} {data}\nringdove start --data {data} --restored --salvage"
     )
 }
 
-fn failed(error: &BackupError, doing: Doing) -> Trouble {
+pub(super) fn failed(error: &BackupError, doing: Doing) -> Trouble {
     let (exit, next) = match error {
         BackupError::NotEmpty(dir) => {
             let next = format!("name another directory, or move {} away", dir.display());
@@ -140,24 +185,31 @@ fn failed(error: &BackupError, doing: Doing) -> Trouble {
         BackupError::Foreign { .. } => {
             (Exit::Error, "use the release that wrote it, or a later one".to_owned())
         }
+        BackupError::NoManifest(dir) if server::is_backup(dir) => (Exit::Usage, COPY_AGAIN.to_owned()),
         BackupError::NoManifest(_) => (
             Exit::Usage,
             "name a directory that `ringdove backup` made; for a plain copy, start the node on it with --restored"
                 .to_owned(),
         ),
-        BackupError::Directory(_) => {
+        BackupError::Directory(DirectoryError::InUse { .. }) => {
             (Exit::Error, "stop the other process, or name another directory".to_owned())
         }
         BackupError::Log { dir, why: StoreError::Damaged { .. } } => {
-            let data = dir.parent().unwrap_or(dir).display().to_string();
-            let next = format!("list all damage:\nringdove verify {}", quoted(&data));
+            let data = dir.parent().unwrap_or(dir);
+            let next = format!("list all damage:\nringdove verify {}", shell::path(data));
             (Exit::Error, next)
         }
-        BackupError::Log { why: StoreError::Io(why), .. } | BackupError::Io { why, .. }
+        BackupError::Log { why: StoreError::Io(why), .. }
+        | BackupError::Io { why, .. }
+        | BackupError::Directory(DirectoryError::Io { why, .. })
             if lacks_room(why) =>
         {
             (Exit::Error, "free space there, then run the command again".to_owned())
         }
+        BackupError::Directory(DirectoryError::Io { .. }) => (
+            Exit::Error,
+            "name a directory that this user may create, or an empty one that it may write to".to_owned(),
+        ),
         BackupError::Note(_) | BackupError::Log { .. } | BackupError::Io { .. } => {
             (Exit::Error, "check that it exists and that you have permission".to_owned())
         }

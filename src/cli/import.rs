@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::args::{Common, Format, ImportArgs, WriteArgs};
 use super::exit::Exit;
 use super::expiry::{self, Expiry};
+use super::import_backup::import_backup;
 use super::lines;
 use super::link::connect;
 use super::screen::Screen;
@@ -25,7 +26,7 @@ use crate::causality::Value;
 use crate::client::{Client, ClientError};
 use crate::key::Key;
 use crate::rt;
-use crate::server::ran_alone;
+use crate::server::{is_backup, ran_alone};
 use crate::storage::{Notes, Options, ReadResult, RealDisk, Store, StoreError};
 use crate::wire::{Basis, Message};
 
@@ -60,7 +61,10 @@ pub(crate) async fn import(
     screen: &mut Screen,
 ) -> Result<Exit, Trouble> {
     if !args.source.is_dir() {
-        return lines::import(common, args, screen).await;
+        return lines::import(common, args, lines::LineSource::Path(&args.source), screen).await;
+    }
+    if is_backup(&args.source) {
+        return import_backup(common, args, screen).await;
     }
     if args.skip_existing || args.from_line.is_some() {
         return Err(Trouble::usage(

@@ -20,6 +20,7 @@ mod demo;
 mod exit;
 mod expiry;
 mod import;
+mod import_backup;
 mod input;
 mod inspect;
 mod keys;

@@ -26,7 +26,9 @@ pub(crate) use crate::control::SECURE;
 #[cfg(feature = "cli")]
 pub(crate) use channels::access::AUDIT;
 pub use data::alone::ran_alone;
-pub use data::backup::{back_up, restore, verify};
+pub use data::backup::{
+    Coverage, back_up, is_backup, restore, restore_detached, verify, verify_backup,
+};
 pub use data::config::{DEFAULT_PORT, Limits, NodeConfig, StartError};
 pub use data::described::describe_note;
 pub use data::options::NodeOptions;

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::words::{count, quoted, size, time};
+use super::words::{count, size, time};
 use super::{Shape, json_line};
 use crate::key::Key;
+use crate::shell;
 use crate::storage::{BackedUp, Checked, Damage, Origin};
 
 /// The most keys that are listed for a damaged place.
@@ -35,8 +36,7 @@ fn called(origin: &Origin) -> &str {
 
 /// The command that puts a backup back.
 fn restore_command(dir: &Path, data: &Path) -> String {
-    let word = |path: &Path| quoted(&path.display().to_string());
-    format!("ringdove restore {} --data {}", word(dir), word(data))
+    format!("ringdove restore {} --data {}", shell::path(dir), shell::path(data))
 }
 
 /// What it means that files are linked.
@@ -77,6 +77,11 @@ pub(crate) fn backed_up_json(done: &BackedUp, data: &Path) -> String {
     })
 }
 
+/// What a check of a data directory cannot tell.
+const NO_MANIFEST: &str = "\
+It is a data directory and has no manifest, so a copy that lacks only writes since the node last started or stopped would pass, too.
+";
+
 /// What a check found.
 pub(crate) fn checked_text(checked: &Checked, dir: &Path) -> String {
     let mut text = String::new();
@@ -93,12 +98,15 @@ pub(crate) fn checked_text(checked: &Checked, dir: &Path) -> String {
     }
     if checked.damage.is_empty() {
         let keys = count(checked.keys, "key", "keys");
-        text.push_str(&format!("{} is whole: {keys}", dir.display()));
-        if let Some(manifest) = &checked.manifest {
-            let Origin { time: at, .. } = manifest.origin;
-            text.push_str(&format!(", backup of {} from {}", called(&manifest.origin), time(at)));
-        }
-        text.push('\n');
+        let dir = dir.display();
+        text.push_str(&match checked.manifest.as_ref().map(|manifest| &manifest.origin) {
+            Some(origin) => format!(
+                "{dir} is whole: {keys}, backup of {} from {}\n",
+                called(origin),
+                time(origin.time)
+            ),
+            None => format!("{dir} has no damage: {keys}\n{NO_MANIFEST}"),
+        });
     }
     text
 }
@@ -170,19 +178,98 @@ pub(crate) fn restored_text(checked: &Checked, data: &Path, written: u64) -> Str
     )
 }
 
-/// The same for programs.
-pub(crate) fn restored_json(checked: &Checked, data: &Path, written: u64) -> String {
-    #[derive(Serialize)]
-    struct Restored<'a> {
-        data: String,
-        backup_of: Option<Source<'a>>,
-        keys: u64,
-        written_bytes: u64,
+/// The fields of a restored backup.
+#[derive(Serialize)]
+struct Restored<'a> {
+    data: String,
+    backup_of: Option<Source<'a>>,
+    keys: u64,
+    written_bytes: u64,
+}
+
+impl<'a> Restored<'a> {
+    fn of(checked: &'a Checked, data: &Path, written: u64) -> Self {
+        Restored {
+            data: data.display().to_string(),
+            backup_of: checked.manifest.as_ref().map(|manifest| Source::of(&manifest.origin)),
+            keys: checked.keys,
+            written_bytes: written,
+        }
     }
-    json_line(&Restored {
-        data: data.display().to_string(),
-        backup_of: checked.manifest.as_ref().map(|manifest| Source::of(&manifest.origin)),
-        keys: checked.keys,
-        written_bytes: written,
-    })
+}
+
+/// A restored backup, for programs.
+pub(crate) fn restored_json(checked: &Checked, data: &Path, written: u64) -> String {
+    json_line(&Restored::of(checked, data, written))
+}
+
+/// Says which keys of its cluster a backup may lack. Empty if its node was a full replica of all keys.
+pub(crate) fn coverage_text(share: f64, catching_up: bool) -> String {
+    let mut text = String::new();
+    if share < 1.0 {
+        // Rounded down, so that a part is never shown as 100 %.
+        let percent = (share * 100.0).floor();
+        text.push_str(&format!(
+            "This backup holds only a part of its cluster's keys, about {percent} %. The others are in the backups of \
+             other members, which `ringdove import` can add.\n"
+        ));
+    }
+    if catching_up {
+        text.push_str("The node was catching up after a loss of data when this backup was made, so keys may be missing.\n");
+    }
+    text
+}
+
+/// A backup that was restored as a separate cluster.
+pub(crate) struct Detached<'a> {
+    pub checked: &'a Checked,
+    pub data: &'a Path,
+    /// The number of bytes written.
+    pub written: u64,
+    /// The share of the old cluster's key space that the backup holds, from 0 to 1.
+    pub share: f64,
+    /// Whether the node was catching up when the backup was made.
+    pub catching_up: bool,
+}
+
+impl Detached<'_> {
+    /// The command that starts it beside any other node.
+    fn start_command(&self) -> String {
+        format!("ringdove start --data {} --listen 127.0.0.1:0", shell::path(self.data))
+    }
+
+    /// For people.
+    pub(crate) fn text(&self) -> String {
+        let origin = self.checked.manifest.as_ref().map(|manifest| &manifest.origin);
+        let node = origin.map_or("the node", called);
+        format!(
+            "backup of {node} restored in {}: {}, {}\nIt is a separate cluster of one, and never joins the cluster of \
+             {node}.\n{}next:  {}\n",
+            self.data.display(),
+            count(self.checked.keys, "key", "keys"),
+            size(self.written),
+            coverage_text(self.share, self.catching_up),
+            self.start_command()
+        )
+    }
+
+    /// For programs.
+    pub(crate) fn json(&self) -> String {
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            #[serde(flatten)]
+            restored: Restored<'a>,
+            detached: bool,
+            partial: bool,
+            share_of_keys: f64,
+            next: String,
+        }
+        json_line(&Fields {
+            restored: Restored::of(self.checked, self.data, self.written),
+            detached: true,
+            partial: self.share < 1.0 || self.catching_up,
+            share_of_keys: self.share,
+            next: self.start_command(),
+        })
+    }
 }

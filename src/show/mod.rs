@@ -22,7 +22,8 @@ mod values;
 pub(crate) mod words;
 
 pub(crate) use backup::{
-    backed_up_json, backed_up_text, checked_json, checked_text, restored_json, restored_text,
+    Detached, backed_up_json, backed_up_text, checked_json, checked_text, coverage_text,
+    restored_json, restored_text,
 };
 pub(crate) use doctor::doctor_text;
 pub(crate) use explain::{explain_json, explain_text};

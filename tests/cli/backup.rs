@@ -1,11 +1,15 @@
 //! `backup`, `verify` and `restore` as people type them.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::process::{Peer, directory, run};
+use super::process::{Ended, PATIENCE, Peer, directory, run};
 
 #[test]
 fn a_backup_of_a_running_node_is_checked_and_restored() {
@@ -96,4 +100,112 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
     let command = format!("ringdove start --data {next} --restored --salvage");
     assert!(told.contains(&format!("cp --recursive {backup}/. {next}\n")), "{told}");
     assert!(told.contains(&command), "{told}");
+}
+
+/// Tries until there is a result.
+fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(Instant::now() < end, "it never happened");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The values of a key as `get -o json` shows them.
+fn shown(peer: &Peer, key: &str) -> Vec<Value> {
+    let got = peer.run(&["get", key, "-o", "json"]).json();
+    got["values"].as_array().cloned().unwrap_or_default()
+}
+
+#[test]
+fn a_backup_is_detached_or_imported_with_its_siblings_and_ttls() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let (data, backup, trial) = (path("data"), path("backup"), path("trial"));
+    let peer = Peer::start(data.as_ref());
+    for value in ["tea", "milk"] {
+        peer.run(&["put", "cart", value, "--blind"]).with(0);
+    }
+    peer.run(&["put", "session", "ann", "--ttl", "1h"]).with(0);
+    peer.run(&["put", "gone", "soon"]).with(0);
+    peer.run(&["delete", "gone"]).with(0);
+    peer.run(&["put", "brief", "x", "--ttl", "2s"]).with(0);
+    // A frozen node cannot delete the value when it expires.
+    peer.freeze();
+    run(&["backup", &backup, "--data", &data]).with(0);
+
+    let told =
+        run(&["restore", &backup, "--data", &trial, "--detach", "-o", "json"]).with(0).json();
+    assert_eq!((&told["detached"], &told["partial"]), (&true.into(), &false.into()), "{told}");
+    let start: Vec<&str> = told["next"].as_str().expect("a command").split(' ').skip(1).collect();
+    let detached = Peer::serving(&start);
+    assert_eq!(shown(&detached, "cart").len(), 2);
+    eventually(|| (detached.run(&["get", "brief"]).code != 0).then_some(()));
+
+    let target = Peer::start(path("target").as_ref());
+    target.run(&["put", "session", "bob"]).with(0);
+    let told = target.run(&["import", &backup, "--skip-existing", "-o", "json"]).with(0).json();
+    let counts = ["written", "skipped", "expired"].map(|count| told[count].as_u64());
+    assert_eq!(counts, [Some(1); 3], "{told}");
+    // A deleted key comes back, and nothing is doubled.
+    for _ in 0..2 {
+        target.run(&["delete", "session"]).with(0);
+        target.run(&["import", &backup]).with(0);
+        let counts = ["cart", "session", "gone", "brief"].map(|key| shown(&target, key).len());
+        assert_eq!(counts, [2, 1, 0, 0]);
+    }
+    let expiry =
+        |peer| shown(peer, "session")[0]["expires_at"].as_str()?.parse::<jiff::Timestamp>().ok();
+    let (before, after) = (expiry(&detached).expect("a TTL"), expiry(&target).expect("a TTL"));
+    assert!(after.duration_since(before).abs().as_secs() < 60, "{before} became {after}");
+    run(&["verify", &backup]).with(0);
+
+    fs::remove_file(home.path().join("backup/backup.manifest")).expect("it is there");
+    let refused = [run(&["verify", &backup]).with(1), target.run(&["import", &backup]).with(2)];
+    assert!(refused.iter().all(|told| told.err.contains("copy the backup again")));
+}
+
+#[test]
+fn a_backup_fills_an_empty_directory_that_it_cannot_replace() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name);
+    Peer::start(&path("data")).stop();
+    for dir in ["srv/own", "linked", "crashed/backup.unfinished/shard-0"] {
+        fs::create_dir_all(path(dir)).expect("new");
+    }
+    fs::write(path("crashed/backup.unfinished/lock"), "").expect("written");
+    symlink("linked", path("link")).expect("new");
+    // Root may write anywhere, so another user runs a link to the binary, which it may not reach in its place.
+    let user = rustix::process::geteuid().is_root().then_some(65534);
+    let binary = env!("CARGO_BIN_EXE_ringdove");
+    fs::hard_link(binary, path("ringdove"))
+        .or_else(|_| fs::copy(binary, path("ringdove")).map(drop))
+        .expect("copied");
+    for dir in [".", "data", "srv/own", "linked", "crashed"].into_iter().filter(|_| user.is_some())
+    {
+        let mut chown = Command::new("chown");
+        let chown = if dir == "." { chown.arg("65534") } else { chown.args(["-R", "65534"]) };
+        assert!(chown.arg(path(dir)).status().expect("it runs").success());
+    }
+    let back_up = |dir: &str| {
+        let mut command = Command::new(path("ringdove"));
+        command.args(["backup", dir, "--data", "data"]).current_dir(home.path());
+        user.iter().for_each(|user| _ = command.uid(*user).gid(*user));
+        Ended::of(command.output().expect("it runs"))
+    };
+    let set_mode =
+        |mode| fs::set_permissions(path("srv"), fs::Permissions::from_mode(mode)).expect("ours");
+    set_mode(0o555);
+    let (refused, made) =
+        (back_up("srv/other"), ["srv/own", "link", "crashed"].map(|dir| (dir, back_up(dir))));
+    set_mode(0o755);
+    assert!(refused.with(1).err.contains("that this user may create"));
+    for (dir, ended) in made {
+        ended.with(0);
+        run(&["verify", path(dir).to_str().expect("UTF-8")]).with(0);
+        assert!(!path(dir).join("backup.unfinished").exists());
+    }
 }

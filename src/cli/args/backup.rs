@@ -46,7 +46,8 @@ Examples:
   ringdove verify /srv/backups/monday -o json
 
 Reads everything and changes nothing. The node may be running. Exits with 1 if anything is damaged,
-and lists each damaged place with the keys that it concerns.
+and lists each damaged place with the keys that it concerns. An incomplete copy of a backup counts
+as damaged.
 It needs as much memory as a node with the same keys.";
 
 /// `verify`
@@ -63,11 +64,15 @@ Examples:
   ringdove restore /srv/backups/monday
   ringdove restore /srv/backups/monday --data /var/lib/ringdove
   ringdove restore /srv/backups/monday --config /etc/ringdove.toml
+  ringdove restore /srv/backups/monday --data /tmp/trial --detach
 
 Checks the backup, and copies it into a data directory that is missing or empty. Run it as the user
 of the node, then start the node as usual: it rejoins its cluster with a new node ID and catches up.
 One restored node gets everything newer from the others. To go back to old values, restore all
-nodes before you start any.";
+nodes before you start any.
+
+To try a backup or to look at old values, add --detach: the node is then a separate cluster of one.
+`ringdove import BACKUP` writes the values of a backup to a running cluster.";
 
 /// `restore`
 #[derive(Debug, Clone, Args)]
@@ -76,6 +81,9 @@ pub(crate) struct RestoreArgs {
     /// Backup made by `ringdove backup`
     #[arg(value_name = "BACKUP")]
     pub backup: PathBuf,
+    /// Make a separate cluster of one, which never joins the cluster of the backup
+    #[arg(long)]
+    pub detach: bool,
     #[command(flatten)]
     pub data: DataArgs,
 }

@@ -103,6 +103,7 @@ Examples:
   ringdove import all.jsonl --skip-existing
   ringdove import all.jsonl.gz              gzip is unpacked
   ringdove import - < all.jsonl
+  ringdove import /srv/backups/monday       what `ringdove backup` made
   ringdove import /var/lib/ringdove.old     the data of a node that ran alone
 
 A key that has other values keeps them: they and the imported ones become siblings. With
@@ -112,7 +113,8 @@ cluster. Those that have expired already are counted and left out.
 If an import does not finish, run it again: no value is doubled. But values that were replaced or
 deleted since the first import come back.
 
-A directory is for a node that ran alone and then joined a cluster with a new data directory.";
+A backup holds the keys of one node. If the cluster had more members than replicas, import the backup
+of each member. A data directory is for a node that ran alone and then joined a cluster with a new data directory.";
 
 /// `import`
 #[derive(Debug, Clone, Args)]
@@ -122,7 +124,7 @@ A directory is for a node that ran alone and then joined a cluster with a new da
                       ringdove import [OPTIONS] <DIRECTORY>"
 )]
 pub(crate) struct ImportArgs {
-    /// Exported lines, or the data directory of a node that ran alone and does not run now
+    /// Exported lines, a backup, or the data directory of a node that ran alone and does not run now
     #[arg(value_name = "FILE|-|DIRECTORY")]
     pub source: PathBuf,
     /// Leave keys as they are that have other values

@@ -87,13 +87,16 @@ pub(crate) async fn delete(
 pub(crate) async fn import(
     common: &Common,
     args: &ImportArgs,
+    text: LineSource<'_>,
     screen: &mut Screen,
 ) -> Result<Exit, Trouble> {
     let (level, strict) = (args.level.write_level, args.level.strict);
     let request = Request::Import { level, strict, skip_existing: args.skip_existing };
     let lines = LinesArgs { from_line: args.from_line, ..of_json(args.pace.in_flight) };
     let job = Job { common, bucket: None, lines, request };
-    change(&job, LineSource::Path(&args.source), Summary::of_imports(), screen).await
+    let mut summary = Summary::of_imports();
+    summary.listed = matches!(text, LineSource::Listed(_));
+    change(&job, text, summary, screen).await
 }
 
 async fn change(

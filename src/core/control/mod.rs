@@ -34,6 +34,7 @@ mod availability;
 mod closing;
 mod core;
 mod deciding;
+mod detach;
 mod elsewhere;
 mod event;
 mod finding;

@@ -35,9 +35,10 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use backup::check::{Checked, check};
-pub use backup::manifest::{Manifest, Origin};
-pub use backup::restore::restore;
+pub use backup::check::{Checked, Examined, check, examine};
+pub use backup::entries::read_entries;
+pub use backup::manifest::{MANIFEST, Manifest, Origin};
+pub use backup::restore::{restore, restore_with};
 pub use backup::scan::Damage;
 pub use backup::verify::{CheckedLog, check_log};
 pub use backup::writer::require_empty;

@@ -5,7 +5,8 @@
 //! round.
 //!
 //! A restored directory is an old copy. Its node note says so, and the next start treats it as
-//! [`NodeConfig::restored`](crate::server::NodeConfig::restored) does.
+//! [`NodeConfig::restored`](crate::server::NodeConfig::restored) does. A detached one has new notes instead, which make it
+//! a cluster of its own.
 //!
 //! Invariant: the directory that is backed up or checked is not changed. Not here: files (`storage`).
 
@@ -13,11 +14,26 @@ use std::io;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::node_note::{CONTROL, NODE, decode_node, encode_node};
+use rand::RngExt;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
+
+use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, halves};
 use crate::control::ControlState;
 use crate::storage::{
-    BackedUp, BackupError, BackupWriter, Checked, Manifest, Notes, Origin, require_empty,
+    BackedUp, BackupError, BackupWriter, Checked, Damage, Examined, MANIFEST, Manifest, Notes,
+    Origin, examine, require_empty, restore_with,
 };
+
+/// How much of its cluster's data a backup holds.
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// The share of the key space of which its node was a replica, from 0 to 1.
+    pub share: f64,
+    /// Whether its node had lost data and had not caught up yet, so that keys of that share may be missing, too.
+    pub catching_up: bool,
+}
 
 /// Copies the data directory `data` into `dir`, which must be missing or empty.
 pub fn back_up(data: &Path, dir: &Path) -> Result<BackedUp, BackupError> {
@@ -27,48 +43,131 @@ pub fn back_up(data: &Path, dir: &Path) -> Result<BackedUp, BackupError> {
         writer.log(&data.join(format!("shard-{shard}")))?;
     }
     writer.note(CONTROL, &note(data, CONTROL)?)?;
-    writer.note(NODE, &note(data, NODE)?)?;
+    let node = decode_node(&note(data, NODE)?).map_err(foreign(data))?;
+    // The node may have restarted since its logs were copied. The manifest says where they end.
+    writer.note(NODE, &encode_node(&NodeNote { backup: true, reached: Vec::new(), ..node }))?;
     writer.finish()
 }
 
 /// Checks a data directory or a backup. A node may run on it.
 pub fn verify(dir: &Path) -> Result<Checked, BackupError> {
+    examine_directory(dir).map(|examined| examined.checked)
+}
+
+/// Checks a backup, and tells how much of its cluster's data it holds. That is `None` if the backup is damaged.
+pub fn verify_backup(backup: &Path) -> Result<(Checked, Option<Coverage>), BackupError> {
+    require_manifest(backup)?;
+    let Examined { checked, recovering, .. } = examine_directory(backup)?;
+    if !checked.damage.is_empty() {
+        return Ok((checked, None));
+    }
+    let share = control_state(backup)?.share_of_slots();
+    Ok((checked, Some(Coverage { share, catching_up: recovering })))
+}
+
+/// Whether a directory is a backup, or a copy of one, whether it is complete or not.
+pub fn is_backup(dir: &Path) -> bool {
+    let node = Notes::read(dir, NODE).ok().flatten().and_then(|node| decode_node(&node).ok());
+    // Backups of earlier releases have no mark. They lack the files that each process leaves in a data directory.
+    let was_used = ["lock", "notes.spare", "shard-0/lock"].iter().any(|it| dir.join(it).exists());
+    node.is_some_and(|node| node.backup) || !was_used && dir.join("shard-0").is_dir()
+}
+
+fn examine_directory(dir: &Path) -> Result<Examined, BackupError> {
     let notes = [NODE, CONTROL];
     // The check names notes that are damaged. Those of a later release are whole, and no node of this one starts on them.
     if let Ok(Some(control)) = Notes::read(dir, CONTROL) {
         decode_control(&control).map_err(foreign(dir))?;
     }
-    let shards = match Notes::read(dir, NODE) {
-        Ok(Some(node)) => decode_node(&node).map_err(foreign(dir))?.shards,
+    let node = match Notes::read(dir, NODE) {
+        Ok(Some(node)) => Some(decode_node(&node).map_err(foreign(dir))?),
         Ok(None) if !dir.join("shard-0").is_dir() => {
             return Err(BackupError::NotData(dir.to_owned()));
         }
         // The check names the note. As many logs as there are can be checked all the same.
-        Ok(None) => shards_of(dir),
-        Err(why) if why.kind() == io::ErrorKind::InvalidData => shards_of(dir),
+        Ok(None) => None,
+        Err(why) if why.kind() == io::ErrorKind::InvalidData => None,
         Err(why) => return Err(unreadable(dir, NODE)(why)),
     };
-    crate::storage::check(dir, &notes, shards)
+    let shards = node.as_ref().map_or_else(|| shards_of(dir), |node| node.shards);
+    let mut examined = examine(dir, &notes, shards)?;
+    let checked = &mut examined.checked;
+    if is_backup(dir) && !dir.join(MANIFEST).exists() {
+        let why =
+            "the file is missing, so this backup is incomplete and other files may be missing, too";
+        checked.damage.insert(0, damage(MANIFEST.to_owned(), why.to_owned()));
+    } else if let Some(node) = node.filter(|_| checked.damage.is_empty()) {
+        checked.damage = short_logs(checked, &node.reached);
+    }
+    Ok(examined)
+}
+
+/// The logs that end before the batches that their node had reached.
+fn short_logs(checked: &Checked, reached: &[u64]) -> Vec<Damage> {
+    let ends = checked.logs.iter().map(|end| end.batch.0);
+    let short = ends.zip(reached).enumerate().filter(|(_, (end, reached))| end < *reached);
+    let short = short.map(|(shard, (end, reached))| {
+        let why = format!("the log ends with batch {end}, but the node had written batch {reached}: its end is missing");
+        damage(format!("shard-{shard}"), why)
+    });
+    short.collect()
+}
+
+fn damage(file: String, why: String) -> Damage {
+    Damage { file, offset: 0, why, keys: Vec::new() }
 }
 
 /// Checks a backup, and copies it into the data directory `data`, which must be missing or empty. If the backup is
 /// damaged, nothing is written. Otherwise the number of written bytes is returned, too.
 pub fn restore(backup: &Path, data: &Path) -> Result<(Checked, Option<u64>), BackupError> {
-    let missing = || BackupError::NoManifest(backup.to_owned());
-    if Manifest::load(backup).is_ok_and(|manifest| manifest.is_none()) {
-        return Err(missing());
-    }
-    // Known at once, while a check may take minutes.
+    let (checked, restored) = put_back(backup, data, |node| {
+        let node = NodeNote { restored: true, backup: false, ..node };
+        Ok(vec![(NODE, encode_node(&node))])
+    })?;
+    Ok((checked, restored.map(|(written, _)| written)))
+}
+
+/// Like [`restore`], but a node that starts on `data` is a new cluster of one, which never joins the cluster of the
+/// backup. With the number of written bytes comes how much of that cluster's data the new one has.
+pub fn restore_detached(
+    backup: &Path,
+    data: &Path,
+) -> Result<(Checked, Option<(u64, Coverage)>), BackupError> {
+    put_back(backup, data, |NodeNote { format, shards, .. }| {
+        let mut random = UnwrapErr(SysRng);
+        let state = control_state(backup)?.detached(&mut random);
+        // With another directory ID it has its own restore-detection file, and can run beside the original.
+        let (directory, used_by) = (random.random(), halves(state.id.0));
+        let node = NodeNote { format, shards, directory, used_by, ..NodeNote::default() };
+        Ok(vec![(CONTROL, state.encode()), (NODE, encode_node(&node))])
+    })
+}
+
+/// Checks and copies a backup. `notes` makes the new directory's notes from the backup's node note.
+fn put_back(
+    backup: &Path,
+    data: &Path,
+    notes: impl FnOnce(NodeNote) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError>,
+) -> Result<(Checked, Option<(u64, Coverage)>), BackupError> {
+    // Both are known at once, while a check may take minutes.
+    require_manifest(backup)?;
     require_empty(data)?;
-    let checked = verify(backup)?;
-    if !checked.damage.is_empty() {
+    let (checked, coverage) = verify_backup(backup)?;
+    let (Some(manifest), Some(coverage)) = (&checked.manifest, coverage) else {
         return Ok((checked, None));
+    };
+    let notes = notes(decode_node(&note(backup, NODE)?).map_err(foreign(backup))?)?;
+    let notes = Vec::from_iter(notes.iter().map(|(name, document)| (*name, document.as_slice())));
+    let written = restore_with(backup, manifest, data, &notes)?;
+    Ok((checked, Some((written, coverage))))
+}
+
+fn require_manifest(backup: &Path) -> Result<(), BackupError> {
+    match Manifest::load(backup) {
+        Ok(None) => Err(BackupError::NoManifest(backup.to_owned())),
+        // The check names a damaged one.
+        Ok(Some(_)) | Err(_) => Ok(()),
     }
-    let mut node = decode_node(&note(backup, NODE)?).map_err(foreign(backup))?;
-    node.restored = true;
-    let manifest = checked.manifest.as_ref().ok_or_else(missing)?;
-    let written = crate::storage::restore(backup, manifest, data, (NODE, &encode_node(&node)))?;
-    Ok((checked, Some(written)))
 }
 
 /// The number of shards' directories.
@@ -101,9 +200,13 @@ fn decode_control(bytes: &[u8]) -> io::Result<ControlState> {
     ControlState::decode(bytes).map_err(invalid)
 }
 
+fn control_state(dir: &Path) -> Result<ControlState, BackupError> {
+    decode_control(&note(dir, CONTROL)?).map_err(foreign(dir))
+}
+
 /// The description of the node, as its control state has it.
 fn origin(data: &Path) -> Result<Origin, BackupError> {
-    let state = decode_control(&note(data, CONTROL)?).map_err(foreign(data))?;
+    let state = control_state(data)?;
     let ring = state.ring.as_ref();
     let member = ring.and_then(|ring| ring.member_by_id(state.id));
     let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

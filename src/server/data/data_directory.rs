@@ -23,10 +23,12 @@ use rand::rngs::SysRng;
 
 use super::config::StartError;
 use super::new_directory::{Missing, NewDirectory, SHARDS_MAX};
-use super::node_note::{CONTROL, FORMAT, NODE, NodeNote, decode_node, encode_node};
+use super::node_note::{CONTROL, FORMAT, NODE, NodeNote, decode_node, encode_node, halves};
 use crate::control::ControlState;
 use crate::ring::NodeId;
-use crate::storage::{Life, LifeEnd, LogEnd, Notes, PageError, RealDisk, RestoreFile, note_end};
+use crate::storage::{
+    Life, LifeEnd, LogEnd, MANIFEST, Notes, PageError, RealDisk, RestoreFile, note_end,
+};
 
 /// The space that is taken from a log for notes: the spare file, and a few small notes.
 const ROOM_BYTES: u64 = 256 << 10;
@@ -53,10 +55,6 @@ pub(in crate::server) struct Begins {
     pub(in crate::server) member: bool,
     /// Whether the configuration names a directory for the restore-detection file.
     pub(in crate::server) pages_named: bool,
-}
-
-fn halves(id: u128) -> [u64; 2] {
-    [(id >> 64) as u64, id as u64]
 }
 
 /// A data directory that this process alone uses.
@@ -161,9 +159,9 @@ impl DataDirectory {
         (self.note.starts > 0).then_some(self.note.life)
     }
 
-    /// Whether the directory was restored from a backup since its last start.
+    /// Whether the directory was restored from a backup since its last start, or is a backup that was copied by hand.
     pub(in crate::server) fn is_restored(&self) -> bool {
-        self.note.restored
+        self.note.restored || self.note.backup
     }
 
     /// Whether the restore-detection file shows that votes, or synced data in logs with these ends, are missing.
@@ -242,7 +240,15 @@ impl DataDirectory {
         self.note.life = life.life();
         self.note.starts += 1;
         self.note.used_by = halves(id.0);
-        self.note.restored = false;
+        self.note.reached = ends.iter().map(|end| end.batch.0).collect();
+        if self.note.backup {
+            // The files change from now on, so the manifest would call them damaged.
+            match std::fs::remove_file(self.path.join(MANIFEST)) {
+                Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(unwritten(why)),
+                Err(_) | Ok(()) => {}
+            }
+        }
+        (self.note.restored, self.note.backup, self.note.salvaged) = (false, false, false);
         self.notes.save(NODE, &encode_node(&self.note)).map_err(unwritten)?;
         if let Some(mut page) = page {
             let begun = page.begin(life.life(), ends);
@@ -279,19 +285,7 @@ impl DataDirectory {
             }
         };
         let shards = shards.unwrap_or_else(default_shards);
-        Ok((
-            NodeNote {
-                format: FORMAT,
-                shards,
-                life: 0,
-                starts: 0,
-                directory: [0, 0],
-                ended: Vec::new(),
-                used_by: [0, 0],
-                restored: false,
-            },
-            state,
-        ))
+        Ok((NodeNote { format: FORMAT, shards, ..NodeNote::default() }, state))
     }
 
     /// The directory.

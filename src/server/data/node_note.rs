@@ -3,6 +3,7 @@
 //! Invariant: a later release reads what an earlier one wrote. Not here: the directory around it (`data_directory`).
 
 use std::io;
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,7 @@ pub(in crate::server) const CONTROL: &str = "control";
 pub(in crate::server) const FORMAT: u16 = 3;
 
 /// The directory's description of itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::server) struct NodeNote {
     /// The directory's format.
     pub(in crate::server) format: u16,
@@ -36,9 +37,26 @@ pub(in crate::server) struct NodeNote {
     /// The node ID under which the last process began; zeros in those made by earlier releases.
     #[serde(default)]
     pub(in crate::server) used_by: [u64; 2],
+    /// The address that the last process advertised; `None` in directories of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::server) addr: Option<SocketAddr>,
+    /// The last batch of each log when the node last started or stopped. A copy whose logs end before is incomplete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::server) reached: Vec<u64>,
+    /// Whether the directory is a backup, which is complete only with its manifest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::server) backup: bool,
+    /// Whether a log was replaced by its salvaged part, and no process has acted on that yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::server) salvaged: bool,
     /// Whether the directory was restored from a backup, and no process has acted on that yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::server) restored: bool,
+}
+
+/// A node ID as [`NodeNote::used_by`] has it.
+pub(in crate::server) fn halves(id: u128) -> [u64; 2] {
+    [(id >> 64) as u64, id as u64]
 }
 
 pub(in crate::server) fn encode_node(note: &NodeNote) -> Vec<u8> {
@@ -71,12 +89,10 @@ mod tests {
         let note = |restored| NodeNote {
             format: FORMAT,
             shards: 1,
-            life: 0,
             starts: 3,
             directory: [1, 2],
-            ended: Vec::new(),
-            used_by: [0, 0],
             restored,
+            ..NodeNote::default()
         };
         let (with, without) = (encode_node(&note(true)), encode_node(&note(false)));
         assert!(with.ends_with(b"\xa8restored\xc3"));

@@ -29,9 +29,24 @@ pub struct Checked {
     pub damage: Vec<Damage>,
 }
 
+/// What a check found, with the state of the logs.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Examined {
+    /// The keys and the damage.
+    pub checked: Checked,
+    /// Whether a log says that its node had lost synced data, and had not caught up yet.
+    pub recovering: bool,
+}
+
 /// Checks a directory with these notes and this number of shards.
 pub fn check(dir: &Path, notes: &[&str], shards: u16) -> Result<Checked, BackupError> {
-    let mut checked = Checked::default();
+    examine(dir, notes, shards).map(|examined| examined.checked)
+}
+
+/// Like [`check`], and also tells the state of the logs.
+pub fn examine(dir: &Path, notes: &[&str], shards: u16) -> Result<Examined, BackupError> {
+    let (mut checked, mut recovering) = (Checked::default(), false);
     match Manifest::load(dir) {
         Ok(manifest) => checked.manifest = manifest,
         Err(why) if why.kind() == ErrorKind::InvalidData => {
@@ -49,10 +64,10 @@ pub fn check(dir: &Path, notes: &[&str], shards: u16) -> Result<Checked, BackupE
             let path = format!("{name}/{note}");
             check_note(dir, &path, &mut checked.damage, &mut sums, false)?;
         }
-        check_shard(dir, shard, &mut checked, &mut sums)?;
+        recovering |= check_shard(dir, shard, &mut checked, &mut sums)?;
     }
     compare(&mut checked, &sums);
-    Ok(checked)
+    Ok(Examined { checked, recovering })
 }
 
 /// Checks one note's own checksum.
@@ -80,12 +95,13 @@ fn check_note(
     Ok(())
 }
 
+/// Checks the log of a shard. Returns whether it was catching up after a loss of synced data.
 fn check_shard(
     dir: &Path,
     shard: u16,
     checked: &mut Checked,
     sums: &mut BTreeMap<String, Sum>,
-) -> Result<(), BackupError> {
+) -> Result<bool, BackupError> {
     let name = format!("shard-{shard}");
     let path = dir.join(&name);
     let logs = checked.manifest.as_ref().map_or(&[][..], |manifest| &manifest.logs);
@@ -94,7 +110,7 @@ fn check_shard(
         Ok(log) => log,
         Err(StoreError::Io(why)) if is_missing(&path, &why) => {
             checked.damage.push(Damage::new(name, 0, "the directory is missing"));
-            return Ok(());
+            return Ok(false);
         }
         // Neither copy of the checkpoint can be read.
         Err(StoreError::Damaged { file, offset, why }) => {
@@ -102,17 +118,17 @@ fn check_shard(
             if !checked.damage.iter().any(|known| known.file == file) {
                 checked.damage.push(Damage::new(file, offset as usize, why));
             }
-            return Ok(());
+            return Ok(false);
         }
         Err(why) => return Err(BackupError::Log { dir: path, why }),
     };
-    let CheckedLog { end, keys, damage, sums: of_log } = log;
+    let CheckedLog { end, keys, damage, recovering, sums: of_log } = log;
     checked.logs.push(end);
     checked.keys += keys;
     let below = |file: String| format!("{name}/{file}");
     checked.damage.extend(damage.into_iter().map(|it| Damage { file: below(it.file), ..it }));
     sums.extend(of_log.into_iter().map(|(file, sum)| (below(file), sum)));
-    Ok(())
+    Ok(recovering)
 }
 
 fn is_missing(path: &Path, why: &io::Error) -> bool {

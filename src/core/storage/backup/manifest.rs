@@ -26,8 +26,8 @@ use std::str::FromStr;
 
 use crate::storage::{Batch, LogEnd};
 
-/// Its file in the backup.
-pub(in crate::storage) const MANIFEST: &str = "backup.manifest";
+/// The name of the manifest's file in a backup.
+pub const MANIFEST: &str = "backup.manifest";
 const FORMAT: u16 = 1;
 
 /// The origin of a backup.

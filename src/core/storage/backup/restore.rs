@@ -25,10 +25,21 @@ pub fn restore(
     data: &Path,
     last: (&str, &[u8]),
 ) -> Result<u64, BackupError> {
+    restore_with(backup, manifest, data, &[last])
+}
+
+/// Like [`restore`], but replaces several notes, each given by its name and its new document. They are written in
+/// this order, so the node's note must be the last.
+pub fn restore_with(
+    backup: &Path,
+    manifest: &Manifest,
+    data: &Path,
+    notes: &[(&str, &[u8])],
+) -> Result<u64, BackupError> {
     require_empty(data)?;
     let existed = data.exists();
     let held = Directory::open(data)?;
-    let restored = copy(backup, manifest, data, last);
+    let restored = copy(backup, manifest, data, notes);
     if restored.is_err() {
         let removed = remove(manifest, data, existed);
         removed.unwrap_or_else(|why| {
@@ -43,7 +54,7 @@ fn copy(
     backup: &Path,
     manifest: &Manifest,
     data: &Path,
-    (last, document): (&str, &[u8]),
+    notes: &[(&str, &[u8])],
 ) -> Result<u64, BackupError> {
     let mut written = 0;
     for shard in 0..manifest.logs.len() {
@@ -51,10 +62,10 @@ fn copy(
         private::make_directory(&dir).map_err(failed(&dir))?;
         sync(data)?;
     }
-    let last = note_file(last);
+    let is_replaced = |file: &str| notes.iter().any(|(name, _)| note_file(name) == file);
     // Those of the shards come first.
     let mut files: Vec<(&String, &Sum)> =
-        manifest.files.iter().filter(|(file, _)| **file != last).collect();
+        manifest.files.iter().filter(|(file, _)| !is_replaced(file)).collect();
     files.sort_by_key(|(file, _)| !file.contains('/'));
     for (file, sum) in files {
         let bytes = fs::read(backup.join(file)).map_err(failed(&backup.join(file)))?;
@@ -71,11 +82,14 @@ fn copy(
     }
     keep_owner(backup, data).map_err(failed(data))?;
     sync(data)?;
-    let (path, bytes) = (data.join(&last), Notes::seal(document));
-    write(&path, &bytes)?;
-    keep_owner(backup, &path).map_err(failed(&path))?;
-    sync(data)?;
-    Ok(written + bytes.len() as u64)
+    for (name, document) in notes {
+        let (path, bytes) = (data.join(note_file(name)), Notes::seal(document));
+        write(&path, &bytes)?;
+        keep_owner(backup, &path).map_err(failed(&path))?;
+        sync(data)?;
+        written += bytes.len() as u64;
+    }
+    Ok(written)
 }
 
 /// Makes a file, and syncs it. Zeros are written, too, so that the node has the space.

@@ -28,6 +28,8 @@ pub struct CheckedLog {
     pub keys: u64,
     /// All that is damaged. The files are relative to the log's directory.
     pub damage: Vec<Damage>,
+    /// Whether the node had lost synced data, and had not caught up yet.
+    pub(in crate::storage) recovering: bool,
     /// The length and CRC-32C of each segment.
     pub(in crate::storage) sums: BTreeMap<FileName, Sum>,
 }
@@ -40,6 +42,7 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
                 let places = places(&store);
                 let (mut checked, broken) = read(store.disk_mut(), &places, least)?;
                 checked.keys = store.key_count();
+                checked.recovering = store.recovering();
                 name_keys(&store, broken, &mut checked.damage);
                 return Ok(checked);
             }
@@ -121,7 +124,7 @@ pub(in crate::storage) fn read(
         }));
     }
     let (end, damage) = scan.finish();
-    Ok((CheckedLog { end: end.last, keys: 0, damage, sums }, broken))
+    Ok((CheckedLog { end: end.last, keys: 0, damage, recovering: false, sums }, broken))
 }
 
 /// Adds the broken values, with their keys.

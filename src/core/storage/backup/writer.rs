@@ -1,7 +1,8 @@
 //! Writes a backup of a data directory.
 //!
 //! Invariant: a backup has its name only when all of it is complete and durable. Until then it is beside that name, as
-//! `NAME.unfinished`, and has no manifest. Not here: what the notes say (`server`), and copying a log (`log_copy`).
+//! `NAME.unfinished`, and has no manifest. If the user may not write beside that name, the backup is made in
+//! `NAME/backup.unfinished`, and its files are moved up with the manifest last. Not here: what the notes say (`server`), and copying a log (`log_copy`).
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -21,6 +22,8 @@ use crate::storage::{Notes, StoreError};
 const LOCK: &str = "lock";
 /// The suffix of a backup that is not complete.
 const UNFINISHED: &str = ".unfinished";
+/// The directory of an incomplete backup inside its target.
+const INSIDE: &str = "backup.unfinished";
 
 /// Why a backup was not made, checked or put back.
 #[derive(Debug, Error)]
@@ -111,18 +114,23 @@ impl BackupWriter {
     /// Begins a backup that will have this name.
     pub fn begin(dir: &Path, origin: Origin) -> Result<Self, BackupError> {
         let dir = std::path::absolute(dir).map_err(failed(dir))?;
-        require_empty(&dir)?;
+        require_empty_except(&dir, INSIDE)?;
         let Some(name) = dir.file_name().filter(|_| !is_mounted(&dir)) else {
             return Err(BackupError::Mounted(dir));
         };
         let mut name = name.to_owned();
         name.push(UNFINISHED);
-        let unfinished = dir.with_file_name(name);
-        // One without a lock is another program's.
-        if !unfinished.join(LOCK).exists() {
-            require_empty(&unfinished)?;
-        }
-        let held = Some(Directory::open(&unfinished)?);
+        let inside = dir.join(INSIDE);
+        // A rename would fail on a symbolic link, and on a directory with the remains of a crash.
+        let held = if dir.is_dir() && (dir.is_symlink() || inside.exists()) {
+            hold(&inside)?
+        } else {
+            match hold(&dir.with_file_name(name)) {
+                Err(why) if is_forbidden(&why) && dir.is_dir() => hold(&inside)?,
+                held => held?,
+            }
+        };
+        let (unfinished, held) = (held.path.clone(), Some(held));
         let manifest = Manifest { origin, ..Manifest::default() };
         let (source, linked, copied) = (None, 0, 0);
         let writer = BackupWriter { dir, unfinished, held, source, manifest, linked, copied };
@@ -183,12 +191,48 @@ impl BackupWriter {
             keep_owner(source, &self.unfinished).map_err(failed(&self.unfinished))?;
         }
         sync(&self.unfinished)?;
-        fs::rename(&self.unfinished, &self.dir).map_err(failed(&self.dir))?;
-        self.held = None;
-        sync(self.dir.parent().unwrap_or(Path::new("/")))?;
+        if self.unfinished.starts_with(&self.dir) {
+            self.move_up()?;
+            self.held = None;
+        } else {
+            fs::rename(&self.unfinished, &self.dir).map_err(failed(&self.dir))?;
+            self.held = None;
+            sync(self.dir.parent().unwrap_or(Path::new("/")))?;
+        }
         let (dir, manifest) = (self.dir.clone(), std::mem::take(&mut self.manifest));
         Ok(BackedUp { dir, manifest, linked: self.linked, copied: self.copied })
     }
+
+    /// Moves the files of a backup that was made inside its target to their final place.
+    fn move_up(&self) -> Result<(), BackupError> {
+        let paths = self.manifest.files.keys();
+        let files = paths.filter(|path| !path.contains('/')).cloned();
+        let shards = (0..self.manifest.logs.len()).map(|shard| format!("shard-{shard}"));
+        let move_up = |name: &str| {
+            fs::rename(self.unfinished.join(name), self.dir.join(name)).map_err(failed(&self.dir))
+        };
+        shards.chain(files).try_for_each(|name| move_up(&name))?;
+        // The manifest says that the backup is complete, so all else must be durable before it.
+        sync(&self.dir)?;
+        move_up(MANIFEST)?;
+        fs::remove_dir(&self.unfinished).map_err(failed(&self.unfinished))?;
+        sync(&self.dir)
+    }
+}
+
+/// Makes and locks the directory of an incomplete backup.
+fn hold(unfinished: &Path) -> Result<Directory, BackupError> {
+    // One without a lock is another program's.
+    if !unfinished.join(LOCK).exists() {
+        require_empty(unfinished)?;
+    }
+    Ok(Directory::open(unfinished)?)
+}
+
+/// Whether a directory could not be made because this user may not write to its parent.
+fn is_forbidden(error: &BackupError) -> bool {
+    let BackupError::Directory(DirectoryError::Io { why, .. }) = error else { return false };
+    matches!(why.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
 }
 
 impl Drop for BackupWriter {
@@ -203,12 +247,18 @@ impl Drop for BackupWriter {
 
 /// Refuses a directory that has anything in it but what a new file system has.
 pub fn require_empty(dir: &Path) -> Result<(), BackupError> {
+    require_empty_except(dir, "")
+}
+
+/// Like [`require_empty`], but also accepts an entry with the name `allowed`.
+fn require_empty_except(dir: &Path, allowed: &str) -> Result<(), BackupError> {
     let entries = match fs::read_dir(dir) {
         Err(why) if why.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(failed(dir))?,
     };
     for entry in entries {
-        if entry.map_err(failed(dir))?.file_name() != "lost+found" {
+        let name = entry.map_err(failed(dir))?.file_name();
+        if name != "lost+found" && name != allowed {
             return Err(match Directory::is_in_use(dir) {
                 true => BackupError::InUse(dir.to_owned()),
                 false => BackupError::NotEmpty(dir.to_owned()),

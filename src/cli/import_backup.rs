@@ -1,0 +1,87 @@
+//! `import` of a backup: its keys take the same way into a cluster as the lines of an export.
+//!
+//! ```text
+//! backup ─▶ a line of JSON for each key ─▶ pipe ─▶ `lines::import`
+//! ```
+//!
+//! So siblings stay siblings, TTLs go on, expired values are left out, and a second import doubles nothing.
+//!
+//! Invariant: the backup is checked before anything is sent, and is not changed.
+
+use std::collections::BTreeSet;
+use std::io::{BufWriter, PipeWriter, Write};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use super::args::{Common, ImportArgs};
+use super::backup::{Doing, failed, unusable};
+use super::exit::Exit;
+use super::lines::{self, LineSource};
+use super::screen::Screen;
+use super::show;
+use super::trouble::Trouble;
+use crate::causality::{Dot, Entry, Value};
+use crate::client::Got;
+use crate::rt;
+use crate::server::verify_backup;
+use crate::storage::{BackupError, read_entries};
+use crate::wire::{GetReply, Source};
+
+/// Writes every value of a backup to a cluster.
+pub(super) async fn import_backup(
+    common: &Common,
+    args: &ImportArgs,
+    screen: &mut Screen,
+) -> Result<Exit, Trouble> {
+    let backup = args.source.clone();
+    let verified = rt::blocking(move || verify_backup(&backup)).await;
+    let (checked, coverage) = verified.map_err(|why| failed(&why, Doing::Import))?;
+    let Some(coverage) = coverage else {
+        return Err(unusable(&checked, &args.source, Doing::Import, screen));
+    };
+    for line in show::coverage_text(coverage.share, coverage.catching_up).lines() {
+        screen.note(line);
+    }
+    let no_pipe = |error| Trouble::io("no pipe for the keys", &error, "nothing was imported");
+    let (text, pipe) = std::io::pipe().map_err(no_pipe)?;
+    let (backup, shards) = (args.source.clone(), checked.logs.len());
+    let reader = rt::spawn(rt::blocking(move || write_lines(&backup, shards, pipe)));
+    let exit = lines::import(common, args, LineSource::Listed(Box::new(text)), screen).await?;
+    if exit != Exit::Interrupted {
+        reader.await.map_err(|why| {
+            let mut trouble = failed(&why, Doing::Import);
+            trouble.state = "only the keys that are counted above were imported".to_owned();
+            trouble
+        })?;
+    }
+    Ok(exit)
+}
+
+/// Writes a line for each key that has a value, until the other end of the pipe is closed. Blocks.
+fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), BackupError> {
+    let mut pipe = BufWriter::new(pipe);
+    read_entries(backup, shards, |key, entry| {
+        let values = values_to_import(&entry);
+        if values.is_empty() {
+            return ControlFlow::Continue(());
+        }
+        // Contexts are valid only in the cluster that made them, and an import ignores them.
+        let (context, source) = (bytes::Bytes::new(), Source::Owners);
+        let got =
+            Got::from(GetReply { values, omitted: 0, context, answered: 1, needed: 1, source });
+        match pipe.write_all(show::get_json(&key, &got).as_bytes()) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    })
+}
+
+/// The values of a stored entry as a read would show them, and also the expired ones, which the import counts.
+fn values_to_import(entry: &Entry<Value>) -> Vec<(Dot, Value)> {
+    // A write that was retried may be stored under two dots, and is still one value.
+    let mut operations = BTreeSet::new();
+    let mut values = entry.values().to_vec();
+    values
+        .retain(|(_, value)| value.meta.operation == 0 || operations.insert(value.meta.operation));
+    values
+}

@@ -1,0 +1,84 @@
+//! Turns the control state of a backup into that of a separate cluster of one.
+//!
+//! Invariant: the new cluster shares no cluster ID, node ID, member number or key for contexts with the old one, and
+//! knows none of its addresses. So neither takes the other's nodes for its own. Not here: the files (`server`).
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use rand::{Rng, RngExt};
+
+use super::register::highest;
+use super::state::{ControlConfig, ControlState};
+use crate::ring::{ClusterId, Epoch, Member, MemberNumber, Ring, SLOTS, Settings, found};
+
+/// The address of a detached node until its first start.
+const NOT_STARTED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+impl ControlState {
+    /// The state of a new node that has this node's data, and is the only member of a new cluster.
+    pub fn detached(&self, random: &mut impl Rng) -> ControlState {
+        let mut state = ControlState::new(random);
+        let old = self.newest_ring();
+        // The data names the actors of the old members, so their numbers are not given out again.
+        let number = old.map_or(0, highest).saturating_add(1);
+        let member = Member {
+            number: MemberNumber(number),
+            id: state.id,
+            name: "detached".to_owned(),
+            addr: NOT_STARTED,
+            zone: String::new(),
+            weight: 1,
+            since: Epoch(1),
+            leaving: false,
+        };
+        let settings = old.map_or_else(Settings::default, |old| old.settings.clone());
+        let settings = Settings { manual: false, ..settings };
+        let mut ring = found(ClusterId(random.random()), state.share, vec![member], settings);
+        if let Some(old) = old {
+            // The logs refer to retired actors by their place in this list, and may use this protocol's features.
+            (ring.dead, ring.protocol) = (old.dead.clone(), old.protocol);
+        }
+        state.ring = Some(ring);
+        state
+    }
+
+    /// Whether this state comes from [`ControlState::detached`], and no node has started on it yet.
+    pub fn is_freshly_detached(&self) -> bool {
+        let members = self.ring.as_ref().map_or(&[][..], |ring| &ring.members);
+        self.boot == 0 && matches!(members, [only] if only.addr == NOT_STARTED)
+    }
+
+    /// Gives a freshly detached node the name, address and zone of its first start. The ring may be changed in place,
+    /// because no node has seen it yet.
+    pub fn name_detached(&mut self, config: &ControlConfig) {
+        for member in self.ring.iter_mut().flat_map(|ring| &mut ring.members) {
+            member.name.clone_from(&config.name);
+            member.zone.clone_from(&config.zone);
+            member.addr = config.advertise;
+        }
+    }
+
+    /// The share of its cluster's slots of which this node is a full replica, from 0 to 1.
+    pub fn share_of_slots(&self) -> f64 {
+        let Some(ring) = self.newest_ring() else { return 0.0 };
+        let own = self.own_numbers(ring);
+        let held = ring.partitions.iter().enumerate().filter(|(_, partition)| {
+            let copying = partition.settling().map(|(incoming, _)| incoming);
+            partition.row.iter().any(|replica| own.contains(replica) && copying != Some(*replica))
+        });
+        let slots: usize = held.map(|(index, _)| ring.slots_of(index).count()).sum();
+        slots as f64 / f64::from(SLOTS)
+    }
+
+    /// The ring in force, or the newest that this node remembers from an earlier ID.
+    pub(super) fn newest_ring(&self) -> Option<&Ring> {
+        self.ring.as_ref().or_else(|| self.former.as_ref()?.newest())
+    }
+
+    /// The members of a ring that this node is or was.
+    pub(super) fn own_numbers(&self, ring: &Ring) -> Vec<MemberNumber> {
+        let earlier = self.former.iter().flat_map(|former| &former.ids);
+        let members = earlier.chain([&self.id]).filter_map(|id| ring.member_by_id(*id));
+        members.map(|member| member.number).collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads the keys of a backup with their values, without a node.
+//!
+//! Invariant: nothing is changed or locked, so the backup may be on a read-only disk. Not here: whether the backup is
+//! complete (`check`).
+
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use super::snapshot::{Snapshot, with_snapshot};
+use super::writer::BackupError;
+use crate::causality::{Entry, Value};
+use crate::key::Key;
+use crate::storage::{Options, Place, ReadResult, Store, StoreError};
+
+/// Calls `visit` for each key of a backup with this number of shards, always in the same order, until it breaks.
+/// Hints are left out: they are writes for other members, of which nothing says whether they are still the newest.
+pub fn read_entries(
+    backup: &Path,
+    shards: usize,
+    mut visit: impl FnMut(Key, Entry<Value>) -> ControlFlow<()>,
+) -> Result<(), BackupError> {
+    for dir in (0..shards).map(|shard| backup.join(format!("shard-{shard}"))) {
+        let read = with_snapshot(&dir, |snapshot| read_log(snapshot, &mut visit));
+        if read.map_err(|why| BackupError::Log { dir, why })?.is_break() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn read_log(
+    snapshot: &mut Snapshot,
+    visit: &mut impl FnMut(Key, Entry<Value>) -> ControlFlow<()>,
+) -> Result<ControlFlow<()>, StoreError> {
+    let (mut store, _) = Store::open(snapshot, Options::default())?;
+    for slot in store.occupied().collect::<Vec<_>>() {
+        for ((_, key), entry) in store.walk(slot, None).collect::<Vec<_>>() {
+            if visit(key, load(&mut store, &entry)?).is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+    }
+    Ok(ControlFlow::Continue(()))
+}
+
+/// An entry with its values in place of their positions in the log.
+fn load(
+    store: &mut Store<&mut Snapshot>,
+    entry: &Entry<Place>,
+) -> Result<Entry<Value>, StoreError> {
+    let mut values = Vec::with_capacity(entry.values().len());
+    for (dot, place) in entry.values() {
+        let ReadResult::Now(value) = store.read(*place)? else {
+            return Err(io::Error::other("a read of a backup was deferred").into());
+        };
+        values.push((*dot, value));
+    }
+    Ok(Entry::from_parts(values, entry.residual().clone()))
+}
