@@ -1,5 +1,7 @@
 //! The Redis front of real nodes, as programs for Redis meet it.
 
+mod pipelines;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -46,8 +48,19 @@ impl Reply {
     }
 }
 
+/// A command as clients send it.
+pub fn encoded(command: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", command.len()).into_bytes();
+    for argument in command.iter().map(AsRef::as_ref) {
+        bytes.extend(format!("${}\r\n", argument.len()).into_bytes());
+        bytes.extend_from_slice(argument);
+        bytes.extend_from_slice(b"\r\n");
+    }
+    bytes
+}
+
 /// A client that can send several commands before it reads the replies.
-pub struct Redis(BufReader<TcpStream>);
+pub struct Redis(pub BufReader<TcpStream>);
 
 impl Redis {
     pub fn to(addr: SocketAddr) -> Self {
@@ -57,15 +70,10 @@ impl Redis {
     }
 
     pub fn send(&mut self, command: &[&[u8]]) {
-        let mut bytes = format!("*{}\r\n", command.len()).into_bytes();
-        for argument in command {
-            bytes.extend(format!("${}\r\n", argument.len()).into_bytes());
-            bytes.extend([argument, &b"\r\n"[..]].concat());
-        }
-        self.send_raw(&bytes);
+        self.send_raw(&encoded(command));
     }
 
-    fn send_raw(&mut self, bytes: &[u8]) {
+    pub fn send_raw(&mut self, bytes: &[u8]) {
         self.0.get_mut().write_all(bytes).unwrap();
     }
 
@@ -99,7 +107,7 @@ impl Redis {
         self.reply()
     }
 
-    fn is_closed(&mut self) -> bool {
+    pub fn is_closed(&mut self) -> bool {
         matches!(self.0.read(&mut [0]), Ok(0) | Err(_))
     }
 }
@@ -170,11 +178,11 @@ fn commands_do_what_they_do_in_redis() {
         ("SET a 1 EX", "ERR syntax error"),
         ("SET a 1 EX 0", "ERR invalid expire time"),
         ("SET a 1 NX", "ERR SET with a condition is not supported"),
-        ("SELECT 1", "ERR there is only database 0"),
+        ("SELECT 1", "ERR DB index is out of range"),
         ("INCR a", "ERR INCR is not supported"),
         ("HSET a b c", "ERR HSET is not supported"),
         ("HELLO 4", "NOPROTO"),
-        ("AUTH secret", "ERR AUTH was called"),
+        ("AUTH secret", "ERR AUTH <password> called without any password"),
         ("FLUSHALL", "ERR FLUSHALL is not supported"),
         ("MULTI", "ERR MULTI is not supported"),
     ] {
@@ -470,4 +478,5 @@ fn a_refused_group_of_commands_changes_nothing() {
     assert!(replies[0].text().contains("pipeline(transaction=False)"), "{replies:?}");
     assert!(replies[1].text().starts_with("ERR") && replies[2].text().starts_with("EXECABORT"));
     assert_eq!(replies[3], Reply::Null);
+    assert_eq!(redis.ask("EXEC").text(), "ERR EXEC without MULTI");
 }

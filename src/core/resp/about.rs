@@ -2,7 +2,9 @@
 
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
-use super::step::{Begun, Options, Settings, Step, number, refusal, syntax, text};
+use super::step::{
+    Begun, Settings, Step, number, refusal, syntax, unknown_subcommand, wrong_arity,
+};
 use crate::wire::{Answer, Message, Question, Status};
 
 /// The release of Redis whose commands programs may expect. Some clients choose their commands by it.
@@ -13,6 +15,9 @@ const CLIENT_NAME_BYTES: usize = 128;
 
 /// `PING [message]`
 pub fn ping(_: &mut Settings, arguments: &Arguments) -> Begun {
+    if arguments.len() > 2 {
+        return Err(wrong_arity("ping"));
+    }
     let said = arguments.get(1).cloned().map(Reply::Bulk);
     Ok(Step::Done(said.unwrap_or(Reply::Simple("PONG"))))
 }
@@ -38,31 +43,52 @@ pub fn reset(settings: &mut Settings, _: &Arguments) -> Begun {
 pub fn select(_: &mut Settings, arguments: &Arguments) -> Begun {
     match number(&arguments[1])? {
         0 => Ok(Step::Done(Reply::OK)),
-        _ => Err(Reply::error("there is only database 0; buckets separate keys: see RD.BUCKET")),
+        _ => Err(Reply::error("DB index is out of range")),
     }
 }
 
 /// `HELLO [version [AUTH name password] [SETNAME name]]`
 pub fn hello(settings: &mut Settings, arguments: &Arguments) -> Begun {
-    let version = match arguments.get(1).map(|version| &version[..]) {
+    let version = match arguments.get(1).map(|version| number(version)) {
         None => settings.version,
-        Some(b"2") => Version::Two,
-        Some(b"3") => Version::Three,
-        Some(_) => return Err(Reply::Error("NOPROTO unsupported protocol version".to_owned())),
-    };
-    let mut options = Options::from(arguments, 2);
-    while let Some(option) = options.next() {
-        match option.as_str() {
-            "AUTH" => {
-                options.value()?;
-                options.value()?;
-                settings.login.result()?;
-            }
-            "SETNAME" => set_name(settings, options.value()?)?,
-            _ => return Err(syntax()),
+        Some(Ok(2)) => Version::Two,
+        Some(Ok(3)) => Version::Three,
+        Some(Ok(_)) => return Err(Reply::Error("NOPROTO unsupported protocol version".to_owned())),
+        Some(Err(_)) => {
+            return Err(Reply::error("Protocol version is not an integer or out of range"));
         }
+    };
+    let (mut rest, mut user, mut name) = (arguments.get(2..).unwrap_or_default(), None, None);
+    while let Some(option) = rest.first() {
+        rest = match (option.to_ascii_uppercase().as_slice(), rest) {
+            (b"AUTH", [_, given, _, rest @ ..]) => {
+                user = Some(&given[..]);
+                rest
+            }
+            (b"SETNAME", [_, given, rest @ ..]) => {
+                name = Some(client_name(given)?);
+                rest
+            }
+            _ => {
+                let option = String::from_utf8_lossy(option);
+                return Err(Reply::error(format!("Syntax error in HELLO option '{option}'")));
+            }
+        };
     }
-    settings.login.check("")?;
+    if user.is_some() {
+        settings.login.result(user)?;
+    }
+    if !settings.login.is_in() {
+        return Err(Reply::Error(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
+             HELLO AUTH <user> <pass> option can be used to authenticate the client and select the \
+             RESP protocol version at the same time"
+                .to_owned(),
+        ));
+    }
+    if let Some(name) = name {
+        settings.name = name;
+    }
     settings.version = version;
     let proto = if version == Version::Three { 3 } else { 2 };
     Ok(Step::Done(Reply::map([
@@ -81,40 +107,45 @@ pub fn auth(settings: &mut Settings, arguments: &Arguments) -> Begun {
     if arguments.len() > 3 {
         return Err(syntax());
     }
-    settings.login.result().map(|()| Step::Done(Reply::OK))
+    let user = (arguments.len() == 3).then(|| &arguments[1][..]);
+    settings.login.result(user).map(|()| Step::Done(Reply::OK))
 }
 
-fn set_name(settings: &mut Settings, name: &[u8]) -> Result<(), Reply> {
-    let name = text(name)?;
-    // As in Redis. A zero byte would even begin a lifetime.
-    if name.len() > CLIENT_NAME_BYTES || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+fn client_name(name: &[u8]) -> Result<String, Reply> {
+    // As in Redis. A zero byte would even begin a TTL.
+    if !name.iter().all(u8::is_ascii_graphic) {
         return Err(Reply::error(
-            "a client's name has at most 128 bytes: letters, digits and signs, without spaces",
+            "Client names cannot contain spaces, newlines or special characters.",
         ));
     }
-    settings.name = name.to_owned();
-    Ok(())
+    if name.len() > CLIENT_NAME_BYTES {
+        return Err(Reply::error(format!("a client's name has at most {CLIENT_NAME_BYTES} bytes")));
+    }
+    Ok(String::from_utf8_lossy(name).into_owned())
 }
 
 /// `CLIENT subcommand`
 pub fn client(settings: &mut Settings, arguments: &Arguments) -> Begun {
-    let what = text(&arguments[1])?.to_ascii_uppercase();
-    let reply = match (what.as_str(), arguments.len()) {
-        ("ID", 2) => Reply::Number(settings.id as i64),
-        ("GETNAME", 2) if settings.name.is_empty() => Reply::Null,
-        ("GETNAME", 2) => Reply::text(settings.name.clone()),
-        ("SETNAME", 3) => {
-            set_name(settings, &arguments[2])?;
+    let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
+    let reply = match (what.as_str(), &arguments[2..]) {
+        ("ID", []) => Reply::Number(settings.id as i64),
+        ("GETNAME", []) if settings.name.is_empty() => Reply::Null,
+        ("GETNAME", []) => Reply::text(settings.name.clone()),
+        ("SETNAME", [name]) => {
+            settings.name = client_name(name)?;
             Reply::OK
         }
         // Told by every client after it has connected; the name above is kept with values instead.
-        ("SETINFO", 4) | ("NO-EVICT" | "NO-TOUCH", 3) => Reply::OK,
-        ("INFO", 2) => Reply::text(format!("id={} name={} db=0\n", settings.id, settings.name)),
-        _ => {
-            return Err(Reply::error(format!(
-                "unknown subcommand or wrong number of arguments for 'CLIENT {what}'"
-            )));
+        ("SETINFO", [_, _]) => Reply::OK,
+        ("NO-EVICT" | "NO-TOUCH", [switch]) => match switch.to_ascii_uppercase().as_slice() {
+            b"ON" | b"OFF" => Reply::OK,
+            _ => return Err(syntax()),
+        },
+        ("INFO", []) => Reply::text(format!("id={} name={} db=0\n", settings.id, settings.name)),
+        ("ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO", _) => {
+            return Err(wrong_arity(&format!("client|{what}")));
         }
+        _ => return Err(unknown_subcommand(arguments)),
     };
     Ok(Step::Done(reply))
 }
@@ -134,10 +165,15 @@ const CONFIG: [(&str, &str); 9] = [
 
 /// `CONFIG GET pattern [pattern ...]`
 pub fn config(_: &mut Settings, arguments: &Arguments) -> Begun {
-    if !arguments[1].eq_ignore_ascii_case(b"GET") || arguments.len() < 3 {
-        return Err(Reply::error(
-            "settings are changed where the node is started: see `ringdove start --help`",
-        ));
+    match arguments[1].to_ascii_uppercase().as_slice() {
+        b"GET" if arguments.len() < 3 => return Err(wrong_arity("config|get")),
+        b"GET" => {}
+        b"SET" | b"REWRITE" | b"RESETSTAT" => {
+            return Err(Reply::error(
+                "settings are changed where the node is started: see `ringdove start --help`",
+            ));
+        }
+        _ => return Err(unknown_subcommand(arguments)),
     }
     let wanted = |name: &str| {
         arguments[2..]

@@ -4,11 +4,12 @@
 //! reply tells what was there before read first, and then replace exactly what they have read.
 
 use bytes::Bytes;
+use foldhash::HashSet;
 
 use super::expiry::with_expiry;
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Options, Settings, Step, newest, read, value, written};
+use super::step::{Begun, Options, Settings, Step, newest, read, value, written, wrong_arity};
 use super::times::{Expiry, ExpiryOption, Unit};
 use crate::key::Key;
 use crate::wire::{Basis, GetReply, Message};
@@ -54,7 +55,7 @@ pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> Begun {
 /// `EXISTS key [key ...]`; a key that is named twice counts twice.
 pub fn exists(settings: &mut Settings, arguments: &Arguments) -> Begun {
     let gets = gets(settings, &arguments[1..])?;
-    Ok(Step::AskAll(
+    Ok(Step::Inspect(
         gets,
         Box::new(|answers, _| {
             let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
@@ -118,6 +119,19 @@ pub fn set_reads(arguments: &[Bytes]) -> bool {
     })
 }
 
+/// Whether a command has the reply of an earlier one, and leaves no trace of it: both are plain
+/// writes that differ at most in their value.
+pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
+    let is = |name: &str| later[0].eq_ignore_ascii_case(name.as_bytes());
+    let value = match () {
+        () if is("SET") && !set_reads(later) => 2,
+        () if is("SETEX") || is("PSETEX") => 3,
+        () => return false,
+    };
+    let mut pairs = later.iter().zip(earlier).enumerate();
+    later.len() == earlier.len() && pairs.all(|(at, (one, other))| at == value || one == other)
+}
+
 /// The reply to a write.
 pub fn ok(answer: Message) -> Begun {
     written(answer).map(|_| Step::Done(Reply::OK))
@@ -142,18 +156,20 @@ pub fn getset(settings: &mut Settings, arguments: &Arguments) -> Begun {
     set(settings, &as_set)
 }
 
-/// `MSET key value [key value ...]`. Each key is a write of its own: after an error, some may be written.
+/// `MSET key value [key value ...]`. Each key is a write of its own: after `UNKNOWN`, some may be written.
 pub fn mset(settings: &mut Settings, arguments: &Arguments) -> Begun {
     let pairs = arguments[1..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
-        return Err(Reply::error("wrong number of arguments for 'mset' command"));
+        return Err(wrong_arity("mset"));
     }
-    let keys: Vec<Key> =
-        pairs.clone().map(|pair| settings.key(&pair[0])).collect::<Result<_, _>>()?;
-    let puts = keys.into_iter().zip(pairs).map(|(key, pair)| {
-        Message::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite))
-    });
-    let puts = puts.collect();
+    // Writes of one key that are in flight together have no order, so only its last one is sent.
+    let mut seen = HashSet::default();
+    let mut puts = Vec::new();
+    for pair in pairs.rev().filter(|pair| seen.insert(&pair[0])) {
+        let key = settings.key(&pair[0])?;
+        puts.push(Message::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
+    }
+    puts.reverse();
     Ok(Step::AskAll(
         puts,
         Box::new(|answers, _| {
@@ -171,7 +187,7 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> Begun {
     names.dedup();
     let keys: Vec<Key> = names.iter().map(|key| settings.key(key)).collect::<Result<_, _>>()?;
     let gets = gets(settings, &names)?;
-    Ok(Step::AskAll(
+    Ok(Step::Inspect(
         gets,
         Box::new(move |answers, settings| {
             let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;

@@ -49,34 +49,37 @@ impl<'a> Change<'a> {
 }
 
 impl Login {
-    /// Refuses a command of a client that has yet to log in.
-    pub fn check(&self, command: &str) -> Result<(), Reply> {
-        let free = ["AUTH", "HELLO", "QUIT", "RESET"].contains(&command);
-        match self {
-            Login::Needed | Login::Refused(_) if !free => Err(needed()),
-            _ => Ok(()),
-        }
+    /// Whether the client may send all commands.
+    pub fn is_in(&self) -> bool {
+        matches!(self, Login::NotNeeded | Login::Done)
     }
 
-    /// The reply to a login.
-    pub fn result(&self) -> Result<(), Reply> {
-        match self {
-            Login::Done => Ok(()),
-            Login::Refused(why) => Err(Reply::Error(format!("WRONGPASS {why}"))),
-            Login::Needed => Err(needed()),
-            Login::NotNeeded => Err(Reply::error(
-                "AUTH was called, but this node has no password; leave it out of the client's settings",
+    /// Refuses a command of a client that has yet to log in.
+    pub fn check(&self, command: &str) -> Result<(), Reply> {
+        let is_free = || ["AUTH", "HELLO", "QUIT", "RESET"].contains(&command);
+        if self.is_in() || is_free() { Ok(()) } else { Err(needed()) }
+    }
+
+    /// The reply to a login, with or without the name of a user.
+    pub fn result(&self, user: Option<&[u8]>) -> Result<(), Reply> {
+        match (self, user) {
+            // Without a password, Redis lets its default user in with any.
+            (Login::Done, _) | (Login::NotNeeded, Some(b"default")) => Ok(()),
+            (Login::Refused(why), _) => Err(Reply::Error(format!("{WRONG} Cause: {why}"))),
+            (Login::Needed, _) => Err(needed()),
+            (Login::NotNeeded, Some(_)) => Err(Reply::Error(WRONG.to_owned())),
+            (Login::NotNeeded, None) => Err(Reply::error(
+                "AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
             )),
         }
     }
 }
 
+const WRONG: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+
 fn needed() -> Reply {
-    // Clients look for the first two words.
-    Reply::Error(
-        "NOAUTH Authentication required: use a token from `ringdove token new` as the password"
-            .to_owned(),
-    )
+    Reply::Error("NOAUTH Authentication required.".to_owned())
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The Redis protocol: commands in, requests to the cluster, replies out.
 //!
 //! ```text
-//!  bytes ─▶ parse ─▶ table ─▶ keys, expiry, own, about ─▶ step ─▶ session ─▶ reply ─▶ bytes
-//!                                       requests ◀─▶ answers ┘
+//!  bytes ─▶ parse ─▶ session, locks ─▶ table ─▶ keys, expiry, own, about ─▶ running ─▶ reply ─▶ bytes
+//!                                                        requests ◀─▶ answers ┘
 //! ```
 //!
 //! Programs written for Redis work unchanged as far as a leaderless store can promise what they rely on. A key with
@@ -19,11 +19,13 @@ mod glob;
 mod group;
 mod info;
 mod keys;
+mod locks;
 mod login;
 mod own;
 mod parse;
 mod refused;
 mod reply;
+mod running;
 mod scan;
 mod session;
 mod step;

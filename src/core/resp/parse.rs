@@ -82,11 +82,13 @@ impl Parser {
     }
 
     fn count(&mut self, bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
-        let Some((line, next)) = line(bytes, 1)? else { return Ok(None) };
+        let Some((line, next)) = line(bytes, 1, "mbulk count string")? else { return Ok(None) };
         // Redis takes an empty array, and one of a negative length, for no command.
-        let count = number(line).ok_or_else(|| wrong("the number of arguments"))?.max(0) as usize;
+        let count = number(line).ok_or_else(|| wrong("invalid multibulk length"))?.max(0) as usize;
         if count > ARGUMENTS_MAX {
-            return Err(ProtocolError(format!("a command has at most {ARGUMENTS_MAX} arguments")));
+            return Err(ProtocolError(format!(
+                "invalid multibulk length: a command has at most {ARGUMENTS_MAX} arguments"
+            )));
         }
         self.at = next;
         Ok(Some(count))
@@ -97,22 +99,25 @@ impl Parser {
         match bytes.get(self.at) {
             None => return Ok(Some(self.at + ARGUMENT_BYTES)),
             Some(b'$') => {}
-            Some(_) => return Err(wrong("an argument")),
+            Some(other) => {
+                return Err(ProtocolError(format!("expected '$', got '{}'", char::from(*other))));
+            }
         }
-        let Some((line, start)) = line(bytes, self.at + 1)? else {
+        let Some((line, start)) = line(bytes, self.at + 1, "bulk count string")? else {
             return Ok(Some(bytes.len() + 1));
         };
         let len = number(line).and_then(|len| usize::try_from(len).ok());
-        let len = len.ok_or_else(|| wrong("the length of an argument"))?;
+        let len = len.ok_or_else(|| wrong("invalid bulk length"))?;
         if len > VALUE_BYTES_MAX {
-            let words =
-                format!("an argument has {len} bytes; a value has at most {VALUE_BYTES_MAX}");
+            let words = format!(
+                "invalid bulk length: an argument has {len} bytes; a value has at most {VALUE_BYTES_MAX}"
+            );
             return Err(ProtocolError(words));
         }
         let end = start + len;
         let Some(after) = bytes.get(end..end + 2) else { return Ok(Some(end + 2)) };
         if after != b"\r\n" {
-            return Err(wrong("the end of an argument"));
+            return Err(wrong("an argument is longer than its bulk length"));
         }
         if end + 2 > COMMAND_BYTES_MAX {
             return Err(too_long());
@@ -127,7 +132,8 @@ impl Parser {
 /// a whole command with a few arguments. Nothing is checked: it serves to prepare for the command.
 pub(super) fn first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
     let length = |at: usize, mark: u8| {
-        let (digits, next) = line(bytes, at + 1).ok()?.filter(|_| bytes[at] == mark)?;
+        let (digits, next) =
+            line(bytes, at + 1, "count string").ok()?.filter(|_| bytes[at] == mark)?;
         Some((usize::try_from(number(digits)?).ok()?, next))
     };
     let (count, mut at) = length(0, b'*').filter(|(count, _)| *count <= ARGUMENTS_FEW)?;
@@ -142,15 +148,20 @@ pub(super) fn first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
 }
 
 fn wrong(what: &str) -> ProtocolError {
-    ProtocolError(format!("{what} is not as the protocol has it"))
+    ProtocolError(what.to_owned())
 }
 
 fn too_long() -> ProtocolError {
     ProtocolError(format!("a command has at most {COMMAND_BYTES_MAX} bytes"))
 }
 
-/// The line that begins at `from`, without its end, and where the next one begins.
-fn line(bytes: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, ProtocolError> {
+/// The line that begins at `from`, without its end, and where the next one begins. `what` is
+/// its name in an error.
+fn line<'a>(
+    bytes: &'a [u8],
+    from: usize,
+    what: &str,
+) -> Result<Option<(&'a [u8], usize)>, ProtocolError> {
     let rest = bytes.get(from..).unwrap_or_default();
     let within = &rest[..rest.len().min(LINE_BYTES_MAX)];
     match within.iter().position(|byte| *byte == b'\n') {
@@ -158,9 +169,7 @@ fn line(bytes: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, ProtocolErr
             let line = &within[..end];
             Ok(Some((line.strip_suffix(b"\r").unwrap_or(line), from + end + 1)))
         }
-        None if within.len() == LINE_BYTES_MAX => {
-            Err(ProtocolError(format!("a line has at most {LINE_BYTES_MAX} bytes")))
-        }
+        None if within.len() == LINE_BYTES_MAX => Err(ProtocolError(format!("too big {what}"))),
         None => Ok(None),
     }
 }
@@ -175,8 +184,10 @@ fn number(line: &[u8]) -> Option<i64> {
 
 /// A command that a person typed: words with spaces between them, quoted where they have some.
 fn typed(bytes: &[u8]) -> Result<Parsed, ProtocolError> {
-    let Some((line, next)) = line(bytes, 0)? else { return Ok(Parsed::Needs(bytes.len() + 1)) };
-    let words = words(line).ok_or_else(|| ProtocolError("a quote is not closed".to_owned()))?;
+    let Some((line, next)) = line(bytes, 0, "inline request")? else {
+        return Ok(Parsed::Needs(bytes.len() + 1));
+    };
+    let words = words(line).ok_or_else(|| wrong("unbalanced quotes in request"))?;
     let name = words.first().map(|name| name.to_ascii_uppercase());
     // A browser that is made to send a request to this port writes such lines.
     if name.is_some_and(|name| name == b"POST" || name == b"HOST:") {
@@ -190,15 +201,14 @@ fn typed(bytes: &[u8]) -> Result<Parsed, ProtocolError> {
 fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
     while !rest.is_empty() {
-        let mut word = Vec::new();
-        rest = match rest[0] {
-            quote @ (b'"' | b'\'') => quoted(&rest[1..], quote, &mut word)?,
-            _ => {
-                let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
-                // Without spare capacity, for which `Bytes` would allocate again.
-                word = rest[..end].to_vec();
-                &rest[end..]
-            }
+        let is_end = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b'"' | b'\'');
+        let end = rest.iter().position(is_end).unwrap_or(rest.len());
+        // Without spare capacity, for which `Bytes` would allocate again.
+        let mut word = rest[..end].to_vec();
+        // As in Redis, a quote may begin within a word.
+        rest = match &rest[end..] {
+            [quote @ (b'"' | b'\''), after @ ..] => quoted(after, *quote, &mut word)?,
+            after => after,
         };
         words.push(word);
         let next = rest.trim_ascii_start();
@@ -218,7 +228,8 @@ fn quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'a [
         rest = after;
         match byte {
             byte if byte == quote => return Some(rest),
-            b'\\' => {
+            // Within single quotes, only such a quote can be escaped.
+            b'\\' if quote == b'"' || rest.first() == Some(&quote) => {
                 let (&escaped, after) = rest.split_first()?;
                 rest = after;
                 let hex = |at: usize| rest.get(at).and_then(|digit| (*digit as char).to_digit(16));
@@ -232,8 +243,7 @@ fn quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'a [
                     (b't', b'"', ..) => word.push(b'\t'),
                     (b'b', b'"', ..) => word.push(8),
                     (b'a', b'"', ..) => word.push(7),
-                    (_, b'"', ..) | (b'\'', ..) => word.push(escaped),
-                    _ => word.extend([b'\\', escaped]),
+                    _ => word.push(escaped),
                 }
             }
             byte => word.push(byte),

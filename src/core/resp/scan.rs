@@ -32,10 +32,8 @@ pub fn scan(settings: &mut Settings, arguments: &Arguments) -> Begun {
         match option.as_str() {
             "MATCH" => pattern = value.clone(),
             "COUNT" => {
-                count = u32::try_from(number(value)?)
-                    .ok()
-                    .filter(|count| *count > 0)
-                    .ok_or_else(syntax)?
+                let wanted = Some(number(value)?).filter(|count| *count > 0).ok_or_else(syntax)?;
+                count = u32::try_from(wanted).unwrap_or(u32::MAX);
             }
             "TYPE" => strings = value.eq_ignore_ascii_case(b"string"),
             _ => return Err(syntax()),

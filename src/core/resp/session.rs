@@ -1,63 +1,105 @@
-//! One connection's commands under way, and their replies in order.
+//! One connection's commands in flight, and their replies in order.
 //!
-//! Commands overlap as pipelined ones should: each begins as soon as it is read. A node handles the requests of one
-//! connection for one key in order, so a command sees the effects of those before it. A command that first reads and
-//! then writes runs alone: later ones wait until it is done.
+//! Pipelined commands overlap unless they share a key (`locks`). A command that lists keys, names
+//! very many, or changes the connection's settings runs alone: it waits for the commands before it,
+//! and those after it wait for it.
 //!
-//! Invariant: each command has one reply, and replies leave in the order of the commands.
+//! Invariant: each command has one reply, replies leave in the order of the commands, and they are
+//! what they would be if each command had waited for the one before. Not here: the steps of one
+//! command (`running`).
 
 use std::collections::VecDeque;
-use std::iter::Enumerate;
-use std::vec::IntoIter;
 
 use super::figures::Figures;
 use super::group::Group;
+use super::keys::supersedes;
+use super::locks::Locks;
 use super::login::Login;
 use super::parse::{Arguments, ProtocolError, first_argument};
-use super::reply::{Reply, Version};
-use super::step::{Begun, Settings, Step, Then};
-use super::table::{begin, runs_alone};
-use crate::key::KEY_BYTES_MAX;
+use super::reply::Reply;
+use super::running::{Finished, Running, Sender, value_bytes};
+use super::step::Settings;
+use super::table::{Footprint, begin};
+use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::ring::Token;
 use crate::wire::Message;
 
-/// The requests of one command that are under way at a time.
-const REQUESTS: usize = 128;
 /// A request's number is its command's number and, in these low bits, its place within the command.
 const PLACE_BITS: u32 = 24;
+/// The session takes no more commands while the unfinished ones name so many keys, ...
+const KEYS_MAX: usize = 256;
+/// ... or have arguments of so many bytes, ...
+const ARGUMENT_BYTES_MAX: usize = 16 << 20;
+/// ... or so many replies have not left, ...
+const COMMANDS_MAX: usize = 1_024;
+/// ... or the answers to its reads may have so many bytes.
+const EXPECTED_BYTES_MAX: usize = 64 << 20;
+/// The least that is expected of an answer, because large values may follow small ones.
+const ANSWER_BYTES_MIN: usize = 1 << 20;
+/// The room for commands that an idle session keeps.
+const COMMANDS_KEPT: usize = 64;
 
 /// One connection's state.
 pub struct Session {
     settings: Settings,
     group: Group,
-    /// Commands without a reply that has left, the oldest first.
-    /// Each with the version of the protocol for its reply.
-    commands: VecDeque<(Version, Command)>,
+    locks: Locks,
+    /// The commands whose reply has not left, the oldest first.
+    commands: VecDeque<Command>,
     /// The number of the oldest one.
     first: u64,
-    /// Whether the last command runs alone and is under way.
+    /// The commands that have got their last key and begin next.
+    ready: VecDeque<u64>,
+    /// The sum over `commands`.
+    load: Load,
+    /// The bytes that the answer to a read may have, judged by the latest ones.
+    answer_bytes: usize,
+    /// Whether the only command runs alone.
     alone: bool,
-    /// The bytes of replies that wait for earlier ones.
-    held: usize,
     /// Whether a command asked to close the connection.
     closing: bool,
 }
 
-/// A command under way.
-enum Command {
-    /// Its reply waits for those before it.
-    Done(Vec<u8>),
-    One(Then<Message>),
-    Many(Many),
+/// A command whose reply has not left.
+struct Command {
+    stage: Stage,
+    /// The keys that it has, or waits for.
+    keys: Vec<Token>,
+    /// How many commands get its reply: itself, and the writes that it superseded.
+    replies: usize,
+    load: Load,
 }
 
-/// A command with several requests.
-struct Many {
-    answers: Vec<Option<Message>>,
-    missing: usize,
-    /// Requests not sent yet, with their places.
-    later: Enumerate<IntoIter<Message>>,
-    then: Then<Vec<Message>>,
+enum Stage {
+    /// It waits for so many of its keys.
+    Queued(Arguments, usize),
+    Running(Running),
+    /// Its encoded reply waits for those before it.
+    Done(Vec<u8>),
+}
+
+/// What commands take of the connection's limits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Load {
+    /// The keys that they name.
+    keys: usize,
+    /// The bytes of their arguments.
+    argument_bytes: usize,
+    /// Their reads that are not answered yet.
+    reads: usize,
+    /// Their bytes that only the session holds: queued arguments, values read, and replies.
+    held: usize,
+}
+
+impl Load {
+    /// Changes one command's part of this sum.
+    fn change(&mut self, part: &mut Load, new: Load) {
+        self.keys = self.keys - part.keys + new.keys;
+        self.argument_bytes = self.argument_bytes - part.argument_bytes + new.argument_bytes;
+        self.reads = self.reads - part.reads + new.reads;
+        self.held = self.held - part.held + new.held;
+        *part = new;
+    }
 }
 
 /// A request for the cluster; its answer is for [`Session::answer`], with the same number.
@@ -66,9 +108,18 @@ pub type Request = (u64, Message);
 impl Session {
     /// A new connection.
     pub fn new(settings: Settings) -> Self {
-        let commands = VecDeque::new();
-        let group = Group::default();
-        Session { settings, group, commands, first: 0, alone: false, held: 0, closing: false }
+        Session {
+            settings,
+            group: Group::default(),
+            locks: Locks::default(),
+            commands: VecDeque::new(),
+            first: 0,
+            ready: VecDeque::new(),
+            load: Load::default(),
+            answer_bytes: VALUE_BYTES_MAX,
+            alone: false,
+            closing: false,
+        }
     }
 
     /// The client has logged in or out, or was refused.
@@ -81,9 +132,24 @@ impl Session {
         self.settings.figures = figures;
     }
 
-    /// Whether the next command must wait.
+    /// Whether the next command must wait, whatever it is.
     pub fn is_busy(&self) -> bool {
-        self.alone || self.closing
+        self.alone
+            || self.closing
+            || self.commands.len() >= COMMANDS_MAX
+            || self.load.keys >= KEYS_MAX
+            || self.load.argument_bytes >= ARGUMENT_BYTES_MAX
+            || self.load.reads * self.answer_bytes >= EXPECTED_BYTES_MAX
+    }
+
+    /// Whether this command runs alone, and so must wait until [`Session::has_commands`] is false.
+    pub fn must_wait(&self, arguments: &Arguments) -> bool {
+        self.has_commands() && Footprint::of(arguments).runs_alone()
+    }
+
+    /// Whether this command will be refused, because it comes between `MULTI` and `EXEC`.
+    pub fn refuses(&self, arguments: &Arguments) -> bool {
+        arguments.first().is_some_and(|name| self.group.contains(name))
     }
 
     /// Whether replies are still to come.
@@ -101,9 +167,9 @@ impl Session {
         self.closing && self.commands.is_empty()
     }
 
-    /// The bytes of replies that cannot leave yet.
+    /// The bytes of queued commands, of values that were read, and of replies that cannot leave yet.
     pub fn held(&self) -> usize {
-        self.held
+        self.load.held
     }
 
     /// Fills `tokens` with those of the keys that the next commands probably name. Returns the filled part, and the length of
@@ -120,7 +186,8 @@ impl Session {
         (&tokens[..count], end)
     }
 
-    /// Begins a command. Replies that can leave are appended to `out`, requests to `ask`.
+    /// Takes a command for which neither [`Session::is_busy`] nor [`Session::must_wait`] holds.
+    /// Replies that can leave are appended to `out`, requests to `ask`.
     pub fn command(
         &mut self,
         arguments: Arguments,
@@ -129,27 +196,41 @@ impl Session {
         out: &mut Vec<u8>,
     ) {
         // Redis ignores an empty line.
-        if arguments.is_empty() {
-            return;
-        }
+        let Some(name) = arguments.first() else { return };
         self.settings.now_ms = now_ms;
-        let refused = self.group.refuse(&arguments[0], now_ms);
-        self.alone = refused.is_none() && runs_alone(&arguments);
-        let begun = match refused {
-            Some(reply) => Ok(Step::Done(reply)),
-            None => begin(&mut self.settings, &arguments),
-        };
+        if !self.settings.login.is_in() {
+            // Its commands are refused anyway, and an open group would refuse its `AUTH`.
+            self.group = Group::default();
+        } else if let Some(reply) = self.group.refuse(name) {
+            return self.reply_at_once(Finished { reply, closes: false }, out);
+        }
+        let footprint = Footprint::of(&arguments);
+        let (keys, named) = (footprint.tokens(&arguments), footprint.key_count());
+        let bytes = arguments.iter().map(|argument| argument.len()).sum();
+        let reads = if footprint.reads { named } else { 0 };
+        let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes };
+        // Each write of a key waits for the disks, so a run of them is written as its last one.
+        if let Some(last) = self.commands.back_mut()
+            && let Stage::Queued(earlier, _) = &mut last.stage
+            && supersedes(&arguments, earlier)
+        {
+            (*earlier, last.replies) = (arguments, last.replies + 1);
+            return self.load.change(&mut last.load, load);
+        }
         let number = self.first + self.commands.len() as u64;
-        self.commands.push_back((self.settings.version, Command::Done(Vec::new())));
-        self.go_on(number, begun, ask, out);
+        let missing = self.locks.acquire(number, &keys, footprint.writes);
+        self.alone = footprint.runs_alone();
+        self.push(Stage::Queued(arguments, missing), keys, load);
+        if missing == 0 {
+            self.ready.push_back(number);
+            self.begin_ready(ask, out);
+        }
     }
 
     /// Ends the connection with this reply, once the commands before have theirs: what follows are no commands.
     pub fn end(&mut self, error: &ProtocolError, out: &mut Vec<u8>) {
-        let number = self.first + self.commands.len() as u64;
-        self.commands.push_back((self.settings.version, Command::Done(Vec::new())));
         let reply = Reply::error(format!("Protocol error: {}", error.0));
-        self.go_on(number, Ok(Step::Close(reply)), &mut Vec::new(), out);
+        self.reply_at_once(Finished { reply, closes: true }, out);
     }
 
     /// Takes the answer to a request.
@@ -161,114 +242,107 @@ impl Session {
         ask: &mut Vec<Request>,
         out: &mut Vec<u8>,
     ) {
-        let number = request >> PLACE_BITS;
-        let at = (number - self.first) as usize;
-        let Some((_, command)) = self.commands.get_mut(at) else { return };
+        let (number, place) = (request >> PLACE_BITS, (request % (1 << PLACE_BITS)) as usize);
         self.settings.now_ms = now_ms;
-        let next = match std::mem::replace(command, Command::Done(Vec::new())) {
-            Command::Done(_) => unreachable!("a command that is done has no request under way"),
-            Command::One(then) => then(answer, &mut self.settings),
-            Command::Many(mut many) => {
-                many.answers[(request & ((1 << PLACE_BITS) - 1)) as usize] = Some(answer);
-                many.missing -= 1;
-                if let Some((place, message)) = many.later.next() {
-                    ask.push((number << PLACE_BITS | place as u64, message));
-                }
-                if many.missing > 0 {
-                    *command = Command::Many(many);
-                    return;
-                }
-                (many.then)(many.answers.into_iter().flatten().collect(), &mut self.settings)
-            }
-        };
-        self.go_on(number, next, ask, out);
+        if matches!(answer, Message::GetReply(_)) {
+            let earlier = self.answer_bytes / 8 * 7;
+            self.answer_bytes = value_bytes(&answer).max(earlier).max(ANSWER_BYTES_MIN);
+        }
+        self.advance(number, Some((place, answer)), ask, out);
+        self.begin_ready(ask, out);
     }
 
-    fn go_on(&mut self, number: u64, begun: Begun, ask: &mut Vec<Request>, out: &mut Vec<u8>) {
+    fn push(&mut self, stage: Stage, keys: Vec<Token>, load: Load) {
+        let mut command = Command { stage, keys, replies: 1, load: Load::default() };
+        self.load.change(&mut command.load, load);
+        self.commands.push_back(command);
+    }
+
+    fn reply_at_once(&mut self, finished: Finished, out: &mut Vec<u8>) {
+        self.push(Stage::Done(Vec::new()), Vec::new(), Load::default());
+        self.complete(self.commands.len() - 1, &finished, out);
+    }
+
+    fn begin_ready(&mut self, ask: &mut Vec<Request>, out: &mut Vec<u8>) {
+        while let Some(number) = self.ready.pop_front() {
+            self.advance(number, None, ask, out);
+        }
+    }
+
+    /// Begins a command, or gives it an answer.
+    fn advance(
+        &mut self,
+        number: u64,
+        answer: Option<(usize, Message)>,
+        ask: &mut Vec<Request>,
+        out: &mut Vec<u8>,
+    ) {
         let at = (number - self.first) as usize;
-        match begun.unwrap_or_else(Step::Done) {
-            Step::Ask(message, then) => {
-                self.commands[at].1 = Command::One(then);
-                ask.push((number << PLACE_BITS, message));
+        let (command, settings) = (&mut self.commands[at], &mut self.settings);
+        let send = &mut |place, message| ask.push((number << PLACE_BITS | place as u64, message));
+        let reads_max = (EXPECTED_BYTES_MAX / self.answer_bytes).max(1);
+        let sender = &mut Sender { send, reads_max };
+        let mut load = command.load;
+        let finished = match (&mut command.stage, answer) {
+            (Stage::Queued(arguments, _), None) => {
+                let mut running = Running::default();
+                let finished = running.step(begin(settings, arguments), settings, sender);
+                (command.stage, load.held) = (Stage::Running(running), 0);
+                finished
             }
-            Step::AskAll(messages, then) if !messages.is_empty() => {
-                let answers = messages.iter().map(|_| None).collect();
-                let missing = messages.len();
-                let mut later = messages.into_iter().enumerate();
-                let now = later.by_ref().take(REQUESTS);
-                ask.extend(
-                    now.map(|(place, message)| (number << PLACE_BITS | place as u64, message)),
-                );
-                self.commands[at].1 = Command::Many(Many { answers, missing, later, then });
+            (Stage::Running(running), Some(answer)) => {
+                let finished = running.answer(answer, settings, sender);
+                (load.reads, load.held) = (load.reads.saturating_sub(1), running.held());
+                finished
             }
-            Step::AskAll(_, then) => {
-                let next = then(Vec::new(), &mut self.settings);
-                self.go_on(number, next, ask, out);
-            }
-            Step::Done(reply) => self.done(at, &reply, out),
-            Step::Close(reply) => {
-                self.closing = true;
-                self.done(at, &reply, out);
-            }
+            _ => unreachable!("a command begins once, and has answers only while it runs"),
+        };
+        self.load.change(&mut command.load, load);
+        if let Some(finished) = finished {
+            self.complete(at, &finished, out);
         }
     }
 
-    fn done(&mut self, at: usize, reply: &Reply, out: &mut Vec<u8>) {
-        if at + 1 == self.commands.len() {
-            self.alone = false;
-        }
-        let version = self.commands[at].0;
-        if at > 0 {
-            let mut bytes = Vec::new();
-            reply.encode(version, &mut bytes);
-            self.held += bytes.len();
-            self.commands[at].1 = Command::Done(bytes);
-            return;
-        }
-        reply.encode(version, out);
-        self.commands.pop_front();
-        self.first += 1;
-        while let Some((_, Command::Done(bytes))) = self.commands.front() {
+    /// Passes on the keys of a command that is done, and lets the replies leave whose turn it is.
+    fn complete(&mut self, at: usize, finished: &Finished, out: &mut Vec<u8>) {
+        self.closing |= finished.closes;
+        self.alone = false;
+        let keys = std::mem::take(&mut self.commands[at].keys);
+        self.locks.release(&keys, |number| {
+            let waiting = &mut self.commands[(number - self.first) as usize];
+            if let Stage::Queued(_, missing) = &mut waiting.stage {
+                *missing -= 1;
+                self.ready.extend((*missing == 0).then_some(number));
+            }
+        });
+        let (command, mut bytes) = (&mut self.commands[at], Vec::new());
+        let target = if at == 0 { &mut *out } else { &mut bytes };
+        // The version cannot have changed since the command came, because `HELLO` runs alone.
+        (0..command.replies).for_each(|_| finished.reply.encode(self.settings.version, target));
+        self.load.change(&mut command.load, Load { held: bytes.len(), ..Load::default() });
+        command.stage = Stage::Done(bytes);
+        while let Some(Command { stage: Stage::Done(bytes), load, .. }) = self.commands.front_mut()
+        {
             out.extend_from_slice(bytes);
-            self.held -= bytes.len();
+            self.load.change(load, Load::default());
             self.commands.pop_front();
             self.first += 1;
+        }
+        if self.commands.is_empty() && self.commands.capacity() > COMMANDS_KEPT {
+            (self.commands, self.locks) = Default::default();
         }
     }
 }
 
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let under_way = self.commands.len();
+        let in_flight = self.commands.len();
         f.debug_struct("Session")
             .field("settings", &self.settings)
-            .field("commands", &under_way)
+            .field("commands", &in_flight)
             .finish()
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::key::Key;
-
-    #[test]
-    fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
-        let session = Session::new(Settings::new(1, 1));
-        let get = b"*2\r\n$3\r\nGET\r\n$3\r\nann\r\n";
-        let both = [get, &b"*3\r\n$3\r\nSET\r\n$3\r\nbob\r\n$1\r\nv\r\n"[..]].concat();
-        let all = [b"ann", b"bob"].map(|key| Token::of(&Key::new("default", key).expect("a key")));
-        let mut tokens = [Token(0); 4];
-        assert_eq!(session.tokens_ahead(&both, &mut tokens), (&all[..], both.len()));
-        for at in 0..both.len() {
-            let whole = usize::from(at >= get.len());
-            let expected = (&all[..whole], whole * get.len());
-            assert_eq!(session.tokens_ahead(&both[..at], &mut tokens), expected);
-            let mut other = both.clone();
-            for byte in 0..=u8::MAX {
-                other[at] = byte;
-                assert!(session.tokens_ahead(&other, &mut tokens).1 <= other.len());
-            }
-        }
-    }
-}
+mod tests;

@@ -24,8 +24,11 @@ pub enum Step {
     Close(Reply),
     /// It needs an answer.
     Ask(Message, Then<Message>),
-    /// It needs several answers, which come in the order of the questions.
+    /// It needs several answers, which come in the order of the requests. Once one has failed, the
+    /// requests that are not sent yet are dropped.
     AskAll(Vec<Message>, Then<Vec<Message>>),
+    /// Like `AskAll`, for reads whose values come without their bytes, so that they take no memory.
+    Inspect(Vec<Message>, Then<Vec<Message>>),
 }
 
 /// What follows from an answer.
@@ -224,4 +227,24 @@ impl<'a> Options<'a> {
 /// The reply to options that do not fit.
 pub fn syntax() -> Reply {
     Reply::error("syntax error")
+}
+
+/// The reply to too few or too many arguments. A subcommand is named as in `client|id`.
+pub fn wrong_arity(name: &str) -> Reply {
+    Reply::error(format!("wrong number of arguments for '{}' command", name.to_lowercase()))
+}
+
+/// The reply to a subcommand that does not exist here.
+pub fn unknown_subcommand(arguments: &Arguments) -> Reply {
+    let (name, what) =
+        (excerpt(&arguments[0], EXCERPT_BYTES), excerpt(&arguments[1], EXCERPT_BYTES));
+    Reply::error(format!("unknown subcommand '{what}'. Try {} HELP.", name.to_uppercase()))
+}
+
+/// How much of a command an error repeats.
+pub const EXCERPT_BYTES: usize = 128;
+
+/// The beginning of an argument, for an error.
+pub fn excerpt(argument: &[u8], bytes: usize) -> String {
+    String::from_utf8_lossy(&argument[..argument.len().min(bytes)]).into_owned()
 }

@@ -3,8 +3,10 @@
 use super::parse::Arguments;
 use super::refused::reason;
 use super::reply::Reply;
-use super::step::{Begun, Settings, Step};
+use super::running::REQUESTS_MAX;
+use super::step::{Begun, EXCERPT_BYTES, Settings, Step, excerpt, unknown_subcommand, wrong_arity};
 use super::{about, expiry, info, keys, own, scan, step};
+use crate::ring::Token;
 
 /// A command.
 pub struct Command {
@@ -18,16 +20,18 @@ pub struct Command {
     begin: fn(&mut Settings, &Arguments) -> Begun,
 }
 
-/// What a command does with keys.
+/// What a command does. One that reads or writes and names no keys concerns all keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// It reads them.
+    /// It reads its keys.
     Reads,
-    /// It writes them, and does not read first.
+    /// It writes its keys, and no answer to it has a value.
     Writes,
-    /// It reads and then writes, so later commands of its connection wait for it.
+    /// It reads its keys and then writes them.
     Changes,
-    /// It has no keys.
+    /// It uses the settings of the connection or the state of the node, so it runs alone.
+    Connection,
+    /// It depends on no other command.
     Other,
 }
 
@@ -47,7 +51,7 @@ impl Command {
         let flags = match self.kind {
             Kind::Reads => vec![Reply::Simple("readonly")],
             Kind::Writes | Kind::Changes => vec![Reply::Simple("write")],
-            Kind::Other => Vec::new(),
+            Kind::Connection | Kind::Other => Vec::new(),
         };
         let (first, last, step) = self.keys;
         Reply::Array(vec![
@@ -103,19 +107,19 @@ pub const COMMANDS: [Command; 45] = [
     Command::new("RD.SET", -3, ONE, Kind::Writes, own::set),
     Command::new("RD.DEL", -2, ONE, Kind::Writes, own::del),
     Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, own::siblings),
-    Command::new("RD.LEVEL", -1, NONE, Kind::Other, own::levels),
-    Command::new("RD.BUCKET", -1, NONE, Kind::Other, own::bucket),
+    Command::new("RD.LEVEL", -1, NONE, Kind::Connection, own::levels),
+    Command::new("RD.BUCKET", -1, NONE, Kind::Connection, own::bucket),
     Command::new("PING", -1, NONE, Kind::Other, about::ping),
     Command::new("ECHO", 2, NONE, Kind::Other, about::echo),
-    Command::new("HELLO", -1, NONE, Kind::Other, about::hello),
-    Command::new("AUTH", -2, NONE, Kind::Other, about::auth),
-    Command::new("CLIENT", -2, NONE, Kind::Other, about::client),
+    Command::new("HELLO", -1, NONE, Kind::Connection, about::hello),
+    Command::new("AUTH", -2, NONE, Kind::Connection, about::auth),
+    Command::new("CLIENT", -2, NONE, Kind::Connection, about::client),
     Command::new("COMMAND", -1, NONE, Kind::Other, command),
     Command::new("CONFIG", -2, NONE, Kind::Other, about::config),
-    Command::new("INFO", -1, NONE, Kind::Other, info::info),
-    Command::new("SELECT", 2, NONE, Kind::Other, about::select),
+    Command::new("INFO", -1, NONE, Kind::Connection, info::info),
+    Command::new("SELECT", 2, NONE, Kind::Connection, about::select),
     Command::new("TIME", 1, NONE, Kind::Other, about::time),
-    Command::new("RESET", 1, NONE, Kind::Other, about::reset),
+    Command::new("RESET", 1, NONE, Kind::Connection, about::reset),
     Command::new("QUIT", -1, NONE, Kind::Other, about::quit),
 ];
 
@@ -138,13 +142,14 @@ fn command(_: &mut Settings, arguments: &Arguments) -> Begun {
         None => Reply::Array(all()),
         Some(b"INFO") if arguments.len() == 2 => Reply::Array(all()),
         Some(b"INFO") => Reply::Array(named(arguments)),
+        Some(b"COUNT") if arguments.len() > 2 => return Err(wrong_arity("command|count")),
         Some(b"COUNT") => Reply::Number(COMMANDS.len() as i64),
         Some(b"LIST") => {
             Reply::Array(COMMANDS.iter().map(|it| Reply::text(it.name.to_lowercase())).collect())
         }
         // The command line asks for it at each start, and does without.
         Some(b"DOCS") => Reply::Map(Vec::new()),
-        Some(_) => return Err(Reply::error("unknown subcommand of COMMAND")),
+        Some(_) => return Err(unknown_subcommand(arguments)),
     }))
 }
 
@@ -153,30 +158,83 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> Begun {
     let Some(command) = find(&arguments[0]) else {
         settings.login.check("")?;
         let name = String::from_utf8_lossy(&arguments[0]).to_ascii_uppercase();
-        return Err(reason(&name).unwrap_or_else(|| unknown(&arguments[0])));
+        return Err(reason(&name).unwrap_or_else(|| unknown(arguments)));
     };
     settings.login.check(command.name)?;
     let count = arguments.len() as i64;
     let fits = if command.arity < 0 { count >= -command.arity } else { count == command.arity };
     if !fits {
-        let name = command.name.to_lowercase();
-        return Err(Reply::error(format!("wrong number of arguments for '{name}' command")));
+        return Err(wrong_arity(command.name));
     }
     (command.begin)(settings, arguments)
 }
 
-/// Whether later commands of a connection wait until this one is done.
-pub fn runs_alone(arguments: &Arguments) -> bool {
-    find(&arguments[0]).is_some_and(|command| {
-        command.kind == Kind::Changes || command.name == "SET" && keys::set_reads(arguments)
-    })
+/// What a command touches, which decides its order among the other commands of its connection.
+#[derive(Debug, Default)]
+pub struct Footprint {
+    /// Whether answers to it may have values.
+    pub reads: bool,
+    /// Whether it may change its keys.
+    pub writes: bool,
+    /// Whether it concerns all keys, or the connection.
+    is_global: bool,
+    /// The place of its first key, the number of its keys, and the step between them.
+    keys: (usize, usize, usize),
+}
+
+impl Footprint {
+    /// That of a command, which may be unknown or have wrong arguments.
+    pub fn of(arguments: &Arguments) -> Self {
+        let Some(command) = arguments.first().and_then(|name| find(name)) else {
+            return Footprint::default();
+        };
+        let (kind, (first, last, step)) = (command.kind, command.keys);
+        let count = arguments.len() as i64;
+        let last = if last < 0 { count + last } else { last.min(count - 1) };
+        let keys = if step == 0 || last < first { 0 } else { (last - first) / step + 1 };
+        Footprint {
+            reads: matches!(kind, Kind::Reads | Kind::Changes)
+                || command.name == "SET" && keys::set_reads(arguments),
+            writes: matches!(kind, Kind::Writes | Kind::Changes),
+            is_global: command.keys == NONE && kind != Kind::Other,
+            keys: (first as usize, keys as usize, step as usize),
+        }
+    }
+
+    /// Whether it waits for all earlier commands, and all later ones wait for it. A command of very
+    /// many keys keeps the connection busy by itself, so its keys are not worth tracking.
+    pub fn runs_alone(&self) -> bool {
+        self.is_global || self.key_count() > REQUESTS_MAX
+    }
+
+    /// How many keys it names.
+    pub fn key_count(&self) -> usize {
+        self.keys.1
+    }
+
+    /// The hashes of its distinct keys; none if it runs alone.
+    pub fn tokens(&self, arguments: &Arguments) -> Vec<Token> {
+        let (first, count, step) = self.keys;
+        let places = (0..if self.runs_alone() { 0 } else { count }).map(|key| first + key * step);
+        let mut tokens: Vec<_> = places.map(|at| Token::of_bytes(&arguments[at])).collect();
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens
+    }
 }
 
 fn find(name: &[u8]) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-fn unknown(name: &[u8]) -> Reply {
-    let shown = String::from_utf8_lossy(&name[..name.len().min(128)]);
-    Reply::error(format!("unknown command '{shown}'"))
+fn unknown(arguments: &Arguments) -> Reply {
+    let mut shown = String::new();
+    for argument in &arguments[1..] {
+        if shown.len() >= EXCERPT_BYTES {
+            break;
+        }
+        shown += &format!("'{}' ", excerpt(argument, EXCERPT_BYTES - shown.len()));
+    }
+    let name = excerpt(&arguments[0], EXCERPT_BYTES);
+    Reply::error(format!("unknown command '{name}', with args beginning with: {shown}"))
 }

@@ -185,10 +185,10 @@ impl<D: Disk> Driver<D> {
 }
 
 /// Sent instead of values when a client leaves too many answers unread.
-pub(in crate::server) const UNREAD: &str = "this connection has too many unread answers; this request had no effect; read them, then ask again";
+const UNREAD: &str = "this connection has too many unread answers; this request had no effect; read them, then ask again";
 
 /// Whether an answer may be large, and the client can get it again by repeating the request.
-pub(in crate::server) fn brings_values(message: &Message) -> bool {
+fn brings_values(message: &Message) -> bool {
     let Message::Answer(answer) = message else { return matches!(message, Message::GetReply(_)) };
     matches!(answer, Answer::Explain(_) | Answer::Siblings(_) | Answer::Keys(_))
 }

@@ -8,9 +8,9 @@ use std::io::{self, ErrorKind};
 
 use mio::net::TcpStream;
 
-use super::under_way::{CLIENT_BYTES, Pressure, Waiting};
-use crate::key::VALUE_BYTES_MAX;
-use crate::resp::{Parser, Session, Settings};
+use super::redis_client::Redis;
+use super::under_way::{Pressure, Waiting};
+use crate::resp::{Session, Settings};
 use crate::ring::MemberNumber;
 use crate::security::{Link, Received, SecretId, Tls, receive, send};
 use crate::server::channels::access::Access;
@@ -23,9 +23,6 @@ use crate::wire::{self, Frame, WireError};
 pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;
 /// Bytes of unread replies, with those to requests already under way. Beyond it, an error replaces replies with values.
 const CLIENT_UNREAD_BYTES: usize = 64 << 20;
-/// Reads of a Redis client count as so many bytes at least until they are answered. A program for Redis does not expect that
-/// a read is refused because it pipelined too many, so the node begins no more than can be answered.
-const ANSWER_BYTES: usize = 1 << 20;
 /// Bytes that may wait for one lane. With more, the member counts as down.
 const LANE_BYTES: usize = 64 << 20;
 /// With more than this waiting, bulk frames are dropped, so that all other frames still have room.
@@ -44,33 +41,6 @@ pub(in crate::server) enum Role {
     Redis(Box<Redis>),
     /// A member's shard.
     Lane(Lane),
-}
-
-/// A client that speaks the Redis protocol.
-#[derive(Debug)]
-pub(in crate::server) struct Redis {
-    /// How far it has come in an incomplete command.
-    pub(in crate::server) parser: Parser,
-    /// How many bytes that command has at least.
-    pub(in crate::server) needs: usize,
-    /// Its commands under way, ...
-    pub(in crate::server) session: Session,
-    /// ... and their requests.
-    pub(in crate::server) waiting: Waiting,
-    /// The bytes that the answer to a read may have, by the latest ones.
-    answer_bytes: usize,
-}
-
-impl Redis {
-    /// The answer to a read had so many bytes.
-    pub(in crate::server) fn learn_answer(&mut self, bytes: usize) {
-        self.answer_bytes = bytes.max(self.answer_bytes / 8 * 7).max(ANSWER_BYTES);
-    }
-
-    /// The bytes that may come for reads under way.
-    fn coming(&self) -> usize {
-        self.waiting.gets * self.answer_bytes
-    }
 }
 
 /// Whether the frames of a lane count.
@@ -161,11 +131,10 @@ impl Connection {
     }
 
     /// The connection of a client that speaks the Redis protocol.
-    pub(in crate::server) fn redis(client: NewClient, settings: Settings) -> Self {
+    pub(in crate::server) fn redis(mut client: NewClient, settings: Settings) -> Self {
         let waiting = Waiting::new(client.place);
-        let (parser, session) = (Parser::default(), Session::new(settings));
-        let answer_bytes = VALUE_BYTES_MAX;
-        let redis = Redis { parser, needs: 0, session, waiting, answer_bytes };
+        let first = std::mem::take(&mut client.link.ahead);
+        let redis = Redis::new(Session::new(settings), waiting, first);
         Connection::new(client.link, Role::Redis(Box::new(redis)), client.access)
     }
 
@@ -215,7 +184,7 @@ impl Connection {
         };
         match &self.role {
             Role::Client(_) => beyond(buffers),
-            Role::Redis(redis) => beyond(buffers) + redis.session.held(),
+            Role::Redis(redis) => beyond(buffers) + redis.held(),
             Role::Lane(_) => 0,
         }
     }
@@ -240,22 +209,60 @@ impl Connection {
     /// Whether it must stay unread for now. When memory is scarce, that holds for every client with unread answers. When the
     /// node is overloaded, requests beyond those that may be under way are read, to be refused.
     pub(in crate::server) fn paused(&self, pressure: Pressure) -> bool {
-        let unsent_max = if pressure.no_memory { 1 } else { CLIENT_BYTES };
         match &self.role {
             _ if self.closing => !self.lingers,
-            Role::Client(waiting) => waiting.is_full(pressure) || self.unsent() >= unsent_max,
+            Role::Client(waiting) => {
+                waiting.is_full(pressure) || self.unsent() >= pressure.unsent_max()
+            }
+            // One that takes no commands may have to be read all the same: see `redis.rs`.
             Role::Redis(redis) => {
-                let unsent = self.unsent() + redis.session.held();
-                redis.session.is_busy()
-                    || redis.waiting.is_full(Pressure { no_time: false, ..pressure })
-                    || unsent >= unsent_max
-                    || unsent + redis.coming() >= CLIENT_UNREAD_BYTES
+                !self.takes_commands(pressure)
+                    && !self.is_backed_up(pressure)
+                    && !redis.session.is_closing()
             }
             Role::Lane(_) => false,
         }
     }
 
-    /// Reads once. `buffer` has [`BUFFER_BYTES`].
+    /// Whether it is a Redis client whose next command may begin.
+    pub(in crate::server) fn takes_commands(&self, pressure: Pressure) -> bool {
+        let Role::Redis(redis) = &self.role else { return false };
+        let held = self.unsent() + redis.session.held();
+        !self.closing && !redis.is_busy() && held < pressure.unsent_max()
+    }
+
+    /// Whether it has too many unsent replies, and the socket took no more at the last attempt.
+    pub(in crate::server) fn is_backed_up(&self, pressure: Pressure) -> bool {
+        !self.dirty && self.unsent() >= pressure.unsent_max()
+    }
+
+    /// Reads once from a Redis client into its input, through `buffer`. Returns whether the socket
+    /// may have more; with `dry`, that is so until a read finds nothing.
+    pub(in crate::server) fn receive_commands(
+        &mut self,
+        buffer: &mut [u8],
+        dry: bool,
+        counters: &Counters,
+    ) -> io::Result<bool> {
+        let Role::Redis(redis) = &mut self.role else { return Ok(false) };
+        counters.reads.one();
+        match receive(&mut self.socket, &mut self.tls, buffer) {
+            Ok(Received { len: 0, .. }) => {
+                redis.input.ended = true;
+                Ok(false)
+            }
+            Ok(Received { len, more }) => {
+                counters.bytes_in.add(len as u64);
+                redis.input.push(&buffer[..len]);
+                Ok(more || dry)
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
+            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads frames once. `buffer` has [`BUFFER_BYTES`].
     pub(in crate::server) fn fill(
         &mut self,
         buffer: &mut [u8],
@@ -291,23 +298,14 @@ impl Connection {
 
     /// The size of the frame that `rest` begins with, if it does not fit into the buffer.
     fn large_frame(&self) -> Option<usize> {
-        let whole = match &self.role {
-            Role::Redis(redis) => Some(redis.needs),
-            // Invalid frames are detected later, where frames are parsed.
-            Role::Client(_) | Role::Lane(_) => frame_len(&self.rest).ok().flatten(),
-        };
-        whole.filter(|whole| *whole > BUFFER_BYTES)
+        // Invalid frames are detected later, where frames are parsed.
+        frame_len(&self.rest).ok().flatten().filter(|whole| *whole > BUFFER_BYTES)
     }
 
     fn fill_large(&mut self, whole: usize, counters: &Counters) -> io::Result<Filled> {
         let have = self.rest.len();
         // The buffer doubles, because a header alone does not justify megabytes of memory.
-        let room = match &self.role {
-            // The length of a command shows bit by bit, so more is read than it needs for sure.
-            Role::Redis(_) => (whole + BUFFER_BYTES).min(have * 2),
-            Role::Client(_) | Role::Lane(_) => whole.min(have * 2),
-        };
-        self.rest.resize(room, 0);
+        self.rest.resize(whole.min(have * 2), 0);
         counters.reads.one();
         let received = receive(&mut self.socket, &mut self.tls, &mut self.rest[have..]);
         self.rest.truncate(have + received.as_ref().map_or(0, |received| received.len));

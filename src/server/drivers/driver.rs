@@ -175,7 +175,7 @@ impl<D: Disk> Driver<D> {
     fn round(&mut self, events: &Events) -> io::Result<()> {
         self.now = self.around.clock.now();
         self.sockets.overloaded = self.shard.is_overloaded();
-        for at in self.sockets.take_again() {
+        for at in self.sockets.take_again(self.now.elapsed) {
             self.readable(at, true);
         }
         for event in events {

@@ -10,11 +10,14 @@ use crate::storage::Disk;
 use crate::wire;
 
 /// The most reads of one connection in one round, so that the others get their turn.
-const READS_A_ROUND: usize = 4;
+pub(in crate::server) const READS_A_ROUND: usize = 4;
 
 impl<D: Disk> Driver<D> {
     /// Reads a connection: once, or with `dry` until nothing is left (in either case a limited number of times).
     pub(in crate::server) fn readable(&mut self, at: usize, dry: bool) {
+        if self.sockets.connections.get_mut(at).is_some_and(|it| it.as_redis().is_some()) {
+            return self.read_commands(at, dry);
+        }
         let mut buffer = std::mem::take(&mut self.buffer);
         for turn in 0.. {
             let pressure = self.sockets.pressure();
@@ -37,16 +40,12 @@ impl<D: Disk> Driver<D> {
                     }
                 }
                 Ok(Filled::Large) => {
-                    let (whole, is_frame) = (connection.large(), connection.as_redis().is_none());
-                    if is_frame {
-                        self.frame(at, Bytes::from(whole).into());
-                    } else {
-                        self.commands(at, &whole);
-                    }
+                    let whole = connection.large();
+                    self.frame(at, Bytes::from(whole).into());
                 }
                 Ok(Filled::Kept { len, ended }) => {
                     if ended {
-                        self.at_end(at, &buffer[..len]);
+                        self.close(at, "the other end closed it");
                     } else if len > 0 {
                         self.frames(at, &buffer[..len]);
                         self.send_posts();
@@ -60,32 +59,8 @@ impl<D: Disk> Driver<D> {
         self.sockets.weigh(at);
     }
 
-    /// The other end sends nothing more. A client that speaks the Redis protocol may have closed only its own side, as `nc -N`
-    /// does, and gets the replies to its commands.
-    fn at_end(&mut self, at: usize, kept: &[u8]) {
-        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        if connection.closing || connection.as_redis().is_none() {
-            return self.close(at, "the other end closed it");
-        }
-        self.commands(at, kept);
-        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        // Commands that wait for those before them are read again later, and then this end.
-        if connection.stalled || connection.closing {
-            return;
-        }
-        let sent = connection.unsent() == 0;
-        match connection.as_redis() {
-            Some((redis, _)) if redis.session.has_commands() || !sent => redis.session.finish(),
-            _ => return self.close(at, "the other end closed it"),
-        }
-        self.replied(at);
-    }
-
     /// Takes the frames that are complete, as many as may be under way, and keeps the rest.
     fn frames(&mut self, at: usize, mut bytes: &[u8]) {
-        if self.sockets.connections.get_mut(at).is_some_and(|it| it.as_redis().is_some()) {
-            return self.commands(at, bytes);
-        }
         let mut unprepared = bytes.len();
         while !bytes.is_empty() {
             if self.sockets.overloaded {

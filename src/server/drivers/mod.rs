@@ -1,7 +1,7 @@
 //! Sockets and frames: the loop of each shard, and what it does with the bytes of clients and members.
 //!
 //! `redis` → `clients`; `clients`, `members`, `frames`, `posts`, `refusing`, `gather` and `outdated` → `driver` → `appending`, `sockets` →
-//! `connection` → `under_way`.
+//! `connection` → `redis_client` → `under_way`.
 
 pub(super) mod appending;
 pub(super) mod clients;
@@ -13,6 +13,7 @@ pub(super) mod members;
 pub(super) mod outdated;
 pub(super) mod posts;
 pub(super) mod redis;
+mod redis_client;
 mod refusing;
 pub(super) mod slab;
 pub(super) mod sockets;

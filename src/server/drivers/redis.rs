@@ -8,9 +8,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::clients::{UNREAD, brings_values};
 use super::connection::Connection;
 use super::driver::Driver;
+use super::frames::READS_A_ROUND;
+use super::redis_client::ReadAhead;
 use super::under_way::Begun;
 use crate::resp::{Arguments, Change, Figures, Login, Parsed, ProtocolError, Settings};
 use crate::ring::Token;
@@ -63,7 +64,8 @@ impl<D: Disk> Driver<D> {
         let Some(change) = Change::of(arguments) else { return };
         let secrets = &self.around.secrets;
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        if matches!(connection.access, Access::Free) {
+        let is_refused = connection.as_redis().is_some_and(|(it, _)| it.session.refuses(arguments));
+        if is_refused || matches!(connection.access, Access::Free) {
             return;
         }
         let granted = match change {
@@ -81,61 +83,128 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Takes the commands that are complete, as many as may be under way, and keeps the rest.
-    pub(in crate::server) fn commands(&mut self, at: usize, mut bytes: &[u8]) {
-        // The first command needs no preparation: it may be the only one, or make the others wait.
-        let mut unprepared = bytes.len().saturating_sub(1);
-        while !bytes.is_empty() {
-            let (pressure, now_ms) = (self.sockets.pressure(), self.now.wall_ms);
-            let id = self.sockets.connections.id(at);
-            let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            if connection.closing {
-                return;
+    /// Runs the commands that a client has sent, and reads more: once, or with `dry` until nothing
+    /// is left (in either case a limited number of times).
+    pub(in crate::server) fn read_commands(&mut self, at: usize, dry: bool) {
+        let mut more = true;
+        for turn in 0.. {
+            self.run_commands(at);
+            if !self.wants_input(at) || !more {
+                break;
             }
-            if connection.paused(pressure) {
-                connection.stalled = true;
-                return connection.keep(bytes);
+            // A node that is short of time must get on with what it has accepted.
+            if turn == if self.sockets.overloaded { 1 } else { READS_A_ROUND } {
+                self.sockets.read_again(at);
+                break;
+            }
+            let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+            match connection.receive_commands(&mut self.buffer, dry, &self.around.counters) {
+                Ok(has_more) => more = has_more,
+                Err(error) => return self.close(at, &error.to_string()),
+            }
+        }
+        self.sockets.weigh(at);
+    }
+
+    /// Whether to read from the socket, now that all commands that can run have begun. Ends the
+    /// connection if it is time for that.
+    fn wants_input(&mut self, at: usize) -> bool {
+        let (pressure, now) = (self.sockets.pressure(), self.now.elapsed);
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
+        let (takes, unsent) = (connection.takes_commands(pressure), connection.unsent());
+        let (is_backed_up, is_stranger) =
+            (connection.is_backed_up(pressure), connection.access.is_unknown());
+        let was_dismissed = connection.closing;
+        connection.stalled = !takes && !was_dismissed;
+        let Some((redis, _)) = connection.as_redis() else { return false };
+        let ended = redis.input.ended;
+        if takes && ended {
+            // It may have closed only its own side, as `nc -N` does, and gets all its replies.
+            redis.session.finish();
+            return self.wants_input(at);
+        }
+        if redis.session.is_closing() {
+            // A client that is still sending would never get to read its last replies.
+            redis.input.discard();
+            if unsent == 0 && !was_dismissed {
+                self.sockets.dismiss(at, now);
+            } else if ended && connection.lingers {
+                self.close(at, "the other end closed it");
+            }
+            return !ended;
+        }
+        if ended || !is_backed_up {
+            redis.flows();
+            return takes;
+        }
+        match redis.read_ahead(now, unsent) {
+            ReadAhead::Now if is_stranger => self.close(at, "it neither logs in nor reads"),
+            ReadAhead::Now => return true,
+            ReadAhead::At(due) => self.sockets.read_at(at, due),
+            ReadAhead::Later => {}
+        }
+        false
+    }
+
+    /// Takes the commands that are complete, as many as may be in flight.
+    fn run_commands(&mut self, at: usize) {
+        // The first command needs no preparation: it may be the only one, or make the others wait.
+        let mut prepared = 1;
+        loop {
+            let pressure = self.sockets.pressure();
+            let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+            if !connection.takes_commands(pressure) {
+                return;
             }
             let most = if connection.access.is_unknown() { STRANGER_BYTES } else { usize::MAX };
             let Some((redis, out)) = connection.as_redis() else { return };
-            if bytes.len() <= unprepared {
-                let mut tokens = [Token(0); COMMANDS_AHEAD];
-                let (tokens, len) = redis.session.tokens_ahead(bytes, &mut tokens);
-                self.shard.store().expect(tokens);
-                unprepared = bytes.len() - len;
+            if let Some((arguments, _)) = redis.deferred.take() {
+                self.run_command(at, arguments);
+                continue;
             }
-            let (arguments, len) = match redis.parser.parse(bytes) {
-                Ok(Parsed::Command(arguments, len)) => (arguments, len),
+            if prepared == 0 {
+                let mut tokens = [Token(0); COMMANDS_AHEAD];
+                let (tokens, _) = redis.session.tokens_ahead(redis.input.ahead(), &mut tokens);
+                self.shard.store().expect(tokens);
+                prepared = tokens.len().max(1);
+            }
+            prepared -= 1;
+            match redis.input.parse() {
+                Ok(Parsed::Command(arguments, len)) if redis.session.must_wait(&arguments) => {
+                    redis.deferred = Some((arguments, len));
+                }
+                Ok(Parsed::Command(arguments, _)) => self.run_command(at, arguments),
                 Ok(Parsed::Needs(needs)) if needs > most => {
-                    let error = ProtocolError("log in before you send a long command".to_owned());
+                    let words =
+                        "unauthenticated bulk length: log in before you send a long command";
+                    let error = ProtocolError(words.to_owned());
                     redis.session.end(&error, out);
                     return self.replied(at);
                 }
-                Ok(Parsed::Needs(needs)) => {
-                    redis.needs = needs;
-                    return connection.keep(bytes);
-                }
+                Ok(Parsed::Needs(_)) => return,
                 Err(error) => {
                     redis.session.end(&error, out);
                     self.around.counters.clients_refused.one();
                     return self.replied(at);
                 }
-            };
-            bytes = &bytes[len..];
-            redis.needs = 0;
-            self.change_login(at, &arguments);
-            let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            let Some((redis, out)) = connection.as_redis() else { return };
-            if Figures::are_asked_for(&arguments) {
-                redis.session.set_figures(figures(&self.around, self.now.elapsed));
             }
-            let mut requests = Vec::new();
-            redis.session.command(arguments, now_ms, &mut requests, out);
-            self.around.counters.client_frames.raise(1);
-            self.asked.extend(requests.into_iter().map(|request| (id, request)));
-            self.replied(at);
-            self.ask_for_redis();
         }
+    }
+
+    fn run_command(&mut self, at: usize, arguments: Arguments) {
+        self.change_login(at, &arguments);
+        let id = self.sockets.connections.id(at);
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+        let Some((redis, out)) = connection.as_redis() else { return };
+        if Figures::are_asked_for(&arguments) {
+            redis.session.set_figures(figures(&self.around, self.now.elapsed));
+        }
+        let mut requests = Vec::new();
+        redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
+        self.around.counters.client_frames.raise(1);
+        self.asked.extend(requests.into_iter().map(|request| (id, request)));
+        self.replied(at);
+        self.ask_for_redis();
     }
 
     /// Sends the requests of commands, and those that follow from answers that come at once.
@@ -172,21 +241,11 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn redis_answer(&mut self, at: usize, request: u64, answer: Message) {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        let overfull = connection.overfull() && brings_values(&answer);
         let Some((redis, out)) = connection.as_redis() else { return };
         let begun = redis.waiting.end(request).expect("a request has one answer");
         let took = self.now.elapsed.saturating_sub(begun.at);
         let timings = self.around.drivers[usize::from(self.around.number)].redis_timings();
         timings.count(begun.kind, End::of(&answer), took);
-        if let Message::GetReply(reply) = &answer {
-            let bytes = reply.values.iter().map(|(_, value)| value.bytes.len()).sum();
-            redis.learn_answer(bytes);
-        }
-        let answer = if overfull {
-            Message::Failure(Failure::new(FailureCode::Overloaded, UNREAD))
-        } else {
-            answer
-        };
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
         self.asked.extend(requests.into_iter().map(|request| (id, request)));
@@ -194,15 +253,10 @@ impl<D: Disk> Driver<D> {
         self.report_quiet();
     }
 
-    /// Has replies written, and the connection read again or closed when it is time for that.
+    /// Has replies written, and the connection read again if it has room now.
     pub(in crate::server) fn replied(&mut self, at: usize) {
         self.sockets.weigh(at);
         self.around.counters.frames_out.raise(1);
-        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        let ends = connection.as_redis().is_some_and(|(redis, _)| redis.session.is_closing());
-        if ends && !connection.closing {
-            return self.sockets.dismiss(at, self.now.elapsed);
-        }
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
     }

@@ -38,6 +38,8 @@ pub(in crate::server) struct Sockets {
     lingering: VecDeque<(Duration, u64)>,
     /// Clients that have yet to show a token, and their deadlines.
     strangers: VecDeque<(Duration, u64)>,
+    /// Connections to be read again at a later time, the earliest first.
+    postponed: VecDeque<(Duration, u64)>,
     /// The memory that clients' buffers take ...
     held: usize,
     /// ... and may take.
@@ -60,6 +62,7 @@ impl Sockets {
             doomed: Vec::new(),
             lingering: VecDeque::new(),
             strangers: VecDeque::new(),
+            postponed: VecDeque::new(),
             held: 0,
             limit,
             overloaded: false,
@@ -72,14 +75,22 @@ impl Sockets {
         !(self.again.is_empty() && self.doomed.is_empty() && self.dirty.is_empty())
     }
 
-    /// The deadline of the connection that will have to close next.
+    /// When the next connection must be closed, or read again.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
-        let first = [self.lingering.front(), self.strangers.front()];
+        let first = [self.lingering.front(), self.strangers.front(), self.postponed.front()];
         first.into_iter().flatten().map(|(until, _)| *until).min()
     }
 
     /// The connections to be read again, whose sockets may have no news.
-    pub(in crate::server) fn take_again(&mut self) -> Vec<usize> {
+    pub(in crate::server) fn take_again(&mut self, now: Duration) -> Vec<usize> {
+        while let Some(&(due, id)) = self.postponed.front()
+            && due <= now
+        {
+            self.postponed.pop_front();
+            if let Some(at) = self.connections.at(id) {
+                self.read_again(at);
+            }
+        }
         let again = std::mem::take(&mut self.again);
         for at in &again {
             if let Some(connection) = self.connections.get_mut(*at) {
@@ -122,10 +133,15 @@ impl Sockets {
         }
         let most = self.connections.iter().max_by_key(|(_, connection)| connection.counted);
         let (at, connection) = most?;
+        let peer = connection.socket.peer_addr();
+        let peer = peer.map_or_else(|_| "an unknown address".to_owned(), |peer| peer.to_string());
         log::warn!(
-            "unfinished requests and unread answers of clients take {} bytes; the client with the most, {} bytes, is \
-             disconnected",
+            "unfinished requests and unread answers of clients take {} bytes, and the limit is {}; \
+             the client with the most, {} bytes, at {peer}, is disconnected; it should read its \
+             answers sooner or send shorter pipelines, or else raise `request-bytes` in the \
+             configuration of the node",
             self.held,
+            self.limit,
             connection.counted
         );
         Some(at)
@@ -165,6 +181,11 @@ impl Sockets {
         {
             self.again.push(at);
         }
+    }
+
+    /// Has a connection read at a time that is not before any such time given so far.
+    pub(in crate::server) fn read_at(&mut self, at: usize, due: Duration) {
+        self.postponed.push_back((due, self.connections.id(at)));
     }
 
     /// Closes a connection in a moment, unless the other end does so before.

@@ -11,7 +11,7 @@ use crate::server::measures::timings::Kind;
 /// Requests of one client that may be under way; with more, the node stops reading from it.
 const CLIENT_REQUESTS: usize = 256;
 /// Bytes of one client's requests under way, or of its unread replies; with more, the node stops reading from it.
-pub(in crate::server) const CLIENT_BYTES: usize = 16 << 20;
+const CLIENT_BYTES: usize = 16 << 20;
 
 /// The requests of one client that are under way.
 #[derive(Debug)]
@@ -19,8 +19,6 @@ pub(in crate::server) struct Waiting {
     /// By ID.
     requests: HashMap<u64, Begun>,
     bytes: usize,
-    /// How many of them are reads.
-    pub(in crate::server) gets: usize,
     /// Its place among the node's clients.
     _permit: Permit,
 }
@@ -38,7 +36,7 @@ pub(in crate::server) struct Begun {
 
 impl Waiting {
     pub(in crate::server) fn new(permit: Permit) -> Self {
-        Waiting { requests: HashMap::default(), bytes: 0, gets: 0, _permit: permit }
+        Waiting { requests: HashMap::default(), bytes: 0, _permit: permit }
     }
 
     /// Counts a request. `false` when a request with this ID is already under way.
@@ -46,7 +44,6 @@ impl Waiting {
         let Entry::Vacant(place) = self.requests.entry(request) else { return false };
         place.insert(begun);
         self.bytes += begun.bytes;
-        self.gets += usize::from(begun.kind == Kind::Get);
         true
     }
 
@@ -54,7 +51,6 @@ impl Waiting {
     pub(in crate::server) fn end(&mut self, request: u64) -> Option<Begun> {
         let begun = self.requests.remove(&request)?;
         self.bytes -= begun.bytes;
-        self.gets -= usize::from(begun.kind == Kind::Get);
         Some(begun)
     }
 
@@ -86,6 +82,13 @@ pub(in crate::server) struct Pressure {
     pub(in crate::server) no_memory: bool,
     /// Requests are refused, because they would wait for too long.
     pub(in crate::server) no_time: bool,
+}
+
+impl Pressure {
+    /// With so many bytes of unsent replies, a client's next request waits.
+    pub(in crate::server) fn unsent_max(self) -> usize {
+        if self.no_memory { 1 } else { CLIENT_BYTES }
+    }
 }
 
 #[cfg(test)]

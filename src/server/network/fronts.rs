@@ -1,13 +1,14 @@
 //! The protocols that clients speak, told apart by a connection's first bytes, all on one port.
 //!
-//! | first four bytes | front |
+//! | first bytes | front |
 //! |---|---|
 //! | a length of at most 64 KiB: the third and fourth are 0 | native: a greeting begins with its length |
-//! | the beginning of an HTTP method | HTTP |
-//! | `*` and a digit, or another word | Redis |
+//! | `GET `, after any empty lines | HTTP if the line names a version of HTTP, and otherwise Redis |
+//! | the beginning of another HTTP method, after any empty lines | HTTP |
+//! | other text | Redis |
 //! | a TLS record: 22, 3 and a number from 1 to 4 | TLS, and within it one of these |
 //!
-//! Invariant: the bytes stay unread. A request that begins like HTTP never reaches the Redis front, whatever follows,
+//! Invariant: the bytes stay unread. A request line of HTTP never reaches the Redis front, whatever follows,
 //! so no web page can write commands to it. Not here: what the fronts do.
 
 use std::io;
@@ -15,11 +16,13 @@ use std::time::Duration;
 
 use crate::rt::{self, TcpStream};
 
-/// How many bytes tell the fronts apart. Nobody's first message is shorter.
+/// How many bytes tell most callers apart.
 const TELLING: usize = 4;
+/// The most bytes that are looked at: enough for `GET` with the longest key.
+const LOOKED_AT_MAX: usize = 8 << 10;
 /// The pause before looking again when a connection's first bytes are not there yet.
 const PAUSE: Duration = Duration::from_millis(2);
-/// How often it looks before it gives up a caller that sent fewer bytes.
+/// How often it looks before it stops waiting for more bytes.
 const LOOKS: usize = 2_000;
 /// The first four bytes of every method that HTTP knows.
 const METHODS: [&[u8; TELLING]; 10] =
@@ -58,31 +61,62 @@ pub(in crate::server) enum Front {
 
 /// Waits for a connection's first bytes and tells what the caller speaks. Leaves the bytes unread.
 pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front> {
-    let mut first = [0; TELLING];
+    let (mut first, mut len) = (vec![0; LOOKED_AT_MAX], 0);
     for _ in 0..LOOKS {
-        match stream.peek(&mut first).await? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            TELLING => return Ok(front_of(first)),
+        len = stream.peek(&mut first).await?;
+        if len == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        match front_within(&first[..len]) {
+            Some(front) => return Ok(front),
             // `peek` returns at once with what there is.
-            _ => rt::sleep(PAUSE).await,
+            None => rt::sleep(PAUSE).await,
         }
     }
-    Err(io::ErrorKind::TimedOut.into())
+    likely_front(&first[..len]).ok_or_else(|| io::ErrorKind::TimedOut.into())
 }
 
 /// The protocol of a caller whose first bytes are these.
 pub(in crate::server) fn front_of(first: [u8; TELLING]) -> Front {
-    if matches!(first, [22, 3, 1..=4, _]) {
-        Front::Tls
-    } else if METHODS.contains(&&first) {
-        Front::Http
-    } else if first[0] == b'*' && first[1].is_ascii_digit()
-        || first[0].is_ascii_alphabetic() && first[2] != 0
-    {
-        Front::Redis
-    } else {
+    front_within(&first).or_else(|| likely_front(&first)).unwrap_or(Front::Redis)
+}
+
+/// The protocol of a caller whose first bytes are these. `None` if it takes more to tell.
+fn front_within(first: &[u8]) -> Option<Front> {
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    match first {
+        [22, 3, 1..=4, _, ..] => return Some(Front::Tls),
+        [letter, _, 1..=u8::MAX, _, ..] if letter.is_ascii_alphabetic() => {}
+        _ if first.iter().take(TELLING).all(is_text) => {}
         // Whatever it is, a native greeting explains best why it is refused.
-        Front::Native
+        _ => return (first.len() >= TELLING).then_some(Front::Native),
+    }
+    // Both protocols skip empty lines.
+    let text = first.trim_ascii_start();
+    let line = text.iter().position(|byte| *byte == b'\n').map(|end| &text[..end]);
+    let names_http = |line: &[u8]| {
+        let mut after_target = line.split(u8::is_ascii_whitespace).skip(2);
+        after_target.any(|word| word.to_ascii_uppercase().starts_with(b"HTTP"))
+    };
+    let front = match (text.first_chunk(), line) {
+        (Some(b"GET "), Some(line)) if names_http(line) => Some(Front::Http),
+        (Some(b"GET "), None) | (None, None) => None,
+        (Some(start), _) if start != b"GET " && METHODS.contains(&start) => Some(Front::Http),
+        _ => Some(Front::Redis),
+    };
+    if first.len() < LOOKED_AT_MAX {
+        front
+    } else {
+        front.or_else(|| likely_front(first)).or(Some(Front::Http))
+    }
+}
+
+/// The protocol of a caller that has sent too little to be sure, and sends no more for now.
+fn likely_front(first: &[u8]) -> Option<Front> {
+    match first.trim_ascii_start() {
+        // A person has pressed the enter key, or a client keeps its connection alive.
+        [] => Some(Front::Redis),
+        text => text.starts_with(b"GET ").then_some(Front::Http),
     }
 }
 
@@ -93,21 +127,31 @@ mod tests {
 
     #[test]
     fn first_bytes_tell_the_fronts_apart() {
-        for start in ["GET / HTTP/1.1", "POST /", "DELETE /v1", "OPTIONS *", "HEAD /", "PUT /"] {
-            assert_eq!(front_of(start.as_bytes()[..4].try_into().unwrap()), Front::Http, "{start}");
-        }
-        for start in ["*1\r\n$4\r\nPING", "*10\r\n", "PING\r\n", "info\r\n", "DEL k\r\n", "SET a b"]
-        {
-            assert_eq!(
-                front_of(start.as_bytes()[..4].try_into().unwrap()),
-                Front::Redis,
-                "{start}"
-            );
-        }
-        assert_eq!(front_of(*b"\x16\x03\x01\x02"), Front::Tls);
-        for start in [*b"\x16\x03\0\0", [0; 4], *b"*a\r\n", [255; 4]] {
-            assert_eq!(front_of(start), Front::Native);
-        }
+        let all_are = |front: Option<Front>, starts: &[&[u8]]| {
+            for start in starts {
+                assert_eq!(front_within(start), front, "{}", start.escape_ascii());
+            }
+        };
+        let long = [&b"GET /"[..], &[b'a'; LOOKED_AT_MAX]].concat();
+        all_are(Some(Front::Http), &[b"GET / HTTP/1.1\r\n", b"\r\nGET /a b HTTP/1.0\n", &long]);
+        all_are(
+            Some(Front::Http),
+            &[b"POST", b"DELETE /v1", b"OPTIONS *", b"\r\nHEAD /", b"PUT /"],
+        );
+        all_are(
+            Some(Front::Redis),
+            &[b"*1\r\n$4", b"*10\r", b"*-1\r\n", b"PING", b"SET a b", b"x\n"],
+        );
+        all_are(Some(Front::Redis), &[b"GET cart\r\n", b"GET /a\n", b"GET http\n", b"GET\r\n"]);
+        all_are(Some(Front::Redis), &[b"\r\n\r\n*1\r\n", b"\nGET k\n", b"  PING", b"\"PING\""]);
+        all_are(Some(Front::Tls), &[b"\x16\x03\x01\x02"]);
+        all_are(
+            Some(Front::Native),
+            &[b"\x16\x03\0\0", &[0; 4], b"\r\n\0\0", b"*1\0\0", &[255; 4]],
+        );
+        all_are(None, &[b"GE", b"GET ", b"GET / HT", b"\r\n", b"\r\n\r\nPU", b"\x16\x03", b"a\0"]);
+        assert_eq!(likely_front(b"\r\n"), Some(Front::Redis));
+        assert_eq!(likely_front(b"GET / HT"), Some(Front::Http));
     }
 
     #[test]
@@ -116,7 +160,7 @@ mod tests {
             let hello = Hello::new(Purpose::Client { name: "n".repeat(len) });
             let mut bytes = Vec::new();
             Greeting::Hello(hello).encode(&mut bytes).unwrap();
-            assert_eq!(front_of(bytes[..4].try_into().unwrap()), Front::Native, "{len}");
+            assert_eq!(front_within(&bytes), Some(Front::Native), "{len}");
         }
     }
 }

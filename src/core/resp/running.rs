@@ -1,0 +1,192 @@
+//! A command that has begun: its requests in flight, and what it has written so far.
+//!
+//! Invariant: every error but `UNKNOWN` means that nothing was written. That is decided here for
+//! all commands, however many steps and keys they have. Not here: when a command begins (`session`).
+
+use std::iter::Enumerate;
+use std::vec::IntoIter;
+
+use bytes::Bytes;
+
+use super::reply::Reply;
+use super::step::{Begun, Settings, Step, Then};
+use crate::wire::{Failure, Message, Outcome};
+
+/// The most requests of one command that are in flight at a time.
+pub const REQUESTS_MAX: usize = 128;
+
+/// A command that has begun.
+#[derive(Default)]
+pub struct Running {
+    awaited: Option<Awaited>,
+    /// Its writes that took effect, or may have.
+    writes: usize,
+    /// The first refusal of one of its requests.
+    refusal: Option<Box<Failure>>,
+    /// The bytes of the values that it has read and may still hold.
+    held: usize,
+}
+
+/// The answers that the next step needs.
+enum Awaited {
+    One(Then<Message>),
+    Many(Box<Many>),
+}
+
+/// A step with several requests.
+struct Many {
+    answers: Vec<(usize, Message)>,
+    in_flight: usize,
+    /// The requests that are not sent yet, with their places.
+    unsent: Enumerate<IntoIter<Message>>,
+    /// Whether the requests are reads.
+    reads: bool,
+    /// Whether the next step needs the bytes of the values.
+    keeps_values: bool,
+    then: Then<Vec<Message>>,
+}
+
+/// Where the requests of a command go.
+pub struct Sender<'a> {
+    /// Takes a request, and its place within its step.
+    pub send: &'a mut dyn FnMut(usize, Message),
+    /// How many reads of one command may be in flight, judged by the size of recent values.
+    pub reads_max: usize,
+}
+
+/// The end of a command.
+pub struct Finished {
+    /// Its reply.
+    pub reply: Reply,
+    /// Whether the connection closes after it.
+    pub closes: bool,
+}
+
+impl Running {
+    /// The bytes of the values that it has read and may still hold.
+    pub fn held(&self) -> usize {
+        self.held
+    }
+
+    /// Carries out a step, and those after it that need no answer.
+    pub fn step(
+        &mut self,
+        step: Begun,
+        settings: &mut Settings,
+        sender: &mut Sender<'_>,
+    ) -> Option<Finished> {
+        let (requests, then, keeps_values) = match step.unwrap_or_else(Step::Done) {
+            Step::Done(reply) => {
+                return Some(Finished { reply: self.honest(reply), closes: false });
+            }
+            Step::Close(reply) => return Some(Finished { reply, closes: true }),
+            Step::Ask(request, then) => {
+                self.awaited = Some(Awaited::One(then));
+                (sender.send)(0, request);
+                return None;
+            }
+            Step::AskAll(requests, then) => (requests, then, true),
+            Step::Inspect(requests, then) => (requests, then, false),
+        };
+        let reads = matches!(requests.first(), Some(Message::Get(_)));
+        let (answers, unsent) = (Vec::new(), requests.into_iter().enumerate());
+        let many = Many { answers, in_flight: 0, unsent, reads, keeps_values, then };
+        self.send_more(Box::new(many), settings, sender)
+    }
+
+    /// Takes the answer to the request at this place of the current step.
+    pub fn answer(
+        &mut self,
+        (place, mut answer): (usize, Message),
+        settings: &mut Settings,
+        sender: &mut Sender<'_>,
+    ) -> Option<Finished> {
+        let has_failed = self.note_effect(&answer);
+        match self.awaited.take().expect("an answer comes only to a request in flight") {
+            Awaited::One(then) => {
+                self.held += value_bytes(&answer);
+                let next = then(answer, settings);
+                self.step(next, settings, sender)
+            }
+            Awaited::Many(mut many) => {
+                if !many.keeps_values {
+                    drop_values(&mut answer);
+                }
+                if has_failed {
+                    // The reply is an error anyway, and each further request may wait for a timeout.
+                    many.unsent = Vec::new().into_iter().enumerate();
+                }
+                self.held += value_bytes(&answer);
+                many.answers.push((place, answer));
+                many.in_flight -= 1;
+                self.send_more(many, settings, sender)
+            }
+        }
+    }
+
+    /// Sends the requests that there is room for, or takes the next step if all are answered.
+    fn send_more(
+        &mut self,
+        mut many: Box<Many>,
+        settings: &mut Settings,
+        sender: &mut Sender<'_>,
+    ) -> Option<Finished> {
+        let most = if many.reads { sender.reads_max.min(REQUESTS_MAX) } else { REQUESTS_MAX };
+        while many.in_flight < most
+            && let Some((place, request)) = many.unsent.next()
+        {
+            many.in_flight += 1;
+            (sender.send)(place, request);
+        }
+        if many.in_flight > 0 {
+            self.awaited = Some(Awaited::Many(many));
+            return None;
+        }
+        many.answers.sort_unstable_by_key(|(place, _)| *place);
+        let answers = many.answers.into_iter().map(|(_, answer)| answer).collect();
+        let next = (many.then)(answers, settings);
+        self.step(next, settings, sender)
+    }
+
+    /// Notes what a request has done. Returns whether it failed, or its outcome is unknown.
+    fn note_effect(&mut self, answer: &Message) -> bool {
+        match answer {
+            Message::PutReply(reply) => {
+                self.writes += 1;
+                reply.outcome != Outcome::Ok
+            }
+            Message::Failure(failure) => {
+                self.refusal.get_or_insert_with(|| Box::new(failure.clone()));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// A refusal says that nothing was written, which is true only of its own request.
+    fn honest(&self, reply: Reply) -> Reply {
+        match (&reply, &self.refusal) {
+            (Reply::Error(_), Some(refusal)) if self.writes > 0 => Reply::Error(format!(
+                "UNKNOWN the command was done only in part: up to {} of its writes took effect, and \
+                 another was refused: {}; {}; then repeat the command",
+                self.writes,
+                refusal.what(),
+                refusal.next()
+            )),
+            _ => reply,
+        }
+    }
+}
+
+/// The bytes of the values in the answer to a read.
+pub fn value_bytes(answer: &Message) -> usize {
+    let Message::GetReply(got) = answer else { return 0 };
+    got.values.iter().map(|(_, value)| value.bytes.len()).sum()
+}
+
+fn drop_values(answer: &mut Message) {
+    let Message::GetReply(got) = answer else { return };
+    got.values.iter_mut().for_each(|(_, value)| value.bytes = Bytes::new());
+    // The context may be a part of the frame that brought the values, and keep it in memory.
+    got.context = Bytes::copy_from_slice(&got.context);
+}

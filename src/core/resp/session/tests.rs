@@ -1,0 +1,199 @@
+//! A session against a model of the cluster, which carries out requests in any order.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::super::parse::{Parsed, Parser};
+use super::*;
+use crate::causality::{Actor, Dot, DotSet, Meta, Value};
+use crate::key::Key;
+use crate::wire::{GetReply, Outcome, PutReply, Source};
+
+/// A session, its requests in flight, and the values that they read and write.
+struct Model {
+    session: Session,
+    in_flight: Vec<Request>,
+    values: BTreeMap<Key, Bytes>,
+    out: Vec<u8>,
+    now_ms: u64,
+}
+
+fn typed(line: &str) -> Arguments {
+    match Parser::default().parse(format!("{line}\n").as_bytes()) {
+        Ok(Parsed::Command(arguments, _)) => arguments,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+impl Model {
+    fn new() -> Self {
+        let session = Session::new(Settings::new(1, 1));
+        Model {
+            session,
+            in_flight: Vec::new(),
+            values: BTreeMap::new(),
+            out: Vec::new(),
+            now_ms: 0,
+        }
+    }
+
+    fn takes(&self, line: &str) -> bool {
+        !self.session.is_busy() && !self.session.must_wait(&typed(line))
+    }
+
+    fn send(&mut self, line: &str) {
+        assert!(self.takes(line), "{line}");
+        self.session.command(typed(line), self.now_ms, &mut self.in_flight, &mut self.out);
+    }
+
+    /// Carries out one of the requests in flight, and answers it.
+    fn serve(&mut self, which: usize) {
+        let (number, request) = self.in_flight.remove(which % self.in_flight.len());
+        let answer = match request {
+            Message::Get(get) => got(self.values.get(&get.key).cloned()),
+            Message::Put(put) => {
+                match put.value {
+                    Some(value) => self.values.insert(put.key, value),
+                    None => self.values.remove(&put.key),
+                };
+                written()
+            }
+            other => panic!("{other:?}"),
+        };
+        self.session.answer(number, answer, self.now_ms, &mut self.in_flight, &mut self.out);
+    }
+
+    fn serve_all(&mut self) {
+        while !self.in_flight.is_empty() {
+            self.serve(0);
+        }
+    }
+}
+
+fn got(bytes: Option<Bytes>) -> Message {
+    let (writer, context) = (String::new(), DotSet::EMPTY);
+    let meta = Meta { operation: 1, stamp: 0, writer, ttl_ms: None, context };
+    let dot = Dot::new(Actor::new(1, 1), 1);
+    let values = bytes.map(|bytes| (dot, Value { meta, bytes })).into_iter().collect();
+    let (context, source) = (Bytes::new(), Source::Owners);
+    Message::GetReply(GetReply { values, omitted: 0, context, answered: 2, needed: 2, source })
+}
+
+fn written() -> Message {
+    Message::PutReply(PutReply {
+        outcome: Outcome::Ok,
+        dot: None,
+        context: Bytes::new(),
+        owners: 2,
+        fallbacks: 0,
+        needed: 2,
+        siblings: 1,
+    })
+}
+
+/// `k` and `l` stand for keys, and `v` for a value that no other command writes.
+const FORMS: [&str; 13] = [
+    "SET k v",
+    "SET a v",
+    "SET k v GET",
+    "SET k v EX 0",
+    "GET k",
+    "GETDEL k",
+    "DEL k l",
+    "MSET k v l v k w",
+    "MGET k l k",
+    "EXISTS k l",
+    "RD.BUCKET k",
+    "PING",
+    "GET",
+];
+
+proptest! {
+    #[test]
+    fn a_pipeline_ends_as_if_each_command_had_waited(
+        commands in prop::collection::vec((0..FORMS.len(), "[abc]", "[abc]"), 1..40),
+        choices in prop::collection::vec(any::<usize>(), 1..20),
+    ) {
+        let (mut serial, mut pipelined) = (Model::new(), Model::new());
+        let mut choices = choices.into_iter().cycle();
+        let mut choice = || choices.next().unwrap_or_default();
+        for (number, (form, k, l)) in commands.into_iter().enumerate() {
+            let line = FORMS[form].replace('k', &k).replace('l', &l);
+            let line = line.replace('v', &number.to_string());
+            serial.send(&line);
+            serial.serve_all();
+            while !pipelined.takes(&line) {
+                pipelined.serve(choice());
+            }
+            pipelined.send(&line);
+            if !pipelined.in_flight.is_empty() && choice() % 3 == 0 {
+                pipelined.serve(choice());
+            }
+        }
+        while !pipelined.in_flight.is_empty() {
+            pipelined.serve(choice());
+        }
+        prop_assert_eq!(pipelined.out.escape_ascii().to_string(), serial.out.escape_ascii().to_string());
+        prop_assert_eq!(pipelined.values, serial.values);
+        prop_assert_eq!(pipelined.session.load, Load::default());
+    }
+}
+
+#[test]
+fn commands_of_several_steps_overlap_on_different_keys_also_behind_one_that_waits() {
+    for name in ["DEL k", "GETDEL k", "EXPIRE k 9", "PERSIST k", "GETEX k EX 9", "GETSET k v"] {
+        let mut model = Model::new();
+        for key in 0..4 {
+            model.send(&format!("SET {key} v"));
+            model.send(&name.replace('k', &key.to_string()));
+        }
+        assert_eq!(model.in_flight.len(), 4, "only the writes have begun");
+        (0..4).for_each(|_| model.serve(0));
+        assert_eq!(model.in_flight.len(), 4, "{name}");
+    }
+}
+
+#[test]
+fn a_run_of_writes_of_one_key_takes_two_requests() {
+    let mut model = Model::new();
+    (0..16).for_each(|value| model.send(&format!("SET k {value}")));
+    (0..2).for_each(|_| model.serve(0));
+    assert_eq!(model.out, b"+OK\r\n".repeat(16));
+    assert_eq!(model.values.into_values().collect::<Vec<_>>(), ["15"]);
+}
+
+#[test]
+fn a_refused_group_ends_only_when_the_client_ends_it() {
+    for end in ["exec", "DISCARD", "RESET"] {
+        let mut model = Model::new();
+        model.send("multi");
+        model.now_ms = 86_400_000;
+        model.send("SET k v");
+        assert!(model.in_flight.is_empty() && model.session.refuses(&typed("AUTH token")));
+        model.send(end);
+        model.send("SET k v");
+        assert_eq!(model.in_flight.len(), 1, "{end}");
+    }
+}
+
+#[test]
+fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
+    let session = Session::new(Settings::new(1, 1));
+    let get = b"*2\r\n$3\r\nGET\r\n$3\r\nann\r\n";
+    let both = [get, &b"*3\r\n$3\r\nSET\r\n$3\r\nbob\r\n$1\r\nv\r\n"[..]].concat();
+    let all = [b"ann", b"bob"].map(|key| Token::of(&Key::new("default", key).expect("a key")));
+    let mut tokens = [Token(0); 4];
+    assert_eq!(session.tokens_ahead(&both, &mut tokens), (&all[..], both.len()));
+    for at in 0..both.len() {
+        let whole = usize::from(at >= get.len());
+        let expected = (&all[..whole], whole * get.len());
+        assert_eq!(session.tokens_ahead(&both[..at], &mut tokens), expected);
+        let mut other = both.clone();
+        for byte in 0..=u8::MAX {
+            other[at] = byte;
+            assert!(session.tokens_ahead(&other, &mut tokens).1 <= other.len());
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! What a driver keeps for one Redis client: its session, and the bytes that are not commands yet.
+//!
+//! Many clients send a whole pipeline before they read a reply. While a client's replies are backed
+//! up, its commands wait. If the node stopped reading, too, both would wait for ever. So it *reads
+//! ahead*: it stores the rest of the pipeline, within the memory limit of `sockets.rs`.
+//!
+//! Invariant: commands are parsed in the order of their bytes, and only bytes that have arrived
+//! take memory. Not here: the socket (`connection.rs`), and the requests of commands (`redis.rs`).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::under_way::Waiting;
+use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Session};
+
+/// The node reads ahead once a client has taken no reply for this long. A client that reads while
+/// it sends is slowed down instead, so its pipeline may have any length.
+const READ_AHEAD_DELAY: Duration = Duration::from_millis(250);
+/// Small reads are joined up to this size, so that the backlog has few parts.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The buffer of a large command grows by this much beyond its known length.
+const SLACK_BYTES: usize = 256 << 10;
+
+/// A client that speaks the Redis protocol.
+#[derive(Debug)]
+pub(in crate::server) struct Redis {
+    /// Its commands in flight, ...
+    pub(in crate::server) session: Session,
+    /// ... and their requests.
+    pub(in crate::server) waiting: Waiting,
+    /// The bytes that it has sent.
+    pub(in crate::server) input: Input,
+    /// A command that runs alone, and waits for those before it, with its length.
+    pub(in crate::server) deferred: Option<(Arguments, usize)>,
+    /// When the node may read ahead, unless the unsent replies fall below this many bytes before.
+    stuck: Option<(Duration, usize)>,
+}
+
+/// Whether to read from a client whose replies are backed up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::server) enum ReadAhead {
+    /// It has stopped reading replies.
+    Now,
+    /// It has just read some. Look again at this time.
+    At(Duration),
+    /// That time has not come yet.
+    Later,
+}
+
+impl Redis {
+    /// A new client, and the bytes that were read to recognise its protocol.
+    pub(in crate::server) fn new(session: Session, waiting: Waiting, first: Vec<u8>) -> Self {
+        let input = Input { bytes: first, ..Input::default() };
+        Redis { session, waiting, input, deferred: None, stuck: None }
+    }
+
+    /// Whether its next command must wait for earlier ones.
+    pub(in crate::server) fn is_busy(&self) -> bool {
+        self.session.is_busy() || self.deferred.is_some() && self.session.has_commands()
+    }
+
+    /// The memory of its commands and replies, apart from the connection's output buffer.
+    pub(in crate::server) fn held(&self) -> usize {
+        let deferred = self.deferred.as_ref().map_or(0, |(_, len)| *len);
+        self.input.held() + self.session.held() + deferred
+    }
+
+    /// Decides by the time and by its unsent replies whether to read ahead.
+    pub(in crate::server) fn read_ahead(&mut self, now: Duration, unsent: usize) -> ReadAhead {
+        match &mut self.stuck {
+            Some((due, before)) if unsent >= *before => {
+                *before = unsent;
+                if now >= *due { ReadAhead::Now } else { ReadAhead::Later }
+            }
+            stuck => ReadAhead::At(stuck.insert((now + READ_AHEAD_DELAY, unsent)).0),
+        }
+    }
+
+    /// Its replies are not backed up.
+    pub(in crate::server) fn flows(&mut self) {
+        self.stuck = None;
+    }
+}
+
+/// Bytes from a client that are not parsed yet.
+#[derive(Debug, Default)]
+pub(in crate::server) struct Input {
+    parser: Parser,
+    /// The next commands begin at `start`.
+    bytes: Vec<u8>,
+    start: usize,
+    /// What came after `bytes`. It is in parts, so that it grows and shrinks without being copied.
+    backlog: VecDeque<Vec<u8>>,
+    /// The capacity of those parts.
+    backlog_bytes: usize,
+    /// Whether the client has closed its side.
+    pub(in crate::server) ended: bool,
+}
+
+impl Input {
+    /// Adds bytes from the socket.
+    pub(in crate::server) fn push(&mut self, bytes: &[u8]) {
+        if let Some(last) = self.backlog.back_mut().filter(|last| last.len() < CHUNK_BYTES) {
+            self.backlog_bytes -= last.capacity();
+            last.extend_from_slice(bytes);
+            self.backlog_bytes += last.capacity();
+        } else {
+            let part = bytes.to_vec();
+            self.backlog_bytes += part.capacity();
+            self.backlog.push_back(part);
+        }
+    }
+
+    /// The bytes from the next command on, as far as they lie together.
+    pub(in crate::server) fn ahead(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+
+    /// Takes the next command, or says how many bytes it needs.
+    pub(in crate::server) fn parse(&mut self) -> Result<Parsed, ProtocolError> {
+        loop {
+            let parsed = self.parser.parse(&self.bytes[self.start..])?;
+            match parsed {
+                Parsed::Command(_, len) => {
+                    self.start += len;
+                    if self.start == self.bytes.len() {
+                        (self.bytes, self.start) = (Vec::new(), 0);
+                    }
+                }
+                Parsed::Needs(needs) if self.take_from_backlog(needs) => continue,
+                Parsed::Needs(_) if self.start > 0 => {
+                    // A few bytes must not keep the buffer of a large command.
+                    (self.bytes, self.start) = (self.ahead().to_vec(), 0);
+                }
+                Parsed::Needs(_) => {}
+            }
+            return Ok(parsed);
+        }
+    }
+
+    /// Drops all bytes: no more commands are taken.
+    pub(in crate::server) fn discard(&mut self) {
+        *self = Input { ended: self.ended, ..Input::default() };
+    }
+
+    fn held(&self) -> usize {
+        self.bytes.capacity() + self.backlog_bytes
+    }
+
+    /// Appends the next part to a command that has at least `needs` bytes. False if there is none.
+    fn take_from_backlog(&mut self, needs: usize) -> bool {
+        let Some(part) = self.backlog.pop_front() else { return false };
+        self.backlog_bytes -= part.capacity();
+        if self.bytes.is_empty() {
+            self.bytes = part;
+            return true;
+        }
+        if self.start > 0 {
+            (self.bytes, self.start) = (self.ahead().to_vec(), 0);
+        }
+        let (have, len) = (self.bytes.len(), self.bytes.len() + part.len());
+        if len > self.bytes.capacity() {
+            // The buffer at most doubles, because a length alone does not justify megabytes.
+            let room = (needs + SLACK_BYTES).min(have * 2).max(len);
+            self.bytes.reserve_exact(room - have);
+        }
+        self.bytes.extend_from_slice(&part);
+        true
+    }
+}
