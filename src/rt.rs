@@ -276,6 +276,23 @@ impl StopSignals {
     }
 }
 
+/// SIGHUP, by which tools ask a service to read its files again.
+#[derive(Debug)]
+pub struct Hangups(async_signal::Signals);
+
+impl Hangups {
+    /// Listens from now on; the signal no longer ends the process.
+    pub fn listen() -> io::Result<Self> {
+        async_signal::Signals::new([async_signal::Signal::Hup]).map(Hangups)
+    }
+
+    /// Waits for the next one.
+    pub async fn next(&mut self) -> io::Result<()> {
+        let closed = || io::Error::other("the signal pipe was closed");
+        self.0.next().await.ok_or_else(closed)?.map(drop)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@
 use super::args::Common;
 use super::input::at_home;
 use super::trouble::Trouble;
-use crate::security::{Credentials, PrivateFileError, Secrets, Token, read_private};
+use crate::security::{Credentials, PrivateFileError, Secrets, Token, read_private, token_in};
 
 /// The variable with a token itself. There is no flag for it, because other users can see command lines.
 const TOKEN: &str = "RINGDOVE_TOKEN";
@@ -27,12 +27,12 @@ pub(crate) fn token(common: &Common) -> Result<Option<Token>, Trouble> {
     let (text, from) = match (&common.token_file, given) {
         (Some(path), _) => {
             let path = at_home(path)?;
-            (read_private(&path).map_err(private)?.to_string(), path.display().to_string())
+            (read_private(&path).map_err(private)?, path.display().to_string())
         }
-        (None, Some(token)) => (token, TOKEN.to_owned()),
+        (None, Some(token)) => (token.into(), TOKEN.to_owned()),
         (None, None) => return Ok(None),
     };
-    let token = Token::parse(&text);
+    let token = token_in(&text);
     token.map(Some).map_err(|why| Trouble::usage(format!("{from}: {why}"), "give another token"))
 }
 

@@ -3,7 +3,7 @@
 //! Invariant: a secret or a token is printed only by the command that makes it, to standard output.
 
 use std::fs::{File, Permissions};
-use std::io::IsTerminal;
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
@@ -18,7 +18,9 @@ use super::screen::Screen;
 use super::show::json_line;
 use super::trouble::Trouble;
 use super::words::time;
-use crate::security::{ClusterSecret, Grant, SecretId, Token, authority_pem, number_text};
+use crate::security::{
+    ClusterSecret, Grant, SecretId, Token, authority_pem, is_exposed, number_text,
+};
 use crate::wire::Proposed;
 
 /// `secret`
@@ -138,7 +140,8 @@ fn about(grant: &Grant, token: &Token) -> String {
     format!("Token {number}: role {} for {buckets}, {until}, with secret {secret}.\n", grant.role)
 }
 
-/// Makes the file that the shell has opened for standard output readable for its owner alone.
+/// Makes the file that the shell has opened for standard output readable for its owner alone, unless it is
+/// private already: a node may read it through its group.
 fn keep_private() {
     let out = std::io::stdout();
     #[cfg(unix)]
@@ -147,7 +150,7 @@ fn keep_private() {
         use std::os::unix::fs::PermissionsExt;
         let Ok(copy) = out.as_fd().try_clone_to_owned() else { return };
         let file = File::from(copy);
-        if !out.is_terminal() && file.metadata().is_ok_and(|about| about.is_file()) {
+        if is_exposed(Path::new("/dev/stdout"), &file).unwrap_or(false) {
             // If this fails, the commands that read the file say what to do.
             let _ = file.set_permissions(Permissions::from_mode(0o600));
         }

@@ -31,6 +31,8 @@ pub(crate) fn start(
     args: &StartArgs,
     screen: &mut Screen,
 ) -> Result<Exit, Trouble> {
+    // SIGHUP must not end a node that still loads its data. Should this fail, so does `run_until_signal`.
+    let _hangups = rt::Hangups::listen();
     let settings = Settings::of(common, args)?;
     let config = config_of(&settings)?;
     // Printed first: reading a long log takes a while, and if it fails, this tells where the settings are.

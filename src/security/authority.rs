@@ -16,6 +16,7 @@ use rustls::pki_types::{
 };
 
 use super::secret::{ClusterSecret, SecretId};
+use super::secret_file::SECRETS_MAX;
 
 /// The subject of every authority, as X.501 encodes it: the common name `Ringdove`.
 const SUBJECT: &[u8] = b"\x31\x11\x30\x0f\x06\x03\x55\x04\x03\x0c\x08Ringdove";
@@ -76,7 +77,9 @@ fn authority(secret: &ClusterSecret) -> Result<(CertificateParams, KeyPair), rcg
         &PKCS_ED25519,
     )?;
     let mut params = params(COMMON_NAME);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    // Room for the cross certificates of all other secrets. Go counts them, although they have the
+    // authority's own name.
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(SECRETS_MAX as u8 - 1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     params.serial_number = Some(SerialNumber::from_slice(&[1]));
     Ok((params, key))
@@ -88,6 +91,26 @@ pub(super) fn authority_certificate(
 ) -> Result<CertificateDer<'static>, rcgen::Error> {
     let (params, key) = authority(secret)?;
     Ok(params.self_signed(&key)?.der().clone())
+}
+
+/// A certificate by which the authority of `signer` vouches for that of `subject`. With it, a
+/// client that trusts only the first accepts the certificates of the second.
+pub(super) fn cross_certificate(
+    subject: &ClusterSecret,
+    signer: &ClusterSecret,
+) -> Result<CertificateDer<'static>, rcgen::Error> {
+    let ((mut params, key), (issuer, issuer_key)) = (authority(subject)?, authority(signer)?);
+    // All authorities have one name, so clients tell them apart by this and by the serial number.
+    params.use_authority_key_identifier_extension = true;
+    params.serial_number = None;
+    Ok(params.signed_by(&key, &Issuer::new(issuer, issuer_key))?.der().clone())
+}
+
+/// DER as a section of a PEM file.
+pub(super) fn pem_of(label: &str, der: &[u8]) -> String {
+    let lines: Vec<String> =
+        der.chunks(48).map(|line| data_encoding::BASE64.encode(line)).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
 /// A new certificate for this node, which clients may also call by these names and addresses.

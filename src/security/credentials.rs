@@ -1,16 +1,14 @@
 //! The credentials of a client, and its check of a node before it shows them.
 
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use super::authority::{authority_certificate, pem_of};
 use super::secret_file::Secrets;
 use super::socket::Tls;
 use super::stream::Stream;
 use super::tls::{self, NoTls, Way};
 use super::token::{Buckets, Grant, Role, Token, TokenError};
-
-/// How long a token lasts that a client makes for itself from the secret, in minutes. It never leaves the two processes.
-const OWN_MINUTES: u64 = 24 * 60;
 
 /// The right to use a cluster that has a secret.
 ///
@@ -58,9 +56,9 @@ impl Credentials {
         match &self.0 {
             Source::Token(token) => vec![token.clone()],
             Source::Secrets(secrets) => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                let until = u32::try_from(now.as_secs() / 60 + OWN_MINUTES).ok();
-                let grant = Grant::new(Role::Admin, Buckets::all(), until);
+                // It does not expire, because a connection keeps its token for as long as it is open.
+                // Only nodes that have proved to have the secret ever see it.
+                let grant = Grant::new(Role::Admin, Buckets::all(), None);
                 secrets.all.iter().map(|secret| Token::new(secret, &grant)).collect()
             }
         }
@@ -76,6 +74,26 @@ impl Credentials {
         let token = self.tokens().swap_remove(0);
         let way = Way::of_client(token.authority()).expect("a key of 32 bytes");
         (Box::new(way.begin()), token)
+    }
+
+    /// Of several secrets, keeps the newest that none of these nodes refuses. While the secret is
+    /// being changed, that may be an older one. It is for [`Credentials::begin`], which tries only one.
+    #[cfg(any(feature = "cli", test))]
+    pub(crate) async fn accepted_by(self, nodes: &[SocketAddr], limit: Duration) -> Self {
+        let tokens = self.tokens();
+        if tokens.len() == 1 {
+            return self;
+        }
+        'tokens: for token in tokens {
+            let one = Credentials::from(token);
+            for node in nodes {
+                if matches!(one.connect(*node, limit).await, Err(NoTls::Foreign)) {
+                    continue 'tokens;
+                }
+            }
+            return one;
+        }
+        self
     }
 
     /// Connects to a node that proves to have the secret. Returns the token that it may be shown.
@@ -97,12 +115,10 @@ impl Credentials {
     }
 }
 
-/// The certificate of the authority of a cluster, as PEM: `curl --cacert` and the like need it.
+/// The certificates of a cluster's authorities as PEM, one for each secret and the newest first.
+/// `curl --cacert` and the like need them.
 pub fn authority_pem(secrets: &Secrets) -> String {
-    let certificate =
-        super::authority::authority_certificate(&secrets.all[0]).expect("a certificate");
-    let encoded = data_encoding::BASE64.encode(&certificate);
-    let lines: Vec<&str> =
-        encoded.as_bytes().chunks(64).filter_map(|it| std::str::from_utf8(it).ok()).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    let pem =
+        |secret| pem_of("CERTIFICATE", &authority_certificate(secret).expect("a certificate"));
+    secrets.all.iter().map(pem).collect()
 }

@@ -14,7 +14,12 @@
 mod authority;
 mod credentials;
 mod envelope;
+mod host_certificate;
 mod node;
+mod pem;
+#[cfg(unix)]
+mod permissions;
+mod private_file;
 mod secret;
 mod secret_file;
 mod socket;
@@ -26,9 +31,16 @@ mod token;
 
 pub use credentials::{Credentials, authority_pem};
 pub(crate) use envelope::{Envelope, Opened};
+pub(crate) use host_certificate::HostCertificate;
 pub(crate) use node::{Protection, has_secret};
+#[cfg(feature = "cli")]
+pub(crate) use private_file::is_exposed;
+pub use private_file::{PrivateFileError, read_private};
+pub(crate) use private_file::{Unusable, is_readable_by_all};
 pub use secret::{ClusterSecret, SECRET_PREFIX, SecretError, SecretId};
-pub use secret_file::{PrivateFileError, Secrets, read_private};
+pub use secret_file::Secrets;
+#[cfg(any(feature = "cli", feature = "fuzzing"))]
+pub(crate) use secret_file::token_in;
 pub(crate) use socket::{Received, Tls, receive, send};
 pub(crate) use stream::{Link, ReadingHalf, Stream, WritingHalf};
 pub(crate) use tls::{NoTls, is_foreign};

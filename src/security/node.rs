@@ -7,14 +7,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use super::host_certificate::HostCertificate;
 use super::secret::{ClusterSecret, SecretId};
-use super::secret_file::{Secrets, read_private};
+use super::secret_file::Secrets;
 use super::stream::Stream;
-use super::tls::{self, Entrance, Member, NoTls, OwnCertificate, Way};
+use super::tls::{self, Entrance, Member, NoTls, Way};
 use super::token::{Grant, Signer, Token, TokenError};
 use crate::rt::{self, TcpStream};
 
@@ -40,28 +40,11 @@ impl std::fmt::Debug for Protection {
 }
 
 impl Protection {
-    /// Reads a file of secrets, and the files of a certificate and its key.
-    pub(crate) fn load(
-        secrets: &Path,
-        own: Option<&(PathBuf, PathBuf)>,
-        hosts: &[String],
-    ) -> Result<Self, String> {
-        let secrets = Secrets::read(secrets).map_err(|why| why.to_string())?;
-        let own = own.map(|(chain, key)| {
-            let read = std::fs::read(chain);
-            let chain = read.map_err(|why| format!("{} cannot be read: {why}", chain.display()))?;
-            let private = read_private(key).map_err(|why| why.to_string())?;
-            tls::own_certificate(&chain, private.as_bytes())
-                .map_err(|why| format!("{}: {why}", key.display()))
-        });
-        Protection::new(&secrets, hosts, own.transpose()?)
-    }
-
     /// Makes everything that follows from the secrets. Clients may also call the node by these names and addresses.
     pub(crate) fn new(
         secrets: &Secrets,
         hosts: &[String],
-        own: OwnCertificate,
+        own: Option<&HostCertificate>,
     ) -> Result<Self, String> {
         let members = secrets.all.iter().map(|secret| Member::new(secret, hosts));
         let members = members.collect::<Result<Vec<_>, _>>()?;
@@ -69,7 +52,7 @@ impl Protection {
             ids: members.iter().map(|member| member.id).collect(),
             ways: members.iter().map(|member| member.way.clone()).collect(),
             signers: secrets.all.iter().map(Signer::new).collect(),
-            entrance: Entrance::new(&members, own)?,
+            entrance: Entrance::new(&secrets.all, &members, own)?,
             secrets: secrets.clone(),
             reached: Mutex::default(),
         })

@@ -1,26 +1,25 @@
-//! The file with a cluster's secrets: one a line, the newest first.
+//! The file with a cluster's secrets, one per line and the newest first, and the file with a token.
 //!
 //! Two lines let a cluster change its secret without an outage: nodes accept both. The word `plain` as the last line
 //! means that connections and datagrams without a secret are accepted, too, while a cluster begins to use one.
 //!
-//! Invariant: a file that other users can read is refused, and no error repeats a line. Not here: reading it again when it
-//! changes (`server`).
+//! Invariant: no error repeats a line. Not here: permissions and encodings (`private_file`), and reading the file again
+//! when it changes (`server`).
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use thiserror::Error;
-use zeroize::Zeroizing;
+use data_encoding::BASE64;
 
-use super::secret::{ClusterSecret, SecretError};
+use super::private_file::{PrivateFileError, read_private};
+use super::secret::{ClusterSecret, SECRET_PREFIX, SecretId};
+use super::token::TOKEN_PREFIX;
+#[cfg(any(feature = "cli", feature = "fuzzing", test))]
+use super::token::Token;
 
 /// The last line of a file while nodes without a secret are still let in.
 const PLAIN: &str = "plain";
-/// The largest file with secrets or a token.
-const BYTES_MAX: u64 = 16 * 1024;
 /// The most secrets in a file: each costs every datagram once more.
-const SECRETS_MAX: usize = 4;
+pub(super) const SECRETS_MAX: usize = 4;
 
 /// The secrets that are in force.
 #[derive(Debug, Clone)]
@@ -31,38 +30,6 @@ pub struct Secrets {
     pub(super) plain: bool,
 }
 
-/// Why a file with a secret, a token or a key cannot be used.
-#[derive(Debug, Error)]
-pub enum PrivateFileError {
-    /// It cannot be read.
-    #[error("{} cannot be read: {why}", path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        why: io::Error,
-    },
-    /// Others may read it.
-    #[error("other users can read {}; type: chmod 600 {}", .0.display(), .0.display())]
-    Open(PathBuf),
-    /// It is longer than any such file.
-    #[error("{} has more than {BYTES_MAX} bytes, so it is another file", .0.display())]
-    TooLong(PathBuf),
-    /// A line is invalid.
-    #[error("{}, line {line}: {why}", path.display())]
-    Line {
-        /// The file.
-        path: PathBuf,
-        /// The line's number.
-        line: usize,
-        /// The reason.
-        why: String,
-    },
-    /// It has no secret.
-    #[error("{} has no secret; `ringdove secret new` makes one", .0.display())]
-    Empty(PathBuf),
-}
-
 impl From<ClusterSecret> for Secrets {
     fn from(secret: ClusterSecret) -> Self {
         Secrets { all: vec![secret], plain: false }
@@ -70,7 +37,7 @@ impl From<ClusterSecret> for Secrets {
 }
 
 impl Secrets {
-    /// Reads a file that only its owner can read.
+    /// Reads a file that other users cannot read.
     pub fn read(path: &Path) -> Result<Self, PrivateFileError> {
         Secrets::parse(path, &read_private(path)?)
     }
@@ -85,18 +52,16 @@ impl Secrets {
         self.plain
     }
 
-    fn parse(path: &Path, text: &str) -> Result<Self, PrivateFileError> {
+    /// Whether both have the same secrets in the same order, and agree about `plain`.
+    pub(crate) fn are_same(&self, other: &Secrets) -> bool {
+        let same_ids = self.all.iter().map(SecretId::of).eq(other.all.iter().map(SecretId::of));
+        same_ids && self.plain == other.plain
+    }
+
+    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, PrivateFileError> {
         let mut secrets = Secrets { all: Vec::new(), plain: false };
-        for (index, line) in text.lines().enumerate() {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let wrong = |why: String| PrivateFileError::Line {
-                path: path.to_owned(),
-                line: index + 1,
-                why,
-            };
+        for (number, line) in content_lines(text) {
+            let wrong = |why| PrivateFileError::Line { path: path.to_owned(), line: number, why };
             if secrets.plain {
                 return Err(wrong(format!("the word {PLAIN} must be the last line")));
             }
@@ -104,10 +69,15 @@ impl Secrets {
                 secrets.plain = true;
                 continue;
             }
-            let secret =
-                ClusterSecret::parse(line).map_err(|why: SecretError| wrong(why.to_string()))?;
+            let secret = ClusterSecret::parse(line)
+                .map_err(|why| wrong(mistake(line, SECRET_PREFIX).unwrap_or(why.to_string())))?;
+            // A repeated line would look like a change of the secret that never ends.
+            if secrets.all.iter().any(|known| SecretId::of(known) == SecretId::of(&secret)) {
+                continue;
+            }
             if secrets.all.len() == SECRETS_MAX {
-                return Err(wrong(format!("a file has at most {SECRETS_MAX} secrets")));
+                let why = format!("a file has at most {SECRETS_MAX} secrets; remove the oldest");
+                return Err(wrong(why));
             }
             secrets.all.push(secret);
         }
@@ -118,41 +88,61 @@ impl Secrets {
     }
 }
 
-/// Reads a short text file that only its owner can read.
-pub fn read_private(path: &Path) -> Result<Zeroizing<String>, PrivateFileError> {
-    let io = |why| PrivateFileError::Io { path: path.to_owned(), why };
-    let file = File::open(path).map_err(io)?;
-    check_private(path, &file).map_err(io)??;
-    let mut bytes = Zeroizing::new(Vec::with_capacity(BYTES_MAX as usize + 1));
-    file.take(BYTES_MAX + 1).read_to_end(&mut bytes).map_err(io)?;
-    if bytes.len() as u64 > BYTES_MAX {
-        return Err(PrivateFileError::TooLong(path.to_owned()));
+/// The only token in the text of a file or variable, or why there is none and what helps.
+#[cfg(any(feature = "cli", feature = "fuzzing", test))]
+pub(crate) fn token_in(text: &str) -> Result<Token, String> {
+    let mut lines = content_lines(text).map(|(_, line)| line);
+    let line = lines.next().ok_or("it has no token; `ringdove token new` makes one")?;
+    let next = lines.next();
+    if next.is_some_and(|next| next.starts_with(TOKEN_PREFIX)) && line.starts_with(TOKEN_PREFIX) {
+        return Err("it has more than one token; keep only the one to use".to_owned());
     }
-    let text = std::str::from_utf8(&bytes);
-    let text = text.map_err(|why| io(io::Error::new(io::ErrorKind::InvalidData, why)))?;
-    // Some editors put a mark in front.
-    Ok(Zeroizing::new(text.trim_start_matches('\u{feff}').to_owned()))
+    match (Token::parse(line), next) {
+        (Ok(token), None) => Ok(token),
+        (_, Some(_)) if line.starts_with(TOKEN_PREFIX) => {
+            Err("further text follows the token's line; put the token alone on one line".to_owned())
+        }
+        (parsed, _) => parsed.map_err(|why| mistake(line, TOKEN_PREFIX).unwrap_or(why.to_string())),
+    }
 }
 
-/// Refuses a file that others may read. Its group may if it belongs to root and this process does not: containers get their
-/// secrets in this way. The permissions are those of the file that was opened, whatever its name stands for by now.
-#[cfg(unix)]
-fn check_private(path: &Path, file: &File) -> io::Result<Result<(), PrivateFileError>> {
-    use std::os::unix::fs::MetadataExt;
-    let about = file.metadata()?;
-    let given = about.uid() == 0 && !rustix::process::geteuid().is_root();
-    let others = if given { 0o037 } else { 0o077 };
-    let open = about.is_file() && about.mode() & others != 0;
-    Ok(if open { Err(PrivateFileError::Open(path.to_owned())) } else { Ok(()) })
+/// The lines that are neither empty nor comments, with their numbers.
+fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    // Joined files have a byte order mark at each joint, copying from a web page may add zero-width
+    // spaces, and `copy` on Windows appends Ctrl-Z.
+    let invisible = |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}' | '\u{1a}');
+    let lines = (1..).zip(text.lines().map(move |line| line.trim_matches(invisible)));
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
-#[cfg(not(unix))]
-fn check_private(_: &Path, _: &File) -> io::Result<Result<(), PrivateFileError>> {
-    Ok(Ok(()))
+/// What a line holds instead of a secret or token with this prefix, if that can be told.
+fn mistake(line: &str, prefix: &str) -> Option<String> {
+    let wanted = if prefix == SECRET_PREFIX { "secret" } else { "token" };
+    // Three bytes are four characters of base64, whatever follows them.
+    let encoded = BASE64.encode(&prefix.as_bytes()[..3]);
+    Some(if line.starts_with(prefix) {
+        let has_more = line.contains(char::is_whitespace) || line.matches(prefix).count() > 1;
+        let why =
+            format!("the line has more than one {wanted}, or other text; put each on its own line");
+        return has_more.then_some(why);
+    } else if line.starts_with(TOKEN_PREFIX) {
+        "this is a token, not a secret; give it to a client with --token-file".to_owned()
+    } else if line.starts_with(SECRET_PREFIX) {
+        "this is a cluster's secret, not a token; name its file with --secret-file".to_owned()
+    } else if line.starts_with("-----BEGIN ") {
+        format!("this is a certificate or key, not a {wanted}; name another file")
+    } else if line.contains(prefix) {
+        format!("other text surrounds the {wanted}; keep only the word that begins with {prefix}")
+    } else if line.starts_with(&encoded) {
+        format!("the {wanted} is encoded in base64; decode it with `base64 -d`")
+    } else {
+        return None;
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::token::{Buckets, Grant, Role};
     use super::*;
 
     fn parse(text: &str) -> Result<Secrets, String> {
@@ -176,20 +166,33 @@ mod tests {
         assert!(parse(&format!("plain\n{}", *new)).expect_err("in front").contains("line 2"));
     }
 
-    #[cfg(unix)]
     #[test]
-    fn a_file_that_others_can_read_is_refused_with_the_remedy() {
-        use std::os::unix::fs::PermissionsExt;
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("secret");
-        std::fs::write(&path, &*ClusterSecret::random().to_text()).expect("written");
-        let set = |mode| std::fs::set_permissions(&path, PermissionsExt::from_mode(mode));
-        for (mode, fine) in [(0o600, true), (0o400, true), (0o640, false), (0o604, false)] {
-            set(mode).expect("it is ours");
-            let read = Secrets::read(&path).map_err(|why| why.to_string());
-            assert_eq!(read.is_ok(), fine, "{mode:o}");
-            let told = read.err().is_none_or(|why| why.contains("type: chmod 600 "));
-            assert!(told, "{mode:o}");
+    fn a_line_that_holds_something_else_is_refused_by_what_it_holds() {
+        let secret = ClusterSecret::random();
+        let token = Token::new(&secret, &Grant::new(Role::Read, Buckets::all(), None)).to_text();
+        let (secret, token) = (secret.to_text().to_string(), token.to_string());
+        for (text, cause) in [
+            (token.clone(), "a token, not a secret"),
+            (format!("{secret}{secret}"), "more than one secret"),
+            (format!("{{\"secret\":\"{secret}\"}}"), "other text surrounds the secret"),
+            (BASE64.encode(secret.as_bytes()), "encoded in base64"),
+            ("-----BEGIN CERTIFICATE-----".to_owned(), "a certificate or key"),
+        ] {
+            let said = parse(&text).expect_err(cause);
+            assert!(said.contains(cause) && !said.contains(&secret[5..]), "{said}");
         }
+        for (text, cause) in [
+            (secret.clone(), "secret, not a token"),
+            (format!("Bearer {token}"), "other text surrounds the token"),
+            (format!("{token}\n{token}"), "more than one token"),
+            (format!("{}\n{}", &token[..76], &token[76..]), "alone on one line"),
+            ("# none\n".to_owned(), "it has no token"),
+        ] {
+            let said = token_in(&text).expect_err(cause);
+            assert!(said.contains(cause) && !said.contains(&token[5..]), "{said}");
+        }
+        assert_eq!(*token_in(&format!("# app\n{token}\n\n")).expect("one").to_text(), token);
+        let joined = parse(&format!("{secret}\n\u{feff}{secret}\n\u{1a}")).expect("two files");
+        assert_eq!(joined.all.len(), 1);
     }
 }

@@ -92,6 +92,25 @@ fn a_node_that_has_the_next_secret_already_reaches_one_that_has_the_old() {
 }
 
 #[test]
+fn a_client_that_tries_one_secret_takes_one_that_all_nodes_have() {
+    let [old, new] = [(); 2].map(|()| ClusterSecret::random());
+    let both = Credentials::from(Secrets { all: vec![new.clone(), old.clone()], plain: false });
+    rt::block_on(async {
+        let (changing, _met) = listen(protection(&[&new, &old], false)).await;
+        for only in [&old, &new] {
+            let (other, _met) = listen(protection(&[only], false)).await;
+            let (_, token) = both.clone().accepted_by(&[changing, other], LIMIT).await.begin();
+            assert_eq!(token.secret(), SecretId::of(only));
+            assert_eq!(
+                token.claims().map(|grant| grant.until),
+                Ok(None),
+                "it outlasts any connection"
+            );
+        }
+    });
+}
+
+#[test]
 fn a_node_without_a_secret_is_dialled_only_while_that_is_allowed() {
     let secret = ClusterSecret::random();
     rt::block_on(async {

@@ -10,6 +10,9 @@
 //! A dialler asks for `ID.ringdove.internal`, whatever address it dials, so the name says which secret is meant. Sessions are
 //! never resumed: a changed secret holds from the next connection on.
 //!
+//! Other programs name no secret. They get the host's own certificate, or else that of the oldest secret, which they
+//! already trust. Cross certificates go with it, for those that trust only a newer one.
+//!
 //! Invariant: a connection without a member's certificate never counts as a member's. Not here: what is sent.
 
 use std::fmt;
@@ -21,7 +24,8 @@ use std::time::Duration;
 use futures_rustls::{TlsAcceptor, TlsConnector};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{
     ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
 };
@@ -32,6 +36,7 @@ use rustls::{AlertDescription, ClientConfig, ClientConnection, RootCertStore, Se
 use super::authority::{
     self, MEMBER_SUFFIX, NodeCertificate, anchor, member_host, member_name, secret_named,
 };
+use super::host_certificate::HostCertificate;
 use super::secret::{ClusterSecret, SecretId};
 use super::socket::Tls;
 use super::stream::Stream;
@@ -180,21 +185,44 @@ impl Member {
 
 /// Lets in members of any of the secrets, and clients.
 #[derive(Clone)]
-pub(super) struct Entrance(TlsAcceptor);
+pub(super) struct Entrance {
+    acceptor: TlsAcceptor,
+    /// For each secret, the check that accepts only its members.
+    verifiers: Vec<(SecretId, Arc<dyn ClientCertVerifier>)>,
+}
 
-/// The certificate for callers that ask for another name than a member's, such as browsers.
-pub(super) type OwnCertificate = Option<Arc<CertifiedKey>>;
+fn client_verifier(members: &[Member]) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let roots = roots(members.iter().map(|member| member.public_key));
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
+    verifier.allow_unauthenticated().build().map_err(|error| error.to_string())
+}
+
+/// The certificate of the oldest secret, with a path to the authority of each newer one.
+fn chain_to_all(secrets: &[ClusterSecret], oldest: &Member) -> Result<Arc<CertifiedKey>, String> {
+    let mut certified = CertifiedKey::clone(&oldest.certified);
+    for pair in secrets.windows(2).rev() {
+        let cross = authority::cross_certificate(&pair[1], &pair[0]);
+        certified.cert.push(cross.map_err(|error| error.to_string())?);
+    }
+    Ok(Arc::new(certified))
+}
 
 impl Entrance {
-    pub(super) fn new(members: &[Member], own: OwnCertificate) -> Result<Self, String> {
-        let provider = provider();
-        let roots = roots(members.iter().map(|member| member.public_key));
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
-            .allow_unauthenticated()
-            .build()
-            .map_err(|error| error.to_string())?;
+    /// `members` has one for each secret, in the same order.
+    pub(super) fn new(
+        secrets: &[ClusterSecret],
+        members: &[Member],
+        own: Option<&HostCertificate>,
+    ) -> Result<Self, String> {
+        let (provider, verifier) = (provider(), client_verifier(members)?);
+        let verifiers = members.chunks(1).map(|one| Ok((one[0].id, client_verifier(one)?)));
+        let verifiers = verifiers.collect::<Result<_, String>>()?;
+        let for_others = match own {
+            Some(own) => Arc::clone(&own.certified),
+            None => chain_to_all(secrets, members.last().ok_or("there is no secret")?)?,
+        };
         let shown = members.iter().map(|it| (member_host(it.id), Arc::clone(&it.certified)));
-        let certificates = Certificates { members: shown.collect(), own };
+        let certificates = Certificates { members: shown.collect(), for_others };
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(|error| error.to_string())?
@@ -203,14 +231,33 @@ impl Entrance {
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
-        Ok(Entrance(TlsAcceptor::from(Arc::new(config))))
+        Ok(Entrance { acceptor: TlsAcceptor::from(Arc::new(config)), verifiers })
     }
 
     /// Shakes hands with a caller that has begun to speak TLS.
     pub(super) async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
-        let stream = self.0.accept(socket).await?;
-        let secret = stream.get_ref().1.server_name().and_then(secret_named);
+        let stream = self.acceptor.accept(socket).await?;
+        let connection = stream.get_ref().1;
+        let secret = match connection.peer_certificates() {
+            // A member's connection must end with the secret that it has proved to have, whichever
+            // name it asked for.
+            Some(chain) => Some(self.secret_of(chain).ok_or(io::ErrorKind::PermissionDenied)?),
+            None => connection.server_name().and_then(secret_named),
+        };
         Ok(Stream::under_tls(stream.into(), secret))
+    }
+
+    /// The secret whose authority signed a chain that the handshake has accepted.
+    fn secret_of(&self, chain: &[CertificateDer<'_>]) -> Option<SecretId> {
+        if let [(only, _)] = &self.verifiers[..] {
+            return Some(*only);
+        }
+        let (own, issuers) = chain.split_first()?;
+        let mut verifiers = self.verifiers.iter();
+        let signer = verifiers.find(|(_, verifier)| {
+            verifier.verify_client_cert(own, issuers, UnixTime::now()).is_ok()
+        });
+        signer.map(|(id, _)| *id)
     }
 }
 
@@ -219,7 +266,8 @@ impl Entrance {
 struct Certificates {
     /// By the names that members ask for, those of the newest secret first.
     members: Vec<(String, Arc<CertifiedKey>)>,
-    own: OwnCertificate,
+    /// For callers that ask for another name than a member's.
+    for_others: Arc<CertifiedKey>,
 }
 
 impl ResolvesServerCert for Certificates {
@@ -231,29 +279,31 @@ impl ResolvesServerCert for Certificates {
                 member.map(|(_, certified)| Arc::clone(certified))
             }
             // Callers that dial an IP address name none.
-            None => self.own.clone().or_else(|| Some(Arc::clone(&self.members.first()?.1))),
+            None => Some(Arc::clone(&self.for_others)),
         }
     }
 }
 
-/// Reads a certificate chain and its key, both as PEM.
-pub(super) fn own_certificate(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, String> {
-    use rustls::pki_types::PrivateKeyDer;
-    use rustls::pki_types::pem::PemObject;
-    let chain: Result<Vec<CertificateDer<'static>>, _> =
-        CertificateDer::pem_slice_iter(chain).collect();
-    let chain = chain.map_err(|error| format!("the certificate is no PEM: {error}"))?;
-    if chain.is_empty() {
-        return Err("the certificate's file has no certificate".to_owned());
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rt::TcpListener;
+
+    #[test]
+    fn a_member_counts_under_the_secret_of_its_certificate_whichever_it_asks_for() {
+        let secrets = [(); 2].map(|()| ClusterSecret::random());
+        let members = secrets.each_ref().map(|secret| Member::new(secret, &[]).expect("a member"));
+        let entrance = Entrance::new(&secrets, &members, None).expect("an entrance");
+        let [new, old] = &members;
+        let of_old = authority::certify(&secrets[1], old.id, &[]).expect("a certificate");
+        let way = Way::new(new.public_key, Some(of_old)).expect("a way");
+        rt::block_on(async {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let (ways, at) = ([way], listener.local_addr().expect("an address"));
+            let accept = async { entrance.accept(listener.accept().await?.0).await };
+            let dial = connect(&ways, at, Duration::from_secs(10));
+            let (accepted, _open) = futures_lite::future::zip(accept, dial).await;
+            assert_eq!(accepted.expect("a member").secret(), Some(old.id));
+        });
     }
-    let key = PrivateKeyDer::from_pem_slice(key)
-        .map_err(|error| format!("the key is no PEM: {error}"))?;
-    let certified =
-        CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => {
-                "the key belongs to another certificate".to_owned()
-            }
-            other => other.to_string(),
-        })?;
-    Ok(Arc::new(certified))
 }

@@ -1,5 +1,7 @@
 //! A cluster with a secret, as an operator makes one, and what its nodes write down.
 
+mod files;
+
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

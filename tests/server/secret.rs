@@ -1,5 +1,8 @@
 //! Clusters with a secret: who gets in, what each token allows, and what the wire shows.
 
+mod files;
+mod streams;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;

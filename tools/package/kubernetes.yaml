@@ -140,7 +140,7 @@ spec:
         - name: secret
           secret:
             secretName: ringdove
-            # 0440 in octal. A node refuses a secret that everyone can read.
+            # 0440 in octal: only root and the group of fsGroup can read it.
             defaultMode: 288
   volumeClaimTemplates:
     - metadata:

@@ -16,8 +16,9 @@ Put the same file on every node. Nodes that have it are members; everything betw
 encrypted. Clients need a token: see `ringdove token`.
 
 To change the secret without an outage, put a new line above the old one, in the file of each node.
-A running node reads it within seconds. Take the old line out once `ringdove status` shows that all
-members have the new one.
+A running node reads it within seconds, or at once on SIGHUP. When `ringdove status` shows that all
+members have the new one, give clients new tokens and the new output of `secret certificate`. Then
+take the old line out.
 A last line `plain` lets in nodes and clients without a secret, while a cluster begins to use one.";
 
 /// `secret`
@@ -34,7 +35,7 @@ pub(crate) enum SecretCommand {
     /// Print a new secret
     #[command(after_help = "Examples:\n  ringdove secret new > cluster.secret")]
     New,
-    /// Print the certificate by which programs such as curl know the nodes
+    /// Print the certificates by which programs such as curl know the nodes, one for each secret
     #[command(after_help = "Examples:
   ringdove secret certificate --secret-file cluster.secret > ringdove.pem
   curl --cacert ringdove.pem https://127.0.0.1:7400/health/ready")]

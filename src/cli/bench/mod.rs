@@ -59,7 +59,12 @@ pub(crate) async fn bench(
     };
     let patience = (common.timeout.min(CONNECT), common.timeout + GRACE);
     let connections = usize::from(args.connections);
-    let credentials = credentials(common)?;
+    let mut credentials = credentials(common)?;
+    if let Some(all) = credentials.take() {
+        let up = routes.nodes.iter().filter(|node| node.up);
+        let addrs: Vec<_> = up.flat_map(|node| node.addrs.iter().copied()).collect();
+        credentials = Some(all.accepted_by(&addrs, patience.0).await);
+    }
     let opened = rt::blocking(move || {
         let mut links = Links::new(routes, connections, (hello, credentials), patience)?;
         links.open().map(|()| links)

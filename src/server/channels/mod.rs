@@ -1,7 +1,7 @@
 //! Ways between the parts of a node, and the state that they share: inboxes, desks, rights and secrets.
 //!
 //! `asking` → `context`, `surroundings` → `inbox`, `secrets`, `http_state` → `requests`, `access`, `gathers`,
-//! `notices`, `strangers` and the desks.
+//! `credential_files`, `revocations`, `notices`, `strangers` and the desks.
 
 pub(super) mod access;
 #[cfg_attr(
@@ -11,6 +11,7 @@ pub(super) mod access;
 pub(super) mod asking;
 pub(super) mod context;
 pub(super) mod control_box;
+pub(super) mod credential_files;
 #[cfg_attr(
     not(feature = "http"),
     allow(dead_code, reason = "only the HTTP front asks from inside the node")
@@ -22,6 +23,7 @@ pub(super) mod http_state;
 pub(super) mod inbox;
 pub(super) mod notices;
 pub(super) mod requests;
+pub(super) mod revocations;
 pub(super) mod secrets;
 pub(super) mod strangers;
 pub(super) mod surroundings;

@@ -1,88 +1,116 @@
-//! The secrets of a running node, and its own certificate: read when it starts, and again when the files change.
+//! The credentials that a running node accepts: its secrets, its certificate, and the tokens that
+//! are not revoked. The files are read at the start, every few seconds, and on request.
 //!
-//! Invariant: while a file is invalid, what it said before stays in force, and the log says why. Not here: what follows from
-//! secrets (`security`).
+//! Invariant: whoever waits in [`NodeSecrets::until`] learns of every change. Not here: what
+//! follows from secrets (`security`), and the state of the files (`credential_files`).
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
 
-use super::access::Access;
+use async_channel::{Receiver, Sender};
+
+use super::access::{AUDIT, Access};
+#[cfg(feature = "http")]
+use super::credential_files::FileGauges;
+use super::credential_files::{CODES, CredentialFiles};
+use super::notices::Notices;
+use super::revocations::{Revocations, UNDONE, Update};
 use super::strangers::Strangers;
+use crate::control::Notice;
+use crate::ring::Ring;
 use crate::rt;
 use crate::security::{Protection, SecretId, Stream, Token, TokenError};
 use crate::server::data::config::{NodeConfig, StartError};
 
-/// The interval at which the files are looked at.
-const LOOK: Duration = Duration::from_secs(2);
+/// The interval at which the files are read.
+const READ_INTERVAL: Duration = Duration::from_secs(2);
+/// A change takes effect once the files have been the same for this long. A file that is being
+/// written may lack its last line, and a certificate and its key are replaced one after the other.
+const SETTLE_TIME: Duration = Duration::from_millis(250);
 
 /// The secrets in force, if the node has any.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::server) struct NodeSecrets {
-    files: Option<Files>,
+    files: Mutex<Option<CredentialFiles>>,
     /// Names and addresses for its certificates.
     hosts: Vec<String>,
     current: RwLock<Option<Arc<Protection>>>,
-    /// Numbers of tokens that are valid no more, in order.
-    revoked: RwLock<Vec<u32>>,
-    /// Callers that have none of them.
+    revoked: RwLock<Revocations>,
+    /// Replaced with each change, which closes the channel and wakes all who wait on it.
+    changed: Mutex<(Sender<Infallible>, Receiver<Infallible>)>,
+    /// Requests to read the files at once.
+    reloads: (Sender<()>, Receiver<()>),
+    notices: Notices,
+    /// The notices about the files that the log has already.
+    logged: Mutex<Vec<Notice>>,
+    /// Callers that have none of the secrets.
     pub(in crate::server) strangers: Strangers,
 }
 
-#[derive(Debug, Clone)]
-struct Files {
-    secrets: PathBuf,
-    /// A certificate and its key.
-    own: Option<(PathBuf, PathBuf)>,
+/// A node without a secret.
+impl Default for NodeSecrets {
+    fn default() -> Self {
+        NodeSecrets {
+            files: Mutex::default(),
+            hosts: Vec::new(),
+            current: RwLock::default(),
+            revoked: RwLock::default(),
+            changed: Mutex::new(async_channel::bounded(1)),
+            reloads: async_channel::bounded(1),
+            notices: Notices::default(),
+            logged: Mutex::default(),
+            strangers: Strangers::default(),
+        }
+    }
 }
 
-impl Files {
-    fn load(&self, hosts: &[String]) -> Result<Protection, String> {
-        Protection::load(&self.secrets, self.own.as_ref(), hosts)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
-    /// Changes with the files.
-    fn stamp(&self) -> Vec<Option<(SystemTime, u64)>> {
-        let own = self.own.iter().flat_map(|(certificate, key)| [certificate, key]);
-        let files = [&self.secrets].into_iter().chain(own);
-        let stamp = |path: &PathBuf| {
-            let about = std::fs::metadata(path).ok()?;
-            Some((about.modified().ok()?, about.len()))
-        };
-        files.map(stamp).collect()
-    }
+/// The names and addresses by which clients may call a node.
+fn hosts_of(config: &NodeConfig) -> Vec<String> {
+    let here = [IpAddr::from([127, 0, 0, 1]), IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1])];
+    let own_ips = config.advertise.into_iter().chain([config.listen]).map(|addr| addr.ip());
+    let addresses = own_ips.chain(here);
+    let addresses = addresses.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
+    let mut hosts: Vec<String> = addresses.chain(["localhost".to_owned()]).collect();
+    hosts.extend(config.hosts.iter().cloned());
+    hosts.sort_unstable();
+    hosts.dedup();
+    hosts
 }
 
 impl NodeSecrets {
     /// Reads the files that the configuration names.
-    pub(in crate::server) fn open(config: &NodeConfig) -> Result<Self, StartError> {
-        let own = config.tls_cert.clone().zip(config.tls_key.clone());
+    pub(in crate::server) fn open(
+        config: &NodeConfig,
+        notices: &Notices,
+    ) -> Result<Self, StartError> {
+        let host = config.tls_cert.as_deref().zip(config.tls_key.as_deref());
         if config.tls_cert.is_some() != config.tls_key.is_some() {
-            let words = "a certificate and its key come together: name both files, or neither";
+            let words = "a certificate and its key come together: name both files, or neither; if one \
+                         file has both, name it twice";
             return Err(StartError::Secret(words.to_owned()));
         }
-        let Some(secrets) = config.secret_file.clone() else {
-            if own.is_some() {
+        let Some(path) = &config.secret_file else {
+            if host.is_some() {
                 let words =
                     "a certificate needs a secret beside it; `ringdove secret new` makes one";
                 return Err(StartError::Secret(words.to_owned()));
             }
-            return Ok(NodeSecrets { files: None, hosts: Vec::new(), ..NodeSecrets::default() });
+            return Ok(NodeSecrets::default());
         };
-        let here = [IpAddr::from([127, 0, 0, 1]), IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1])];
-        let own_ips = config.advertise.into_iter().chain([config.listen]).map(|addr| addr.ip());
-        let addresses = own_ips.chain(here);
-        let addresses = addresses.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
-        let mut hosts: Vec<String> = addresses.chain(["localhost".to_owned()]).collect();
-        hosts.extend(config.hosts.iter().cloned());
-        hosts.sort_unstable();
-        hosts.dedup();
-        let files = Files { secrets, own };
-        let loaded = files.load(&hosts).map_err(StartError::Secret)?;
-        let current = RwLock::new(Some(Arc::new(loaded)));
-        Ok(NodeSecrets { files: Some(files), hosts, current, ..NodeSecrets::default() })
+        let files = CredentialFiles::read(path, host);
+        let files = files.map_err(|why| StartError::Secret(why.to_string()))?;
+        let (hosts, notices) = (hosts_of(config), notices.clone());
+        let secrets = NodeSecrets { hosts, notices, ..NodeSecrets::default() };
+        secrets.put_in_force(&files).map_err(StartError::Secret)?;
+        secrets.report(files);
+        Ok(secrets)
     }
 
     /// The secrets in force, ready for use; `None` if the node has none.
@@ -108,8 +136,13 @@ impl NodeSecrets {
 
     /// Whether the ring lists a token as revoked.
     pub(in crate::server) fn is_revoked(&self, number: u32) -> bool {
-        let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
-        revoked.binary_search(&number).is_ok()
+        self.revoked.read().unwrap_or_else(PoisonError::into_inner).contains(number)
+    }
+
+    /// Whether a secret is among those in force.
+    #[cfg(feature = "http")]
+    pub(in crate::server) fn has(&self, secret: SecretId) -> bool {
+        self.current().is_some_and(|protection| protection.ids().contains(&secret))
     }
 
     /// Whether callers without TLS are let in now.
@@ -117,11 +150,48 @@ impl NodeSecrets {
         self.current().is_none_or(|protection| protection.accepts_plain())
     }
 
-    /// Takes over what the ring lists.
-    pub(in crate::server) fn revoke(&self, numbers: &[u32]) {
+    /// Whether a member's connection under this secret, or under none, would still be let in.
+    pub(in crate::server) fn takes_member(&self, secret: Option<SecretId>) -> bool {
+        self.current().is_none_or(|it| it.still_takes(secret.is_some(), [secret, None]))
+    }
+
+    /// Waits until `ended` returns a value. It is asked now, and after each change of the secrets
+    /// or the revoked tokens.
+    pub(in crate::server) async fn until<T>(&self, ended: impl Fn(&Self) -> Option<T>) -> T {
+        loop {
+            // Taken before the check, so that a change right after the check is not missed.
+            let changed = lock(&self.changed).1.clone();
+            if let Some(value) = ended(self) {
+                return value;
+            }
+            let _ = changed.recv().await;
+        }
+    }
+
+    fn announce_change(&self) {
+        *lock(&self.changed) = async_channel::bounded(1);
+    }
+
+    /// Takes over the tokens that a ring lists as revoked.
+    pub(in crate::server) fn follow_ring(&self, ring: &Ring) {
+        let has_secret = self.current().is_some();
         let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
-        if *revoked != numbers {
-            *revoked = numbers.to_vec();
+        match revoked.follow(ring) {
+            Update::Same => return,
+            Update::MaybeUndone if has_secret => self.notices.set(revoked.undone()),
+            Update::Changed | Update::MaybeUndone => self.notices.clear(UNDONE, ""),
+        }
+        drop(revoked);
+        self.announce_change();
+    }
+
+    /// Logs which revocations may be lost, for a node that starts on an old copy of its data.
+    pub(in crate::server) fn warn_of_restore(&self) {
+        if self.current().is_some() {
+            log::warn!(
+                "{}",
+                self.revoked.read().unwrap_or_else(PoisonError::into_inner).restored()
+            );
         }
     }
 
@@ -137,30 +207,94 @@ impl NodeSecrets {
         }
     }
 
-    /// Reads the files again whenever they change.
+    /// The state of the files for `/metrics`; `None` if the node has no secret.
+    #[cfg(feature = "http")]
+    pub(in crate::server) fn gauges(&self) -> Option<FileGauges> {
+        lock(&self.files).as_ref().map(CredentialFiles::gauges)
+    }
+
+    /// Has the files read now, without waiting for the result.
+    pub(in crate::server) fn reload(&self) {
+        // A request that waits already covers this one.
+        let _ = self.reloads.0.try_send(());
+    }
+
+    /// Keeps reading the files, and puts their changes in force.
     pub(in crate::server) async fn watch(&self) {
-        let Some(files) = self.files.clone() else { return std::future::pending().await };
-        let mut seen = files.stamp();
+        let Some(mut files) = lock(&self.files).clone() else {
+            return std::future::pending().await;
+        };
         loop {
-            rt::sleep(LOOK).await;
-            let stamp = files.stamp();
-            if stamp == seen {
+            if rt::timeout(READ_INTERVAL, self.reloads.1.recv()).await.is_ok() {
+                // An operator who asks for a reload expects to be told again what keeps it from working.
+                lock(&self.logged).clear();
+            }
+            let read = settled(&files).await;
+            let changes = [
+                (!read.secrets().are_same(files.secrets())).then_some("secrets"),
+                (read.certificate() != files.certificate()).then_some("certificate"),
+            ];
+            if changes != [None, None]
+                && let Err(why) = self.put_in_force(&read)
+            {
+                log::error!("the changed secrets or certificate cannot be used: {why}");
                 continue;
             }
-            let (load, hosts) = (files.clone(), self.hosts.clone());
-            match rt::blocking(move || load.load(&hosts)).await {
-                Ok(loaded) => {
-                    log::info!("the secrets or certificates have changed: {:?}", loaded.ids());
-                    let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-                    if let Some(earlier) = current.as_ref() {
-                        loaded.follow(earlier);
-                    }
-                    *current = Some(Arc::new(loaded));
-                }
-                // Tools replace files one by one. The next look may find them whole.
-                Err(why) => log::warn!("{why}; what was there before stays in force"),
+            for what in changes.into_iter().flatten() {
+                log::info!(target: AUDIT, "reloaded the {what}");
             }
-            seen = stamp;
+            files = read;
+            self.report(files.clone());
         }
     }
+
+    fn put_in_force(&self, files: &CredentialFiles) -> Result<(), String> {
+        let loaded = Protection::new(files.secrets(), &self.hosts, files.certificate())?;
+        log::info!("the secrets in force are {:?}", loaded.ids());
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(earlier) = current.as_ref() {
+            loaded.follow(earlier);
+        }
+        *current = Some(Arc::new(loaded));
+        drop(current);
+        self.announce_change();
+        Ok(())
+    }
+
+    /// Shows the problems of the files in `status`, `doctor` and the metrics, and logs new ones.
+    fn report(&self, files: CredentialFiles) {
+        let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let notices = files.notices(i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX));
+        *lock(&self.files) = Some(files);
+        for code in CODES {
+            self.notices.replace(code, notices.iter().filter(|it| it.code == code).cloned());
+        }
+        let mut logged = lock(&self.logged);
+        for notice in notices.iter().filter(|notice| !logged.contains(notice)) {
+            let parts = [&*notice.fact, &notice.effect, &notice.remedy];
+            log::warn!(
+                "{}",
+                Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join(" ")
+            );
+        }
+        *logged = notices;
+    }
+}
+
+/// Reads the files until they are as before, or two readings in a row agree.
+async fn settled(before: &CredentialFiles) -> CredentialFiles {
+    let read = || {
+        let before = before.clone();
+        rt::blocking(move || before.read_again())
+    };
+    let mut last = read().await;
+    while last != *before {
+        rt::sleep(SETTLE_TIME).await;
+        let next = read().await;
+        if next == last {
+            break;
+        }
+        last = next;
+    }
+    last
 }

@@ -305,7 +305,7 @@ impl ControlLoop {
             }
             Effect::Publish(view) => {
                 self.context.set_ring(Arc::clone(&view.ring));
-                self.context.secrets.revoke(&view.ring.settings.revoked);
+                self.context.secrets.follow_ring(&view.ring);
                 for driver in self.context.drivers.iter() {
                     driver.publish(view.clone());
                 }

@@ -164,6 +164,12 @@ async fn carry(
 ) -> io::Result<()> {
     stream.socket().set_nodelay(true)?;
     rt::end_when_unheard(stream.socket())?;
+    let secret = stream.secret();
+    // The other node may keep the connection open, or may have opened it just before the change.
+    let outdated = context.secrets.until(|secrets| {
+        let error = || Err(io::Error::other("the secret that it was opened with has been removed"));
+        (!secrets.takes_member(secret)).then(error)
+    });
     let (mut reading, mut writing) = stream.split();
     let hear = async {
         loop {
@@ -183,7 +189,7 @@ async fn carry(
         }
         Ok(())
     };
-    let ended = hear.or(speak).await;
+    let ended = outdated.or(hear).or(speak).await;
     messages.close();
     ended
 }

@@ -10,8 +10,9 @@ use super::connection::{Connection, Role};
 use super::driver::Driver;
 use crate::storage::Disk;
 
-/// The time that the other node has to replace an outdated lane. `dial` tries that every few seconds.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The time that the other node has to replace an outdated lane. `dial` tries that at least every five seconds.
+/// Meanwhile a removed secret still gives access, so this is no longer than two attempts.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
     /// Adds a connection, unless it has become outdated on its way here.

@@ -19,6 +19,7 @@ use futures_lite::FutureExt;
 use rand::RngExt;
 
 use super::callers::accept;
+use super::channels::access::AUDIT;
 use super::channels::context::{Identity, NodeContext, StartupGate};
 use super::channels::control_box::control_box;
 use super::channels::inbox::Completion;
@@ -96,7 +97,7 @@ impl Node {
     /// Starts a node like [`Node::start`], with further settings.
     pub fn start_with(config: NodeConfig, options: NodeOptions) -> Result<Node, StartError> {
         let notices = Notices::default();
-        let secrets = Arc::new(NodeSecrets::open(&config)?);
+        let secrets = Arc::new(NodeSecrets::open(&config, &notices)?);
         let (mut directory, mut state) = DataDirectory::open(&config.data, config.shards)?;
         let page = directory.page(config.pages.as_deref())?;
         let (tcp, udp, addr) = rt::block_on(listen(config.listen))
@@ -116,7 +117,14 @@ impl Node {
         handle_lost_data(&config, advertise, found, &mut state, &mut prepared)?;
         let id = state.id;
         let was_member = state.ring.is_some();
-        secrets.revoke(state.ring.as_ref().map_or(&[], |ring| &ring.settings.revoked));
+        // A node that gave up its ID has no ring yet, but already answers clients.
+        let former = state.former.as_ref().filter(|_| !was_member);
+        if let Some(ring) = state.ring.as_ref().or(former.and_then(|it| it.ring.as_ref())) {
+            secrets.follow_ring(ring);
+        }
+        if config.restored || directory.is_restored() || former.is_some_and(|it| !it.sure) {
+            secrets.warn_of_restore();
+        }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
         let ends = ends(&prepared);
@@ -218,7 +226,14 @@ impl Node {
         self.end(false);
     }
 
-    /// Waits until the process receives SIGINT or SIGTERM, then stops the node. Blocks.
+    /// Has the files of the secrets and the certificate read now, and returns at once. Without
+    /// this, a change takes effect within a few seconds.
+    pub fn reload(&self) {
+        self.context.secrets.reload();
+    }
+
+    /// Waits until the process receives SIGINT or SIGTERM, then stops the node. Blocks. SIGHUP calls
+    /// [`Node::reload`].
     ///
     /// An error says which part of the node failed; acknowledged writes are on the disk.
     pub fn run_until_signal(mut self) -> io::Result<()> {
@@ -232,7 +247,22 @@ impl Node {
                     Err(_) => std::future::pending().await,
                 }
             };
-            signal.or(failure).await
+            let mut hangups = rt::Hangups::listen()?;
+            let reloads = async {
+                loop {
+                    hangups.next().await?;
+                    match self.context.secrets.current() {
+                        Some(_) => {
+                            log::info!(target: AUDIT, "SIGHUP: reading the secrets and the certificate")
+                        }
+                        None => {
+                            log::warn!("SIGHUP has no effect, because this node has no secret file")
+                        }
+                    }
+                    self.reload();
+                }
+            };
+            signal.or(failure).or(reloads).await
         });
         if let Ok(why) = &ended {
             log::info!("{why}");

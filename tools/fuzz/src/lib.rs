@@ -5,6 +5,7 @@
 
 mod contexts;
 mod control;
+mod credentials;
 mod datagrams;
 mod frames;
 mod http;
@@ -30,7 +31,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 10] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
     Target { name: "control-state", check: control::check_state, seeds: seeds::control_states },
@@ -39,6 +40,7 @@ pub const TARGETS: [Target; 9] = [
     Target { name: "redis", check: redis::check, seeds: seeds::redis },
     Target { name: "http", check: http::check, seeds: seeds::http },
     Target { name: "tokens", check: tokens::check, seeds: seeds::tokens },
+    Target { name: "credentials", check: credentials::check, seeds: credentials::seeds },
     Target { name: "segments", check: segments::check, seeds: seeds::segments },
 ];
 

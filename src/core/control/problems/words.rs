@@ -159,7 +159,8 @@ impl Problem {
             .remedy("Take the line `plain` out of the secret file there, too."),
             Problem::TwoSecrets { lagging } if lagging.is_empty() => {
                 Words::fact("All members have the newest secret.")
-                    .remedy("Take the old one out of the file on each node. Tokens made with it end then.")
+                    .effect("The old one and its tokens are still accepted.")
+                    .remedy("Give clients new tokens and the output of `ringdove secret certificate`. Then remove the old secret on each node.")
             }
             Problem::TwoSecrets { lagging } => {
                 Words::fact(format!("{} {} the newest secret yet.", lagging.join(", "), lack(lagging)))

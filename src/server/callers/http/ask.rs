@@ -9,7 +9,8 @@ use crate::http::changes;
 use crate::http::problem::Problem;
 use crate::http::writes::Written;
 use crate::rt;
-use crate::server::channels::access::{Access, Denied, audit};
+use crate::security::TokenError;
+use crate::server::channels::access::{Access, Denied, NEEDS_TLS, audit};
 use crate::server::channels::context::NodeContext;
 use crate::server::channels::desk::Desk;
 use crate::server::channels::surroundings::wall_ms;
@@ -28,6 +29,21 @@ pub(super) struct Asker {
     pub(super) access: Access,
     /// The client's address.
     pub(super) from: Option<SocketAddr>,
+}
+
+impl Asker {
+    /// Why the client's credentials have ended since its request began, if they have. A body or a
+    /// batch may take long to arrive.
+    pub(super) fn lapse(&self) -> Option<Problem> {
+        let secrets = &self.secrets;
+        let why = match &self.access {
+            Access::Free if !secrets.take_plain() => return Some(Problem::forbidden(NEEDS_TLS)),
+            Access::Granted(_, secret) if !secrets.has(*secret) => TokenError::Foreign,
+            Access::Granted(grant, _) if secrets.is_revoked(grant.number) => TokenError::Revoked,
+            Access::Free | Access::Granted(..) | Access::Unknown => return None,
+        };
+        Some(Problem::unauthorized(why.to_string()))
+    }
 }
 
 impl Deref for Asker {
@@ -83,6 +99,9 @@ impl Deadline {
 /// Sends a request to the desk, and counts it. An error without a problem means that the node stopped before it could
 /// answer.
 pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Option<Problem>> {
+    if let Some(problem) = context.lapse() {
+        return Err(Some(problem));
+    }
     context
         .access
         .check(&message, wall_ms())

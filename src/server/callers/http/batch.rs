@@ -139,6 +139,8 @@ enum Came {
     /// The outer error is for a shard that did not answer.
     Reply(Result<Result<Message, Stopped>, Problem>),
     Body(Option<Result<Frame<Bytes>, hyper::Error>>),
+    /// The client's credentials have ended.
+    Lapse(Problem),
     Silence,
 }
 
@@ -177,6 +179,7 @@ impl Batch {
                 let message = format!("the batch ends here, because its body broke off: {error}");
                 self.stop(Problem::invalid(message, "send the rest again"));
             }
+            Came::Lapse(problem) => self.stop(problem),
             Came::Silence => {
                 let message = format!("the batch ends here, because nothing came for {PAUSE:?}");
                 self.stop(Problem::invalid(message, "send the rest again"));
@@ -187,7 +190,7 @@ impl Batch {
 
     /// Waits for the first answer, or for more of the body.
     async fn wait(&mut self, reads: bool) -> Came {
-        let Batch { body, under_way, .. } = self;
+        let Batch { body, under_way, context, .. } = self;
         let reply = under_way.front().and_then(|turn| match turn {
             Turn::Asked { pending, deadline, .. } => {
                 Some(async { Came::Reply(deadline.wait(pending.reply()).await) })
@@ -196,10 +199,11 @@ impl Batch {
         });
         let more =
             body.as_mut().filter(|_| reads).map(|body| async { Came::Body(body.frame().await) });
+        let lapse = async { Came::Lapse(context.secrets.until(|_| context.lapse()).await) };
         match (reply, more) {
             (Some(reply), Some(more)) => reply.or(more).await,
             (Some(reply), None) => reply.await,
-            (None, Some(more)) => rt::timeout(PAUSE, more).await.unwrap_or(Came::Silence),
+            (None, Some(more)) => rt::timeout(PAUSE, more.or(lapse)).await.unwrap_or(Came::Silence),
             (None, None) => Came::Silence,
         }
     }
@@ -242,6 +246,9 @@ impl Batch {
         if self.under_way.iter().any(same) {
             self.next = Some((message, asked, bytes));
             return;
+        }
+        if let Some(problem) = self.context.lapse() {
+            return self.stop(problem);
         }
         if let Err(Denied(why)) = self.context.access.check(&message, wall_ms()) {
             return self.under_way.push_back(Turn::Wrong(Problem::forbidden(why)));

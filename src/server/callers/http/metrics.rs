@@ -56,6 +56,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
         members(&mut page, &all);
     }
     notices(&mut page, context);
+    credential_files(&mut page, context);
     drivers(&mut page, context);
     Ok(respond(hyper::StatusCode::OK, CONTENT_TYPE, page.finish()))
 }
@@ -291,6 +292,22 @@ fn notices(page: &mut Page, context: &NodeContext) {
     let samples: Vec<_> = counts.iter().map(|(labels, count)| (&labels[..], *count)).collect();
     let help = "Problems of this node, by their code and grade in `ringdove doctor`.";
     page.gauge("ringdove_notices", help, &samples);
+}
+
+/// The files with the secrets and the certificate. A node that has none has no samples.
+fn credential_files(page: &mut Page, context: &NodeContext) {
+    let gauges = context.secrets.gauges();
+    let files = [
+        ([("file", "secret")], gauges.map(|it| it.secrets_load)),
+        ([("file", "certificate")], gauges.and_then(|it| it.certificate_loads)),
+    ];
+    let samples = files.iter().filter_map(|(labels, ok)| Some((&labels[..], u8::from((*ok)?))));
+    let help = "1 if the file could be used when it was last read, else 0.";
+    page.gauge("ringdove_credential_file_ok", help, &samples.collect::<Vec<_>>());
+    let expiry = gauges.and_then(|it| it.certificate_expiry_s);
+    let expiry = expiry.map(|seconds| u64::try_from(seconds).unwrap_or(0));
+    let help = "When the certificate chain of --tls-cert expires, in seconds since 1970.";
+    page.gauge("ringdove_certificate_expiry_timestamp_seconds", help, &known(expiry));
 }
 
 /// The work of the drivers.

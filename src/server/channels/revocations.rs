@@ -1,0 +1,83 @@
+//! The tokens that the ring lists as revoked, and the warning when that list may have gone back in
+//! time.
+//!
+//! Revocations are part of the ring. So a cluster that continues from an old ring, after a restore
+//! or a forced epoch, accepts the tokens that were revoked since. No node can know their numbers.
+
+use crate::control::{Notice, Severity};
+use crate::ring::Ring;
+use crate::security::number_text;
+
+/// The code of the notice that revocations may have been undone.
+pub(super) const UNDONE: &str = "revocations-undone";
+/// The most token numbers in one message.
+const LISTED_MAX: usize = 20;
+
+/// The revoked tokens.
+#[derive(Debug, Default)]
+pub(super) struct Revocations {
+    /// In ascending order.
+    numbers: Vec<u32>,
+    /// The lineage of the ring that lists them; `None` before the first ring.
+    lineage: Option<u16>,
+}
+
+/// What a new ring means for the revocations.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Update {
+    /// They are as they were.
+    Same,
+    /// An operator has changed them.
+    Changed,
+    /// The ring was made without a quorum of the one before, so later revocations may be missing.
+    MaybeUndone,
+}
+
+impl Revocations {
+    pub(super) fn contains(&self, number: u32) -> bool {
+        self.numbers.binary_search(&number).is_ok()
+    }
+
+    /// Takes over what a ring lists.
+    pub(super) fn follow(&mut self, ring: &Ring) -> Update {
+        let is_new_lineage =
+            self.lineage.replace(ring.lineage).is_some_and(|it| it != ring.lineage);
+        let is_changed = self.numbers != ring.settings.revoked;
+        self.numbers.clone_from(&ring.settings.revoked);
+        match (is_new_lineage, is_changed) {
+            (true, _) => Update::MaybeUndone,
+            (false, true) => Update::Changed,
+            (false, false) => Update::Same,
+        }
+    }
+
+    /// The notice for [`Update::MaybeUndone`].
+    pub(super) fn undone(&self) -> Notice {
+        let fact = "The cluster continues from a backup or a forced epoch, so tokens that were revoked \
+                    after that ring was saved are valid again.";
+        Notice::new(UNDONE, Severity::Note, fact).effect(still_revoked(&self.numbers)).remedy(
+            "Revoke any others again with `ringdove token revoke`. This note ends with the next \
+             revocation or restart.",
+        )
+    }
+
+    /// The warning of a node that starts on an old copy of its data.
+    pub(super) fn restored(&self) -> String {
+        format!(
+            "this node starts from an old copy of its data. Unless it rejoins a running cluster, tokens \
+             that were revoked after the copy was made are valid again: revoke them again with \
+             `ringdove token revoke`. {}",
+            still_revoked(&self.numbers)
+        )
+    }
+}
+
+/// A sentence that names the tokens which stay revoked.
+pub(crate) fn still_revoked(numbers: &[u32]) -> String {
+    let listed: Vec<String> = numbers.iter().take(LISTED_MAX).copied().map(number_text).collect();
+    match numbers.len() {
+        0 => "No token is listed as revoked.".to_owned(),
+        count if count <= LISTED_MAX => format!("Still revoked: {}.", listed.join(", ")),
+        count => format!("Still revoked: {}, and {} more.", listed.join(", "), count - LISTED_MAX),
+    }
+}
