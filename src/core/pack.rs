@@ -33,3 +33,8 @@ pub fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
         Err("bytes left over at the end".to_owned())
     }
 }
+
+/// For `skip_serializing_if`: a number that is 0 is left out of the bytes.
+pub(crate) fn is_zero<N: Copy + Into<u64>>(number: &N) -> bool {
+    (*number).into() == 0
+}

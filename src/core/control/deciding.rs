@@ -17,6 +17,7 @@ use super::event::{Effect, Now};
 use super::leading::Leading;
 use super::register::{Output, quorum};
 use super::tempo::Tempo;
+use super::upgrade;
 use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
     plan_around,
@@ -100,7 +101,8 @@ impl Deciding {
         }
     }
 
-    /// The next ring that the leader wants, by the first rule that applies: ready nodes join, with partitions planned
+    /// The next ring that the leader wants, by the first rule that applies: the protocol is switched;
+    /// ready nodes join, with partitions planned
     /// anew; partitions meant for a member that has been down for long go elsewhere; partitions take the steps that
     /// members reported to be ready for, and leaving members with nothing left go; retired actor IDs are listed.
     fn next_ring(
@@ -110,6 +112,9 @@ impl Deciding {
         ring: &Ring,
     ) -> Result<Option<Ring>, Refused> {
         let Phase::Member(members) = &core.phase else { return Ok(None) };
+        if let Some(next) = upgrade::switched(members, ring) {
+            return Ok(Some(next));
+        }
         let up = |number| members.is_up(number);
         let may_own = |number| members.may_own(number, core.me.now);
         let new = core.ready().filter(|card| ring.member_by_id(card.id).is_none());

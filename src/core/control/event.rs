@@ -47,6 +47,8 @@ pub enum Event {
     PersistFailed(u64, String),
     /// This seed's addresses; none when its name could not be resolved.
     Resolved(String, Vec<SocketAddr>),
+    /// The name that this node advertises leads to this address now.
+    Advertised(SocketAddr),
     /// All data lanes to this member are open (`true`), or one of them broke (`false`).
     Lane(MemberNumber, bool),
     /// Another node's control machine said this on its connection.

@@ -13,11 +13,13 @@ use super::leading::NoLeader;
 use super::membership::{Ignored, Membership};
 use super::problems::{Diagnosis, Found, Problem, Subject, same_names};
 use super::register::Fork;
-use super::{Control, Phase, secrecy};
+use super::{Control, Phase, Severity, clocks, secrecy, upgrade};
 use crate::ring::{Member, MemberNumber};
 
 /// A disk that will be full earlier than this is a problem.
 const SOON: Duration = Duration::from_secs(24 * 3600);
+/// The time that members have to answer after this node's start, before their addresses are doubted.
+const FIRST_ANSWER: Duration = Duration::from_secs(2);
 
 impl Control {
     /// Every problem, the gravest first.
@@ -42,6 +44,7 @@ impl Control {
             Phase::Member(members) => Some(&**members),
             _ => None,
         };
+        found.extend(self.outdated.problems(&self.core));
         found.extend(secrecy::problems(&self.core, members));
         found.extend(loopback(&self.core).map(|problem| problem.of(Subject::Node)));
         let here = members.map_or(Subject::Node, |members| Subject::Members(vec![members.me]));
@@ -84,6 +87,8 @@ impl Control {
             self.succession.other_lineage(&self.core).map(|problem| problem.of(Subject::Node)),
         );
         let replaced = self.quorum_replaced(&diagnosis);
+        // Before the advice to force an epoch, which would split a cluster that has only moved.
+        found.extend(self.moved(&diagnosis));
         found.extend(self.leaderless(&diagnosis, &replaced));
         found.extend(self.core.keeping.refusal().map(|(since, why)| {
             Problem::StateNotSaved(why.to_owned()).of_member(members.me).since(since)
@@ -94,7 +99,8 @@ impl Control {
         let missed: BTreeSet<MemberNumber> =
             self.core.recovering.values().flat_map(|it| it.missed.iter().copied()).collect();
         for (number, known) in &members.known {
-            let is_told = replaced.contains(number) || missed.contains(number);
+            let is_told =
+                replaced.contains(number) || missed.contains(number) || self.outdated.has(known.id);
             found.extend(diagnosis.member(*number, known).filter(|_| !is_told));
             // If no member can lead, that is told above.
             let cannot_lead = known.up && known.unable && decides && !known.rolled_back;
@@ -103,6 +109,8 @@ impl Control {
                 Problem::CannotLead { name, addr }.of_member(*number)
             }));
         }
+        found.extend(notices_of_members(members));
+        found.extend(clocks::problems(members));
         let behind = self.core.recovering.iter().filter(|(_, it)| it.slots == 0 && it.behind > 0);
         found.extend(behind.map(|(number, it)| {
             let (name, slots) = (diagnosis.name(*number), it.behind);
@@ -147,6 +155,7 @@ impl Control {
         let waits = partitions.iter().any(|found| found.problem.code() == Problem::Paused.code());
         found.extend((ring.paused && !waits).then(|| Problem::Paused.of(Subject::Node)));
         found.extend(partitions);
+        found.extend(upgrade::problems(members));
         found.extend(diagnosis.shares());
         found.extend(same_names(&ring));
         found.extend(diagnosis.zones());
@@ -175,6 +184,20 @@ impl Control {
             member.map_or(problem.clone().of(Subject::Node), |it| problem.of_member(it.number))
         });
         two.chain(forked).collect()
+    }
+
+    /// This node is at another address than the ring has for it, and misses a quorum because it has not heard members
+    /// since its start. They may have moved, too.
+    fn moved(&self, diagnosis: &Diagnosis<'_>) -> Option<Found> {
+        let members = diagnosis.members;
+        let (from, to) = (diagnosis.ring.member(members.me)?.addr, members.voice.addr);
+        let unheard = members.known.iter().filter(|(_, known)| {
+            !known.up && known.heard.is_none() && self.core.me.now >= known.since + FIRST_ANSWER
+        });
+        let unheard = Vec::from_iter(unheard.map(|(number, _)| *number));
+        let is_lost = from != to && !unheard.is_empty() && !self.core.has_quorum();
+        let names = diagnosis.names(&unheard);
+        is_lost.then(|| Problem::Moved { from, to, names }.of(Subject::Members(unheard)))
     }
 
     /// Why there is no leader. Forked rings are told already.
@@ -236,4 +259,14 @@ impl Control {
         let others = others.map(|it| it.of(Subject::Node));
         copies.chain(others).collect()
     }
+}
+
+/// The notices that other members have told of in their heartbeats.
+fn notices_of_members(members: &Membership) -> impl Iterator<Item = Found> {
+    members.known.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
+        let severity = known.notices.iter().map(|(grade, _)| Severity::of_grade(*grade)).min()?;
+        let codes = known.notices.iter().map(|(_, code)| code.clone()).collect();
+        let (name, addr) = (known.name.clone(), known.addr);
+        Some(Problem::NoticesOfMember { name, addr, codes, severity }.of_member(*number))
+    })
 }

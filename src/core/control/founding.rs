@@ -31,7 +31,7 @@ use super::proposal::{Proposal, seeds_hash};
 use super::state::ControlState;
 use crate::ring::{ClusterId, NodeId, Ring};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{Card, Hello, Stage};
+use crate::wire::datagram::{Card, Datagram, Hello, Stage};
 
 /// How often all seeds are asked, with jitter of a quarter.
 const ROUND: Duration = Duration::from_millis(400);
@@ -207,7 +207,7 @@ impl Founding {
         self.next_round = me.now + ROUND.mul_f64(rng.random_range(0.75..1.25));
         for addr in self.targets(me) {
             let hello = me.hello(false, self.round, addr, stage, None);
-            effects.push(Effect::Datagram(addr, hello.encode()));
+            effects.push(Effect::Datagram(addr, Datagram::Hello(hello).encode()));
         }
     }
 
@@ -222,7 +222,7 @@ impl Founding {
         let Some(stage) = self.stage(me) else { return };
         if !hello.answer && !me.is_me(&hello) {
             let answer = me.hello(true, hello.round, hello.at, stage, None);
-            effects.push(Effect::Datagram(from, answer.encode()));
+            effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
         }
         self.hear_founded(me, &hello);
         if let (Stage::Founded { .. }, Some(leader)) = (hello.stage, hello.leader) {
@@ -461,7 +461,9 @@ impl Founding {
             return Err(obstacles);
         }
         let cards = others.iter().map(|hello| hello.card.clone()).chain([mine]).collect();
-        Ok(Gathered { proposal: Proposal::new(cards), others })
+        let offers = others.iter().map(|hello| hello.protocols.offers);
+        let protocol = offers.fold(me.protocols().offers, u16::min);
+        Ok(Gathered { proposal: Proposal::new(cards, protocol), others })
     }
 
     /// The nodes that listen at these addresses of one seed, each once; this node itself without a hello.

@@ -50,7 +50,8 @@ fn first(why: Ignored, from: SocketAddr) -> Option<Effect> {
             "a second process uses the node ID of a member: it runs on a copy of the data directory; restart it, and it \
              rejoins with a new node ID",
         ),
-        Ignored::Misdirected | Ignored::Stale | Ignored::Early => return None,
+        // Nodes that are too old are logged by name.
+        Ignored::Misdirected | Ignored::Stale | Ignored::Early | Ignored::Outdated => return None,
     };
     Some(Effect::Log(level, format!("{text} (first from {from})")))
 }

@@ -12,12 +12,13 @@
 //! and can have one decided (`leading`) drives that (`deciding`). A node whose seeds are in a cluster already joins it;
 //! one that the ring no longer names has left.
 //!
-//! The leader also has retired actor IDs listed in the ring (`closing`), once every member refuses them.
+//! The leader also has retired actor IDs listed in the ring (`closing`), once every member refuses them, and
+//! switches the cluster to a newer protocol once every member speaks it (`upgrade`).
 //!
 //! ```text
 //! event ─▶ Control (`routing`) ─▶ Deciding ─▶ Asking, Retirements ─▶ Leading ─▶ Core: register, phase, effects
 //!                               ─▶ Succession ─▶ Leading
-//!                               ─▶ Elsewhere
+//!                               ─▶ Elsewhere, Outdated
 //! ```
 //!
 //! Each part owns its state and is handed the core; a part calls only those to its right. `finding`, `status` and `planning`
@@ -31,6 +32,7 @@
 mod advice;
 mod asking;
 mod availability;
+mod clocks;
 mod closing;
 mod core;
 mod deciding;
@@ -46,6 +48,7 @@ mod membership;
 mod myself;
 mod notice;
 mod obstacles;
+mod outdated;
 mod planning;
 mod problems;
 mod proposal;
@@ -59,6 +62,7 @@ mod state;
 mod status;
 mod succession;
 mod tempo;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -74,6 +78,7 @@ use core::{Core, Happened, Phase};
 use deciding::Deciding;
 use elsewhere::Elsewhere;
 use leading::Leading;
+use outdated::Outdated;
 use succession::Succession;
 
 pub use event::{Ask, Effect, Event, Now, Outcome, Route, Secrecy};
@@ -99,6 +104,7 @@ pub struct Control {
     closing: Retirements,
     succession: Succession,
     elsewhere: Elsewhere,
+    outdated: Outdated,
     due: Now,
     /// Whether the process stopped cleanly.
     stopped: bool,
@@ -116,6 +122,7 @@ impl Control {
             closing: Retirements::default(),
             succession: Succession::default(),
             elsewhere: Elsewhere::default(),
+            outdated: Outdated::default(),
             due: Duration::ZERO,
             stopped: false,
         })
@@ -148,6 +155,12 @@ impl Control {
             Event::Persisted(number) => self.core.persisted(number),
             Event::PersistFailed(number, why) => self.core.persist_failed(number, why),
             Event::Resolved(seed, addrs) => self.core.me.seeds.resolved(&seed, addrs),
+            Event::Advertised(addr) => {
+                self.core.me.config.advertise = addr;
+                if let Phase::Member(members) = &mut self.core.phase {
+                    members.move_to(addr);
+                }
+            }
             Event::Lane(member, open) => {
                 if let Phase::Member(members) = &mut self.core.phase {
                     members.lane(member, open, self.core.me.now);
@@ -220,7 +233,24 @@ impl Control {
 
     /// The problems that the server has found about this node, for the next answers.
     pub fn set_notices(&mut self, notices: Vec<Notice>) {
+        if let Phase::Member(members) = &mut self.core.phase {
+            members.voice.notices = notice::codes(&notices);
+        }
         self.core.notices = notices;
+    }
+
+    /// The wall clock at the next event, in milliseconds since 1970. It is only compared with those of other members.
+    pub fn set_wall_clock(&mut self, ms: u64) {
+        if let Phase::Member(members) = &mut self.core.phase {
+            members.voice.wall_ms = ms;
+        }
+    }
+
+    /// How many milliseconds the wall clocks of members are ahead of this node's, for those that are up and tell their time.
+    pub fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
+        let Phase::Member(members) = &self.core.phase else { return BTreeMap::new() };
+        let up = members.known.values().filter(|known| known.up);
+        up.filter_map(|known| Some((known.id, known.clock?.ahead_ms))).collect()
     }
 
     /// Whether this node keeps its cluster from switching to a newer protocol. Must be set before the first event.

@@ -11,7 +11,9 @@ use super::proposal::seeds_hash;
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
 use crate::ring::Ring;
-use crate::wire::datagram::{Card, Datagram, Hello, MAX_SEEDS_SHOWN, Past, Stage};
+use crate::wire::PROTOCOL_MAX;
+use crate::wire::datagram::{Card, Hello, MAX_SEEDS_SHOWN, Past, Stage};
+use crate::wire::gossip::Protocols;
 
 /// The node, as its control machine knows it.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ pub(super) struct Myself {
     pub locked_out: BTreeSet<SocketAddr>,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
+    /// The [`ControlState::protocol`] that is on the synced disk.
+    pub committed: u16,
 }
 
 /// How much of a seed list is shown beside earlier IDs.
@@ -61,6 +65,16 @@ impl Myself {
         })
     }
 
+    /// What it says about protocols. Like its card, its offer stays the same between its vote and its ring.
+    pub(super) fn protocols(&self) -> Protocols {
+        let offers = match (&self.state.ring, &self.state.vote) {
+            (None, Some(vote)) => vote.protocol(),
+            (ring, _) if self.holds_protocol => ring.as_ref().map_or(0, |ring| ring.protocol),
+            _ => PROTOCOL_MAX,
+        };
+        Protocols { speaks: PROTOCOL_MAX, offers, committed: self.committed, asks: 0 }
+    }
+
     /// A hello of this node.
     pub(super) fn hello(
         &self,
@@ -69,7 +83,7 @@ impl Myself {
         at: SocketAddr,
         stage: Stage,
         leader: Option<SocketAddr>,
-    ) -> Datagram {
+    ) -> Hello {
         let mut seeds = self.config.seeds.join(", ");
         let past = self.past.clone();
         let most = if past.is_some() { SEEDS_BESIDE_PAST } else { MAX_SEEDS_SHOWN };
@@ -78,7 +92,8 @@ impl Myself {
             seeds.push_str(" ...");
         }
         let (boot, life, card) = (self.state.boot, self.life, self.card());
-        Datagram::Hello(Hello { answer, round, at, boot, life, card, stage, seeds, leader, past })
+        let protocols = self.protocols();
+        Hello { answer, round, at, boot, life, card, stage, seeds, leader, past, protocols }
     }
 
     /// Whether this process itself said this.

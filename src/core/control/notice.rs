@@ -2,7 +2,11 @@
 //!
 //! Not here: how parts of the server set and clear them (`server/channels/notices.rs`).
 
-/// How grave a problem is.
+use std::collections::BTreeSet;
+
+use crate::wire::gossip::{MAX_NOTICE_CODE, MAX_NOTICES, NoticeCode};
+
+/// How grave a problem is. Heartbeats tell it by its place in this list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// An operator must act. `doctor` fails.
@@ -14,6 +18,11 @@ pub enum Severity {
 }
 
 impl Severity {
+    /// The severity of a grade in a heartbeat. Grades of later releases count as notes.
+    pub(super) fn of_grade(grade: u8) -> Self {
+        [Severity::Bad, Severity::Waits].get(usize::from(grade)).copied().unwrap_or(Severity::Note)
+    }
+
     /// The name that programs read.
     pub fn name(self) -> &'static str {
         match self {
@@ -66,4 +75,16 @@ impl Notice {
     pub fn remedy(self, remedy: impl Into<String>) -> Self {
         Notice { remedy: remedy.into(), ..self }
     }
+}
+
+/// The codes that heartbeats tell other members: the gravest first, and each once.
+pub(super) fn codes(notices: &[Notice]) -> Vec<NoticeCode> {
+    let mut sorted = Vec::from_iter(notices);
+    sorted.sort_by_key(|notice| (notice.severity, notice.code));
+    let mut seen = BTreeSet::new();
+    let first = sorted.into_iter().filter(|notice| seen.insert(notice.code)).take(MAX_NOTICES);
+    // Receivers drop a heartbeat with an invalid code, and would take this node for down.
+    let valid =
+        |code: &str| code.chars().filter(char::is_ascii_graphic).take(MAX_NOTICE_CODE).collect();
+    first.map(|notice| (notice.severity as u8, valid(notice.code))).collect()
 }

@@ -10,7 +10,7 @@ use siphasher::sip128::{Hasher128, SipHasher24 as SipHasher128};
 
 use crate::causality::Secret;
 use crate::fields::Malformed;
-use crate::pack::pack;
+use crate::pack::{is_zero, pack};
 use crate::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
 use crate::wire::datagram::Card;
 
@@ -18,6 +18,10 @@ use crate::wire::datagram::Card;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     cards: Vec<Card>,
+    /// The protocol of the founding ring: the newest that all founders offer. 0 if one of them offers none, and then
+    /// left out of the bytes, so that earlier releases compute the same hash.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    protocol: u16,
 }
 
 impl Proposal {
@@ -25,9 +29,9 @@ impl Proposal {
     ///
     /// # Panics
     /// When there are none, two of one ID, or they differ in their seed list or copies: the caller checks.
-    pub(super) fn new(mut cards: Vec<Card>) -> Self {
+    pub(super) fn new(mut cards: Vec<Card>, protocol: u16) -> Self {
         cards.sort_unstable_by_key(|card| card.id);
-        let proposal = Proposal { cards };
+        let proposal = Proposal { cards, protocol };
         proposal.check().expect("whoever gathers cards checks them");
         proposal
     }
@@ -48,6 +52,11 @@ impl Proposal {
     /// The founders.
     pub fn cards(&self) -> &[Card] {
         &self.cards
+    }
+
+    /// The protocol of the founding ring.
+    pub(super) fn protocol(&self) -> u16 {
+        self.protocol
     }
 
     /// The card of this founder.
@@ -97,7 +106,7 @@ impl Proposal {
         };
         let members = self.cards.iter().enumerate().map(member).collect();
         let settings = Settings { copies: self.cards[0].copies, ..Settings::default() };
-        found(self.cluster(), self.secret(), members, settings)
+        Ring { protocol: self.protocol, ..found(self.cluster(), self.secret(), members, settings) }
     }
 }
 

@@ -9,16 +9,24 @@ use super::core::{CALL, Phase};
 use super::event::{Ask, Effect, Outcome};
 use super::founding::{Decision, Pending};
 use super::membership::Ignored;
-use super::{Control, succession};
+use super::{Control, outdated, succession, upgrade};
 use crate::ring::{NodeId, Ring};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, Hello, Stage};
+use crate::wire::gossip::Protocols;
 
 impl Control {
     pub(super) fn datagram(&mut self, from: SocketAddr, bytes: &[u8]) {
-        let heard = match (Datagram::decode(bytes), &mut self.core.phase) {
+        let datagram = Datagram::decode(bytes);
+        let too_old = datagram.as_ref().is_ok_and(|it| self.outdated.refuses(&mut self.core, it));
+        let heard = match (datagram, &mut self.core.phase) {
             (Err(_), _) => Err(Ignored::Malformed),
             (Ok(_), Phase::New | Phase::Booting) => Err(Ignored::Early),
+            (Ok(Datagram::Hello(hello)), _) if too_old => {
+                outdated::answer(&mut self.core, from, hello);
+                Err(Ignored::Outdated)
+            }
+            (Ok(_), _) if too_old => Err(Ignored::Outdated),
             (Ok(Datagram::Hello(hello)), _) => {
                 let is_foreign = self.is_foreign(&hello);
                 self.succession.hear_past(&self.core, &hello);
@@ -62,7 +70,10 @@ impl Control {
         }
         match message {
             ControlMessage::Accept { vote, .. } if self.core.is_successor() => {
-                self.succession.hear_founding(&mut self.core, *vote.ring);
+                // A founder that is too old would misread what this node's data has from after the switch.
+                if !vote.ring.members.iter().any(|member| self.outdated.has(member.id)) {
+                    self.succession.hear_founding(&mut self.core, *vote.ring);
+                }
             }
             ControlMessage::Reports(reports) => {
                 if self.core.register.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
@@ -124,6 +135,7 @@ impl Control {
         self.asking.see_to_asked(&mut self.core, &self.leading);
         self.closing.see_to_lives(&mut self.core, &self.leading);
         self.leading.see_who_leads(&mut self.core);
+        upgrade::prepare(&mut self.core, &self.leading);
         if self.deciding.due(&mut self.core) && self.leading.drives(&self.core) {
             self.deciding.drive(&mut self.core, &mut self.leading, &mut self.asking, &self.closing);
         }
@@ -228,6 +240,8 @@ impl Control {
 
     pub(super) fn go_on_member(&mut self) {
         let Phase::Member(members) = &mut self.core.phase else { return };
+        let asks = members.voice.protocols.asks;
+        members.voice.protocols = Protocols { asks, ..self.core.me.protocols() };
         members.tick(self.core.me.now, &mut self.core.effects);
         let changed = members.publish(self.core.me.now, &mut self.core.effects);
         if members.rolled_back {

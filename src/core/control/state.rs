@@ -15,7 +15,7 @@ use super::proposal::Proposal;
 use super::register::{Founders, Kept, Votes, refound};
 use crate::causality::Secret;
 use crate::fields::{Malformed, Reader, WriteFields};
-use crate::pack::{pack, unpack};
+use crate::pack::{is_zero, pack, unpack};
 use crate::ring::{ClusterId, MAX_NAME, Member, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{Card, MAX_SHARDS};
@@ -132,6 +132,9 @@ pub struct ControlState {
     /// The members that it was, if it gave up an ID. Left out of the bytes while it never did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former: Option<Former>,
+    /// The protocol that it has committed to before a switch. Left out of the bytes while it is 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub protocol: u16,
 }
 
 /// What a node remembers of earlier IDs.
@@ -197,6 +200,7 @@ impl ControlState {
             contacts: Vec::new(),
             forgot: false,
             former: None,
+            protocol: 0,
         }
     }
 
@@ -298,6 +302,19 @@ impl ControlState {
         ring.is_some_and(|ring| ring.members.iter().any(|member| member.id != self.id))
     }
 
+    /// The protocol that a release must speak to run on this state and the data beside it; 0 if any release may.
+    pub fn protocol_needed(&self) -> u16 {
+        let voted = self.vote.as_ref().map_or(0, Proposal::protocol);
+        self.rings().map(|ring| ring.protocol).fold(self.protocol.max(voted), u16::max)
+    }
+
+    /// Every ring in it: the one in force, those that it voted for, and the one that it remembers.
+    fn rings(&self) -> impl Iterator<Item = &Ring> {
+        let accepted = self.votes.accepted.as_ref().map(|vote| &*vote.ring);
+        let former = self.former.iter().flat_map(|former| former.ring.iter().chain(&former.vote));
+        self.ring.iter().chain(accepted).chain(former)
+    }
+
     /// The part that the register goes on from.
     pub fn kept(&self) -> Kept {
         let ring = self.ring.clone().map(Arc::new);
@@ -342,9 +359,7 @@ impl ControlState {
         let state: ControlState =
             unpack(reader.rest()).map_err(|_| Malformed("a control state's fields are wrong"))?;
         // A node that has left may have a ring without itself.
-        let accepted = state.votes.accepted.as_ref().map(|vote| &*vote.ring);
-        let former = state.former.iter().flat_map(|former| former.ring.iter().chain(&former.vote));
-        if state.ring.iter().chain(accepted).chain(former).any(|ring| ring.check().is_err()) {
+        if state.rings().any(|ring| ring.check().is_err()) {
             return Err(Malformed("a control state's ring is none"));
         }
         if state.vote.as_ref().is_some_and(|vote| vote.check().is_err()) {

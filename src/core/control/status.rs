@@ -10,7 +10,7 @@ use super::membership::{Known, Membership};
 use super::planning::moves;
 use super::problems::{Found, Problem, gravest};
 use super::shares::{is_staged, shares};
-use super::{Control, Phase};
+use super::{Control, Phase, upgrade};
 use crate::ring::planner::ideal;
 use crate::ring::{Change, Member, MemberNumber, Partition, SLOTS};
 use crate::wire::datagram::Card;
@@ -35,6 +35,7 @@ impl Control {
                 let line = |member| {
                     let line = member_line(members, member, leader, &shares, self.core.me.now);
                     let note = problems.iter().find_map(|found| found.note(member.number));
+                    let note = note.or_else(|| upgrade::note(members, member.number));
                     MemberLine { note: note.unwrap_or_default(), ..line }
                 };
                 members.ring.members.iter().map(line).collect()
@@ -123,7 +124,9 @@ impl Control {
     fn status_waiting(&self) -> Status {
         let mut problems = self.problems();
         // The first sentence says why the node is unavailable, even if a notice is graver.
-        problems.sort_by_key(|found| matches!(found.problem, Problem::Notice(_)));
+        problems.sort_by_key(|found| {
+            matches!(found.problem, Problem::Notice(_) | Problem::TooOld { .. })
+        });
         let (first, rest) = problems.split_at(1);
         let first =
             first.iter().map(|found| format!("Unavailable: {}", uncapital(&found.sentence())));

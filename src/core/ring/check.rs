@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Change, MemberNumber, Partition, Ring, is_name};
+use super::{Change, Feature, MemberNumber, Partition, Ring, is_name};
 
 /// Why a ring is invalid. Its sender is at fault; the ring in use stays.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -44,6 +44,9 @@ impl Ring {
         }
         if self.away.iter().any(|away| self.member(away.number).is_some() || !is_name(&away.name)) {
             return refuse("a removed member must have a name, and must not be a member");
+        }
+        if self.protocol > Feature::NEWEST_PROTOCOL {
+            return refuse("it has a protocol of a later release");
         }
         if self.settings.copies == 0 { refuse("at least one copy is wanted") } else { Ok(()) }
     }

@@ -8,7 +8,7 @@
 
 use super::Ring;
 
-/// The newest protocol without a feature. A ring that was never switched is readable by the releases that speak it.
+/// The newest protocol without a feature: that of the last release before the first switch.
 pub const PROTOCOL_UNSWITCHED: u16 = 6;
 
 /// Something that older nodes would get wrong, so that it is used only after the switch.
@@ -37,7 +37,7 @@ impl Feature {
     pub const fn while_off(self) -> &'static str {
         match self {
             Feature::Renewals => {
-                "Until the switch, EXPIRE rewrites the value, so it can undo a concurrent DEL or SET."
+                "Until the switch, EXPIRE rewrites the value, so it can race with DEL and SET and undo them."
             }
         }
     }

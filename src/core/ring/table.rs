@@ -13,7 +13,7 @@ use super::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, SLOTS, Slot, Token, enough,
 };
 use crate::causality::{Dead, Secret};
-use crate::pack::pack;
+use crate::pack::{is_zero, pack};
 
 /// Settings on which all members agree.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -102,10 +102,6 @@ impl Away {
         let Member { number, id, name, addr, .. } = member.clone();
         Away { number, id, name, addr }
     }
-}
-
-fn is_zero(number: &u16) -> bool {
-    *number == 0
 }
 
 impl Ring {

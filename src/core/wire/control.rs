@@ -188,6 +188,12 @@ impl ControlMessage {
         }
     }
 
+    /// The oldest protocol that can read it. An older node would drop what it does not know of the ring in it, and so
+    /// take that ring for another one.
+    pub fn protocol(&self) -> u16 {
+        self.ring().map_or(0, |ring| ring.protocol)
+    }
+
     /// The ring that it brings.
     fn ring(&self) -> Option<&Ring> {
         match self {

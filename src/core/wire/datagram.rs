@@ -25,7 +25,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 pub use super::bounds::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
-use super::gossip::{self, Beat, Digests, Errand, Gossip, Head, Pull, Root};
+use super::gossip::{self, Beat, Digests, Errand, Gossip, Head, Protocols, Pull, Root};
 use crate::causality::Secret;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};
@@ -133,6 +133,9 @@ pub struct Hello {
     /// Its earlier IDs, and the ring it remembers. Earlier releases do not send this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub past: Option<Past>,
+    /// Its protocols. They are not in its card, because founders of all releases must compute one hash of the cards.
+    #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
+    pub protocols: Protocols,
 }
 
 /// A node's memory of its earlier IDs. Successors of all members found the next ring with it.

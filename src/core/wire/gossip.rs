@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bounds::{ENVELOPE_BYTES, MAX_DATAGRAM, MAX_NAME, MAX_SHARDS};
 use crate::fields::Malformed;
+use crate::pack::is_zero;
 use crate::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 
 /// The most accusers sent with a suspicion: the first, and confirmers that still shorten it.
@@ -364,8 +365,50 @@ impl From<PackedHead> for Head {
     }
 }
 
-fn is_zero(number: &u64) -> bool {
-    *number == 0
+/// What a node says about protocols. All are 0 from releases before protocol 7, and then left out of the bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "[u16; 4]", from = "[u16; 4]")]
+pub struct Protocols {
+    /// The newest protocol of its release.
+    pub speaks: u16,
+    /// The newest protocol that it would switch to. It is lower if an operator delays the switch.
+    pub offers: u16,
+    /// Releases without this protocol refuse its data directory.
+    pub committed: u16,
+    /// The protocol that it asks the receiver to commit to, as the leader; otherwise 0.
+    pub asks: u16,
+}
+
+impl Protocols {
+    pub(super) fn is_unknown(&self) -> bool {
+        *self == Protocols::default()
+    }
+}
+
+impl From<Protocols> for [u16; 4] {
+    fn from(it: Protocols) -> Self {
+        [it.speaks, it.offers, it.committed, it.asks]
+    }
+}
+
+impl From<[u16; 4]> for Protocols {
+    fn from([speaks, offers, committed, asks]: [u16; 4]) -> Self {
+        Protocols { speaks, offers, committed, asks }
+    }
+}
+
+/// A problem that a node has found about itself: its grade (0 needs an operator, 1 passes, 2 is a note) and its code.
+pub type NoticeCode = (u8, String);
+
+/// The most notices in a heartbeat.
+pub const MAX_NOTICES: usize = 4;
+/// The most bytes of the code of a notice.
+pub const MAX_NOTICE_CODE: usize = 32;
+
+/// The most bytes of a heartbeat without its head and its news.
+pub fn beat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
+    let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
+    112 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -386,6 +429,15 @@ pub struct Beat {
     /// Whether the sender has a secret and lets in nodes and clients without one, too. Earlier releases do not tell.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
+    /// The sender's protocols.
+    #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
+    pub protocols: Protocols,
+    /// In an answer, the sender's wall clock in milliseconds since 1970. 0 in a probe, and from earlier releases.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub time_ms: u64,
+    /// The sender's gravest notices. Earlier releases do not tell.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<NoticeCode>,
     /// Rumours.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub news: Vec<News>,
@@ -452,6 +504,11 @@ pub(super) fn check_news(news: &[News]) -> Result<(), Malformed> {
 pub(super) fn check_beat(beat: &Beat) -> Result<(), Malformed> {
     if beat.log.len() > usize::from(MAX_SHARDS) {
         return Err(Malformed("more log positions than shards can be"));
+    }
+    let is_code =
+        |code: &str| code.len() <= MAX_NOTICE_CODE && code.bytes().all(|it| it.is_ascii_graphic());
+    if beat.notices.len() > MAX_NOTICES || !beat.notices.iter().all(|(_, code)| is_code(code)) {
+        return Err(Malformed("too many notices, or an invalid code of one"));
     }
     check_news(&beat.news)
 }

@@ -209,6 +209,12 @@ impl Hello {
         let (protocol_min, protocol_max) = (PROTOCOL_MIN, PROTOCOL_MAX);
         Hello { protocol_min, protocol_max, purpose, patience_ms: None, token: None }
     }
+
+    /// A hello to another node. It offers no protocol that is older than that of the dialler's ring.
+    pub fn to_node(purpose: Purpose, ring: Option<&Ring>) -> Self {
+        let protocol_min = ring.map_or(0, |ring| ring.protocol).max(PROTOCOL_MIN);
+        Hello { protocol_min, ..Hello::new(purpose) }
+    }
 }
 
 /// A node's facts about itself, for a dialler.
@@ -257,6 +263,16 @@ impl Host<'_> {
 
     fn protocol(&self, hello: &Hello) -> Result<u16, Refused> {
         let protocol = hello.protocol_max.min(PROTOCOL_MAX);
+        // Clients never see what the switch turns on, so older ones stay welcome.
+        let is_node = !matches!(hello.purpose, Purpose::Client { .. });
+        if let Some(ring) = self.ring.filter(|ring| is_node && protocol < ring.protocol) {
+            let words = format!(
+                "the cluster of {} has switched to protocol {}, and the calling node speaks only up to {}; \
+                 upgrade ringdove on the calling node",
+                self.name, ring.protocol, hello.protocol_max
+            );
+            return Err(Refused::new(Refusal::Protocol, words));
+        }
         if protocol >= hello.protocol_min.max(PROTOCOL_MIN) {
             return Ok(protocol);
         }

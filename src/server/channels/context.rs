@@ -18,7 +18,7 @@ use crate::rt;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
 use crate::server::network::open::Open;
-use crate::wire::{Caller, Hello, Host, Refused, Welcome};
+use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 
 /// The state that all parts of one node share.
 #[derive(Debug)]
@@ -122,6 +122,11 @@ impl NodeContext {
     /// The node's ring.
     pub(in crate::server) fn ring(&self) -> Option<Arc<Ring>> {
         self.identity().ring.clone()
+    }
+
+    /// The hello with which it dials another node.
+    pub(in crate::server) fn hello(&self, purpose: Purpose) -> Hello {
+        Hello::to_node(purpose, self.ring().as_deref())
     }
 
     /// The node's description of itself when it dials `to`.

@@ -265,7 +265,9 @@ impl ControlLoop {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let mut effects = Vec::new();
-            self.control.step(self.clock.now().elapsed, event, &mut effects);
+            let now = self.clock.now();
+            self.control.set_wall_clock(now.wall_ms);
+            self.control.step(now.elapsed, event, &mut effects);
             for effect in effects {
                 self.carry_out(effect, &mut events).await;
             }

@@ -23,7 +23,7 @@ use crate::server::channels::context::NodeContext;
 use crate::server::channels::inbox::{Completion, NewLane};
 use crate::server::network::greet;
 use crate::server::network::lanes::{lane_count, shards_of_lane};
-use crate::wire::{Greeting, Hello, Purpose, Welcome};
+use crate::wire::{Greeting, Purpose, Welcome};
 
 const CONNECT: Duration = Duration::from_secs(3);
 const HANDSHAKE: Duration = Duration::from_secs(3);
@@ -199,7 +199,7 @@ impl KeptLane {
         let (shard, to_shard) = shards_of_lane(self.number, context.shards, self.theirs);
         let from = context.caller(route.id);
         let shards = context.shards;
-        let hello = Hello::new(Purpose::Lane { from, shard, shards, to_shard });
+        let hello = context.hello(Purpose::Lane { from, shard, shards, to_shard });
         rt::end_when_unheard(stream.socket())?;
         let handshake = async {
             greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;

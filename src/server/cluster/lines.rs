@@ -22,7 +22,7 @@ use crate::server::channels::context::NodeContext;
 use crate::server::channels::control_box::Said;
 use crate::server::network::greet;
 use crate::wire::control::ControlMessage;
-use crate::wire::{self, Greeting, HEADER_BYTES, Hello, Kind, Purpose};
+use crate::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 
 const CONNECT: Duration = Duration::from_secs(2);
 const HANDSHAKE: Duration = Duration::from_secs(2);
@@ -138,7 +138,7 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
     if !context.links.open(context.advertise, at) || !context.hears(to) {
         return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
     }
-    let hello = Hello::new(Purpose::Control { from: context.caller(to) });
+    let hello = context.hello(Purpose::Control { from: context.caller(to) });
     let mut stream = context.secrets.connect(at, CONNECT).await?;
     let handshake = async {
         greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;

@@ -20,7 +20,8 @@ use ringdove::wire::datagram::{
 };
 use ringdove::wire::gossip::{
     BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Errand, Essentials, Gossip, Head,
-    MAX_ACCUSERS, News, Pull, Rank, Root, Stamp, fit,
+    MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES, News, Protocols, Pull, Rank, Root, Stamp,
+    beat_bytes, fit,
 };
 
 use super::net::{Net, addr, seconds};
@@ -52,6 +53,7 @@ fn hello(stage: Stage) -> Datagram {
         seeds,
         leader,
         past: None,
+        protocols: Protocols::default(),
     })
 }
 
@@ -77,6 +79,9 @@ fn beat() -> Beat {
         rolled_back: false,
         secret: 0,
         plain: false,
+        protocols: Protocols::default(),
+        time_ms: 0,
+        notices: Vec::new(),
         news: Vec::new(),
     }
 }
@@ -140,6 +145,15 @@ fn samples() -> Vec<(&'static str, Datagram)> {
         ("hello-founded", hello(Stage::Founded { cluster, proposal, ring })),
         ("hello-ready", hello(Stage::Ready { cluster })),
         ("probe", Datagram::Probe(beat())),
+        (
+            "ack-reporting",
+            Datagram::Ack(Beat {
+                protocols: Protocols { speaks: 7, offers: 7, committed: 0, asks: 7 },
+                time_ms: 1_700_000_000_000,
+                notices: vec![(0, "log-salvaged".to_owned())],
+                ..beat()
+            }),
+        ),
         ("ack", Datagram::Ack(Beat { log: Vec::new(), news: news(), ..beat() })),
     ];
     samples.extend(gossip());
@@ -245,7 +259,9 @@ fn the_largest_datagrams_fit() {
         calls: true,
         vote: Some(big),
     });
-    let hello = Hello { answer, round, at, boot, life, card, stage, seeds, leader, past };
+    let protocols = Protocols::from([u16::MAX; 4]);
+    let hello =
+        Hello { answer, round, at, boot, life, card, stage, seeds, leader, past, protocols };
     let hello = Datagram::Hello(hello);
     let head = Head {
         cluster: ClusterId(big),
@@ -281,7 +297,8 @@ fn the_largest_datagrams_fit() {
     assert_eq!(two - one, unplaced.bytes());
     let digest = Digest { of, claim: Some(claim), essentials: stamp, details: stamp };
     let log = vec![big; usize::from(MAX_SHARDS)];
-    let beside = 64 + 9 * log.len();
+    let notices = vec![(u8::MAX, "c".repeat(MAX_NOTICE_CODE)); MAX_NOTICES];
+    let beside = beat_bytes(&log, &notices);
     let news = |beside| fit(&mut vec![news.clone(); 100], beside, News::bytes);
     let beat = Datagram::Probe(Beat {
         head,
@@ -290,6 +307,9 @@ fn the_largest_datagrams_fit() {
         rolled_back: true,
         secret: big,
         plain: true,
+        protocols,
+        time_ms: big,
+        notices,
         news: news(beside),
     });
     let errand = Errand { head, seq: big, target: of, answered: true, news: news(40) };
@@ -542,7 +562,7 @@ fn another_ring_of_the_same_founders_is_refused() {
             now += 0.1;
             let mut effects = Vec::new();
             let event = match (asked.take(), &vote) {
-                (Some(Hello { round, at, card, seeds, .. }), vote) => {
+                (Some(Hello { round, at, card, seeds, protocols, .. }), vote) => {
                     let id = NodeId(u128::MAX);
                     let card = Card { id, name: "n2".to_owned(), addr: at, ..card };
                     let stage = match vote {
@@ -557,8 +577,19 @@ fn another_ring_of_the_same_founders_is_refused() {
                     let (answer, boot, life) = (true, 1, 2);
                     let leader = None;
                     let past = None;
-                    let hello =
-                        Hello { answer, round, at, boot, life, card, stage, seeds, leader, past };
+                    let hello = Hello {
+                        answer,
+                        round,
+                        at,
+                        boot,
+                        life,
+                        card,
+                        stage,
+                        seeds,
+                        leader,
+                        past,
+                        protocols,
+                    };
                     Event::Datagram(addr(1), Datagram::Hello(hello).encode())
                 }
                 (None, _) => Event::Tick,

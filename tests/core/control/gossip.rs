@@ -9,7 +9,7 @@ use ringdove::ring::{Epoch, MemberNumber};
 use ringdove::wire::datagram::Datagram;
 use ringdove::wire::gossip::{
     BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Errand, Essentials, Gossip, Head, News,
-    Pull, Rank, Root, Stamp, fit,
+    Protocols, Pull, Rank, Root, Stamp, fit,
 };
 
 use super::net::{Net, addr, seconds};
@@ -454,7 +454,7 @@ proptest! {
             })
             .collect();
         let errand = Errand { head, seq, target, answered: seq.is_multiple_of(2), news: news.clone() };
-        let beat = Beat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, news: news.clone() };
+        let beat = Beat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, protocols: Protocols::from([seq as u16 | 7; 4]), time_ms: seq, notices: vec![(seq as u8, "a".to_owned())], news: news.clone() };
         let buckets = vec![seq as u32; BUCKETS];
         let datagram = match kind {
             0 => Datagram::Probe(beat),

@@ -42,6 +42,8 @@ mod machines;
 mod net;
 mod outages;
 mod planning;
+mod reports;
 mod restored;
 mod traps;
+mod upgrades;
 mod voting;

@@ -15,9 +15,9 @@ use ringdove::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, View, found,
 };
 use ringdove::wire::control::ControlMessage;
-use ringdove::wire::datagram::Datagram;
-use ringdove::wire::gossip::Head;
-use ringdove::wire::split_raw;
+use ringdove::wire::datagram::{Datagram, Hello};
+use ringdove::wire::gossip::{Beat, Head, Protocols};
+use ringdove::wire::{Finding, split_raw};
 use siphasher::sip::SipHasher24;
 
 use crate::dice::Dice;
@@ -55,6 +55,8 @@ pub struct Checks {
     pub given: Option<Ring>,
     /// Further datagrams that never arrive.
     pub lost: Option<fn(&Datagram) -> bool>,
+    /// The places of nodes that act as a release before protocol 7, whose datagrams tell no protocols.
+    pub old: Vec<usize>,
     /// By prober and target: the last probe, and the longest gap.
     pub probed: BTreeMap<(usize, usize), (Duration, Duration)>,
     /// By node and target: how long after its probe it first asked relays.
@@ -68,6 +70,20 @@ pub struct Checks {
 }
 
 impl Watch for Checks {
+    fn rewrites(&mut self, from: usize, bytes: Vec<u8>) -> Vec<u8> {
+        if !self.old.contains(&from) {
+            return bytes;
+        }
+        let mut datagram = Datagram::decode(&bytes).expect("own bytes");
+        if let Datagram::Hello(Hello { protocols, .. })
+        | Datagram::Probe(Beat { protocols, .. })
+        | Datagram::Ack(Beat { protocols, .. }) = &mut datagram
+        {
+            *protocols = Protocols::default();
+        }
+        datagram.encode()
+    }
+
     fn sends(&mut self, now: Duration, from: usize, to: Option<usize>, bytes: &[u8]) -> bool {
         let mut hasher = SipHasher24::new();
         hasher.write(bytes);
@@ -129,6 +145,11 @@ impl Watch for Checks {
     }
 }
 
+/// The problem with this code that a node finds, if it finds one.
+pub fn finding(net: &Net, place: usize, code: &str) -> Option<Finding> {
+    net.machine(place).doctor().into_iter().find(|finding| finding.code == code)
+}
+
 pub type Net = Machines<Checks>;
 
 impl Net {
@@ -173,7 +194,7 @@ impl Net {
             partitions: vec![Partition::settled(Slot::all().next().expect("slot 0"), row)],
             ..found(ClusterId(7), Secret([1; 16]), members[..1].to_vec(), settings)
         };
-        let ring = Ring { members, ..ring };
+        let ring = Ring { members, ..ring }.with_all_features();
         ring.check().expect("a ring");
         net.nodes.iter_mut().for_each(|node| node.disk.ring = Some(ring.clone()));
         net.watch.given = Some(ring);

@@ -176,3 +176,23 @@ fn a_later_release_may_say_more() {
     };
     assert_eq!(refused, Refused::new(Refusal::Other, "come in winter"));
 }
+
+#[test]
+fn after_the_switch_older_nodes_are_refused_and_older_clients_are_not() {
+    let (before, after) = (ring(), ring().with_all_features());
+    let old = |hello| Hello { protocol_max: 6, ..hello };
+    for hello in [lane(caller()), Hello::new(Purpose::Control { from: caller() })] {
+        assert_eq!(host(Some(&before)).answer(&old(hello.clone())).expect("let in").protocol, 6);
+        let refused = host(Some(&after)).answer(&old(hello.clone())).expect_err("refused");
+        assert!(
+            refused.why == Refusal::Protocol && refused.message.contains("upgrade"),
+            "{refused}"
+        );
+
+        // A switched node that dials does not accept an older protocol either.
+        let dialled = Hello::to_node(hello.purpose, Some(&after));
+        let welcome = host(Some(&before)).answer(&dialled).expect("let in");
+        assert!(Welcome { protocol: 6, ..welcome }.check(&dialled).is_err());
+    }
+    assert_eq!(host(Some(&after)).answer(&old(client())).expect("let in").protocol, 6);
+}

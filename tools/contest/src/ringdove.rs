@@ -61,7 +61,7 @@ fn ring(count: usize) -> Ring {
     // Partitions play no part here: one is enough.
     let row = members.iter().take(3).map(|member| member.number).collect();
     let partitions = Slot::new(0).map(|slot| Partition::settled(slot, row)).into_iter().collect();
-    Ring { members, partitions, ..ring }
+    Ring { members, partitions, ..ring }.with_all_features()
 }
 
 impl Ringdove {
@@ -69,6 +69,8 @@ impl Ringdove {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let mut effects = Vec::new();
+            // Answers to probes carry the time, which costs bytes.
+            self.control.set_wall_clock(1_700_000_000_000 + now.as_millis() as u64);
             self.control.step(now.saturating_sub(self.born), event, &mut effects);
             for effect in effects {
                 match effect {

@@ -76,7 +76,7 @@ pub(crate) fn member(place: usize, number: MemberNumber, weight: u32, since: Epo
     }
 }
 
-/// The founding ring.
+/// The founding ring, with every feature on, as nodes of this release found it.
 pub(crate) fn ring(mix: &Mix) -> Ring {
     let founder = |place| member(place, MemberNumber(place as u16 + 1), 1, Epoch(1));
     let members = (0..mix.shards.len()).map(founder).collect();
@@ -86,6 +86,7 @@ pub(crate) fn ring(mix: &Mix) -> Ring {
         members,
         Settings { copies: mix.copies, ..Settings::default() },
     )
+    .with_all_features()
 }
 
 /// The nodes, none of them running, with empty disks.

@@ -32,6 +32,8 @@ pub(in crate::control) struct Keeping {
     awaited: Option<u64>,
     /// The disk's last refusal, while it refuses.
     refusal: Option<Refusal>,
+    /// The protocol that this node has committed to, and the number of the first state that has it.
+    protocol: (u16, u64),
 }
 
 #[derive(Debug)]
@@ -72,6 +74,9 @@ impl Core {
         self.keeping.last += 1;
         self.me.state.keep(self.register.kept());
         self.register.handed_out(self.keeping.last);
+        if self.keeping.protocol.0 < self.me.state.protocol {
+            self.keeping.protocol = (self.me.state.protocol, self.keeping.last);
+        }
         if awaited {
             self.keeping.awaited = Some(self.keeping.last);
         }
@@ -103,6 +108,11 @@ impl Core {
             self.keeping.refusal = None;
             let sentence = "the control state is saved again".to_owned();
             self.effects.push(Effect::Log(log::Level::Warn, sentence));
+        }
+        if let (protocol, first) = self.keeping.protocol
+            && first <= number
+        {
+            self.me.committed = protocol;
         }
         self.go_on_from(number);
         let mut out = Vec::new();

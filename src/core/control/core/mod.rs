@@ -50,6 +50,8 @@ pub(super) struct Joiner {
     /// Since when it has been ready.
     pub(super) since: Now,
     pub(super) said: Now,
+    /// The newest protocol of its release.
+    pub(super) speaks: u16,
 }
 
 /// The phase that the machine is in.
@@ -128,6 +130,7 @@ impl Core {
                 life,
                 seeds,
                 config,
+                committed: state.protocol,
                 state,
                 now: Duration::ZERO,
                 past: None,
@@ -206,7 +209,15 @@ impl Core {
     /// Nodes that are ready to join.
     pub(in crate::control) fn ready(&self) -> impl Iterator<Item = &Card> {
         let lately = |joiner: &&Joiner| self.me.now.saturating_sub(joiner.said) <= READY;
-        self.joiners.values().filter(lately).map(|joiner| &joiner.card)
+        // An old node may have become ready just before the switch.
+        let speaks = |joiner: &&Joiner| joiner.speaks >= self.protocol();
+        self.joiners.values().filter(lately).filter(speaks).map(|joiner| &joiner.card)
+    }
+
+    /// The protocol that this node's cluster has switched to, as far as this node knows or remembers; 0 if it has not.
+    pub(in crate::control) fn protocol(&self) -> u16 {
+        let remembered = || self.me.state.former.as_ref()?.ring.as_ref();
+        self.register.ring().map(Arc::as_ref).or_else(remembered).map_or(0, |ring| ring.protocol)
     }
 
     /// Whether it is time to look after the ring.

@@ -10,6 +10,7 @@ use super::{CALL, Core, PULL, Phase};
 use crate::control::event::Effect;
 use crate::control::founding::{Founding, Pending};
 use crate::control::membership::{Membership, Voice};
+use crate::control::notice::codes;
 use crate::control::proposal::Proposal;
 use crate::ring::{Ring, View};
 use crate::wire::control::ControlMessage;
@@ -90,7 +91,8 @@ impl Core {
         let alone = self.me.config.seeds.is_empty() && self.me.state.bound.is_none();
         if alone && self.me.state.vote.is_none() {
             founding.pending = Pending::Vote;
-            self.me.state.vote = Some(Proposal::new(vec![self.me.card()]));
+            self.me.state.vote =
+                Some(Proposal::new(vec![self.me.card()], self.me.protocols().offers));
             self.persist(true);
         }
         self.phase = Phase::Founding(founding);
@@ -126,6 +128,10 @@ impl Core {
             plain: self.secrecy.unwrap_or_default().lets_others_in(),
             left: false,
             unable: false,
+            protocols: self.me.protocols(),
+            notices: codes(&self.notices),
+            wall_ms: 0,
+            addr_version: 1,
         };
         // A single node may have seeds in other clusters, so it asks them at once.
         let alone = ring.members.len() == 1;
@@ -148,6 +154,9 @@ pub(in crate::control) fn change(old: &Ring, new: &Ring) -> String {
     };
     let (come, gone) = (names(new, old), names(old, new));
     match (come.is_empty(), gone.is_empty()) {
+        (true, true) if new.protocol > old.protocol => {
+            format!("epoch {}: the cluster has switched to protocol {}", new.epoch, new.protocol)
+        }
         (true, true) if new.dead.count() > old.dead.count() => {
             let more = new.dead.count() - old.dead.count();
             format!(

@@ -10,7 +10,7 @@ use crate::control::event::Effect;
 use crate::control::register::Output;
 use crate::ring::{NodeId, is_name};
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::{Hello, Stage};
+use crate::wire::datagram::{Datagram, Hello, Stage};
 
 /// How many down members are called with the seeds.
 const CALLED: usize = 8;
@@ -76,7 +76,8 @@ impl Core {
         let before = self.joiners.get(&card.id).map(|joiner| joiner.since);
         if before.is_some() || self.joiners.len() < JOINERS {
             let said = self.me.now;
-            let joiner = Joiner { card: card.clone(), since: before.unwrap_or(said), said };
+            let (since, speaks) = (before.unwrap_or(said), hello.protocols.speaks);
+            let joiner = Joiner { card: card.clone(), since, said, speaks };
             self.joiners.insert(card.id, joiner);
         }
         if is_member {
@@ -106,7 +107,7 @@ impl Core {
                     let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
                     let leader = members.known.get(&members.leader()).map(|known| known.addr);
                     let answer = self.me.hello(true, hello.round, hello.at, stage, leader);
-                    self.effects.push(Effect::Datagram(from, answer.encode()));
+                    self.effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
                 }
                 let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);
                 members.seen_at(self.me.now, id, boot, addr, &mut self.effects);
@@ -139,7 +140,7 @@ impl Core {
         for addr in called {
             if addr != self.me.config.advertise {
                 let call = self.me.hello(false, 0, addr, stage, None);
-                self.effects.push(Effect::Datagram(addr, call.encode()));
+                self.effects.push(Effect::Datagram(addr, Datagram::Hello(call).encode()));
             }
         }
     }

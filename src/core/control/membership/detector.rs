@@ -22,6 +22,7 @@ use siphasher::sip::SipHasher24;
 
 use super::super::{Effect, Now};
 use super::inquiry::{FIRST_ROUND, Inquiry, Sent};
+use super::known::ClockOffset;
 use super::voice::About;
 use super::{Ignored, Membership};
 use crate::ring::MemberNumber;
@@ -212,7 +213,7 @@ impl Membership {
     }
 
     /// Probes a member. Nothing follows if it does not answer.
-    pub(super) fn call(&mut self, now: Now, to: MemberNumber, effects: &mut Vec<Effect>) {
+    pub fn call(&mut self, now: Now, to: MemberNumber, effects: &mut Vec<Effect>) {
         self.probe(now, to, effects);
     }
 
@@ -360,6 +361,7 @@ impl Membership {
             return Err(Ignored::Stale);
         }
         known.take_in(beat, now);
+        self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
         // It sends, whether or not it receives.
         self.sign(from);
         self.say_ack(from, at, beat.seq, effects);
@@ -382,6 +384,7 @@ impl Membership {
         known.take_in(beat, now);
         if timed {
             known.round_trip.sample(took);
+            known.clock = ClockOffset::measure(beat.time_ms, self.voice.wall_ms, took);
         }
         self.changed |= known.unreachable || known.doubted;
         (known.unreachable, known.doubted) = (false, false);

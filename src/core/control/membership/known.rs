@@ -9,7 +9,9 @@ use std::time::Duration;
 use super::super::{Moved, Now};
 use super::Ignored;
 use crate::ring::{Epoch, Member, MemberNumber, NodeId};
-use crate::wire::gossip::{Beat, Claim, Details, Digest, Essentials, Head, Rank, Stamp};
+use crate::wire::gossip::{
+    Beat, Claim, Details, Digest, Essentials, Head, NoticeCode, Protocols, Rank, Stamp,
+};
 
 /// For how long datagrams from before a member's restart may still arrive after it.
 const STRAGGLING: Duration = Duration::from_secs(5);
@@ -73,6 +75,12 @@ pub(in crate::control) struct Known {
     pub doubled: bool,
     /// When an outdated process of it may next be told of the later one.
     pub corrected: Now,
+    /// What it said about protocols, and its boot counter then.
+    protocols: Option<(u64, Protocols)>,
+    /// The codes of its gravest notices.
+    pub notices: Vec<NoticeCode>,
+    /// Its wall clock, as its last answer showed it.
+    pub clock: Option<ClockOffset>,
 }
 
 impl Known {
@@ -111,6 +119,9 @@ impl Known {
             unable: false,
             doubled: false,
             corrected: now,
+            protocols: None,
+            notices: Vec::new(),
+            clock: None,
         }
     }
 
@@ -134,6 +145,11 @@ impl Known {
     pub fn answers_without_lanes(&self) -> bool {
         let since = self.lane_since.max(self.life_since);
         self.lane == Some(false) && self.heard.is_some_and(|heard| heard >= since + OUTLIVED)
+    }
+
+    /// What its latest process said about protocols. An earlier one may have been of another release.
+    pub fn protocols(&self) -> Option<Protocols> {
+        self.protocols.filter(|(boot, _)| *boot == self.boot).map(|(_, protocols)| protocols)
     }
 
     /// Its boot counter when it had the known address.
@@ -192,6 +208,8 @@ impl Known {
     pub fn take_in(&mut self, beat: &Beat, now: Now) {
         self.heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
+        self.protocols = Some((beat.head.boot, beat.protocols));
+        self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {
             // Once per process: later heartbeats may overtake each other.
             self.log_compared = true;
@@ -234,10 +252,11 @@ impl Known {
     }
 
     /// It says, outside of heartbeats and with boot counter `boot`, that it listens here now. Believed only if the known
-    /// address is from an earlier boot, or from before this node started. Others may have told of the new boot, but not
-    /// of its address. Returns whether the address is new.
+    /// address is from an earlier boot or from before this node started, or if the member is down there. Others may have
+    /// told of the new boot, but not of its address. Returns whether the address is new.
     pub fn seen_at(&mut self, boot: u64, addr: SocketAddr) -> bool {
-        let later = self.boot <= boot && (self.addr_boot < boot || self.claim.is_none());
+        let unconfirmed = matches!(self.rank(), None | Some(Rank::Down));
+        let later = self.boot <= boot && (self.addr_boot < boot || unconfirmed);
         let elsewhere = later && self.addr != addr;
         if elsewhere {
             self.addr = addr;
@@ -252,6 +271,25 @@ impl Known {
             essentials: self.essentials.map_or(Stamp::default(), |it| it.stamp),
             details: self.details.as_ref().map_or(Stamp::default(), |it| it.stamp),
         }
+    }
+}
+
+/// How far the wall clock of a member is ahead of this node's.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::control) struct ClockOffset {
+    /// The estimate in milliseconds; negative if the member's clock is behind.
+    pub ahead_ms: i64,
+    /// By how much the estimate can be wrong.
+    pub error_ms: u64,
+}
+
+impl ClockOffset {
+    /// The offset by an answer that has the time `theirs_ms` and arrived at `mine_ms`. `None` if a time is not known.
+    pub fn measure(theirs_ms: u64, mine_ms: u64, round_trip: Duration) -> Option<Self> {
+        let error_ms = round_trip.as_millis() as u64 / 2;
+        let ahead_ms = i128::from(theirs_ms) + i128::from(error_ms) - i128::from(mine_ms);
+        let ahead_ms = i64::try_from(ahead_ms).ok()?;
+        (theirs_ms > 0 && mine_ms > 0).then_some(ClockOffset { ahead_ms, error_ms })
     }
 }
 

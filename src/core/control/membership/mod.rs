@@ -76,6 +76,8 @@ pub enum Ignored {
     Doubled,
     /// It came before this node could act on it.
     Early,
+    /// Its sender does not speak the protocol that the cluster has switched to.
+    Outdated,
 }
 
 /// The ring in force and what is known of its members.
@@ -105,6 +107,8 @@ pub(super) struct Membership {
     random: ChaCha8Rng,
     /// Whether members remember more of this node than its disk: longer logs, or a later start.
     pub rolled_back: bool,
+    /// The protocol that a leader has asked this node to commit to, until that is acted on; otherwise 0.
+    pub asked_to_commit: u16,
     /// Whether members know of a later start of this node, or that it left.
     outlived: bool,
     /// Whether something changed that others may want to be told.
@@ -145,6 +149,7 @@ impl Membership {
             my_print: 0,
             random: ChaCha8Rng::seed_from_u64(seed),
             rolled_back: false,
+            asked_to_commit: 0,
             outlived: false,
             changed: true,
             next_publish: now,

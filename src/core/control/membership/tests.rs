@@ -9,7 +9,7 @@ mod world;
 use super::*;
 use crate::causality::Secret;
 use crate::ring::{ClusterId, Epoch, Member, Settings, found};
-use crate::wire::gossip::{Disks, Gossip, Rank};
+use crate::wire::gossip::{Beat, Disks, Gossip, Rank};
 
 /// A ring whose members are derived from their numbers.
 fn ring(epoch: u32, numbers: impl IntoIterator<Item = u16>) -> Ring {
@@ -47,6 +47,27 @@ fn voice(ring: &Ring) -> Voice {
         plain: false,
         left: false,
         unable: false,
+        protocols: Default::default(),
+        notices: Vec::new(),
+        wall_ms: 0,
+        addr_version: 1,
+    }
+}
+
+/// A heartbeat that says nothing else.
+fn beat(head: Head, seq: u64) -> Beat {
+    let (log, notices, news, protocols) = Default::default();
+    Beat {
+        head,
+        seq,
+        log,
+        rolled_back: false,
+        secret: 0,
+        plain: false,
+        protocols,
+        time_ms: 0,
+        notices,
+        news,
     }
 }
 

@@ -17,8 +17,8 @@ use super::{Membership, rumours};
 use crate::ring::{Epoch, MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{
-    BODY_BYTES, Beat, Claim, Details, Digest, Disks, Errand, Essentials, Gossip, Head, News, Rank,
-    Stamp,
+    BODY_BYTES, Beat, Claim, Details, Digest, Disks, Errand, Essentials, Gossip, Head, News,
+    NoticeCode, Protocols, Rank, Stamp, beat_bytes,
 };
 
 /// What this node says of itself.
@@ -48,6 +48,14 @@ pub(in crate::control) struct Voice {
     pub left: bool,
     /// Whether it can have no ring decided, and this has lasted.
     pub unable: bool,
+    /// What it says about protocols.
+    pub protocols: Protocols,
+    /// The codes of its gravest notices.
+    pub notices: Vec<NoticeCode>,
+    /// Its wall clock at the present event, in milliseconds since 1970; 0 if it was not told.
+    pub wall_ms: u64,
+    /// The version counter of its address.
+    pub addr_version: u64,
 }
 
 impl Voice {
@@ -57,7 +65,7 @@ impl Voice {
     }
 
     pub fn essentials(&self) -> Essentials {
-        let stamp = Stamp { boot: self.boot, version: 1 };
+        let stamp = Stamp { boot: self.boot, version: self.addr_version };
         Essentials { stamp, addr: self.addr, shards: self.shards }
     }
 
@@ -129,10 +137,23 @@ impl Membership {
     fn beat(&mut self, to: MemberNumber, seq: u64) -> Option<Beat> {
         let known = self.known.get(&to)?;
         let (id, rolled_back) = (known.id, known.rolled_back);
-        let log = self.voice.log.clone();
-        let news = self.news_for(to, 64 + 9 * log.len());
-        let Voice { secret, plain, .. } = self.voice;
-        Some(Beat { head: self.head(id), seq, log, rolled_back, secret, plain, news })
+        let news = self.news_for(to, beat_bytes(&self.voice.log, &self.voice.notices));
+        Some(Beat { rolled_back, news, ..self.beat_without_news(id, seq) })
+    }
+
+    fn beat_without_news(&self, to: NodeId, seq: u64) -> Beat {
+        Beat {
+            head: self.head(to),
+            seq,
+            log: self.voice.log.clone(),
+            rolled_back: false,
+            secret: self.voice.secret,
+            plain: self.voice.plain,
+            protocols: self.voice.protocols,
+            time_ms: 0,
+            notices: self.voice.notices.clone(),
+            news: Vec::new(),
+        }
     }
 
     pub(super) fn say_probe(&mut self, to: MemberNumber, seq: u64, effects: &mut Vec<Effect>) {
@@ -149,6 +170,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(beat) = self.beat(to, seq) else { return };
+        let beat = Beat { time_ms: self.voice.wall_ms, ..beat };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
@@ -195,10 +217,7 @@ impl Membership {
         if known.is_none_or(|known| known.is_behind(&probe.log)) {
             return;
         }
-        let (log, news) = (self.voice.log.clone(), Vec::new());
-        let head = self.head(probe.head.from);
-        let beat =
-            Beat { head, seq: probe.seq, log, rolled_back: true, secret: 0, plain: false, news };
+        let beat = Beat { rolled_back: true, ..self.beat_without_news(probe.head.from, probe.seq) };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
@@ -208,6 +227,14 @@ impl Membership {
     pub(super) fn say_removed(&self, to: NodeId, at: SocketAddr, effects: &mut Vec<Effect>) {
         let gossip = Gossip { head: self.head(to), news: Vec::new() };
         effects.push(Effect::Datagram(at, Datagram::Facts(gossip).encode()));
+    }
+
+    /// Tells all members that this node is reached at another address from now on.
+    pub fn move_to(&mut self, addr: SocketAddr) {
+        self.voice.addr = addr;
+        self.voice.addr_version += 1;
+        // Members pass a rumour on only if its claim is new.
+        self.reassert(self.voice.incarnation.saturating_add(1));
     }
 
     /// Tells as many members as hear a rumour that this process stops, so that none has to find out. They pass it on.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::comeback::Comeback;
 use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
-use crate::ring::Epoch;
+use crate::ring::{Epoch, Feature};
 use crate::wire::gossip::Disks;
 
 /// Something that is wrong, or takes its time. Names are those that people read.
@@ -63,6 +63,17 @@ pub(in crate::control) enum Problem {
     CopyOfMember { name: String, from: SocketAddr },
     /// A node that is not a member sends heartbeats.
     NotAMember { from: SocketAddr },
+
+    /// The switch to this release's protocol waits for these members; the features that are off until then.
+    SwitchWaits { why: Holdback, names: Vec<String>, off: Vec<Feature> },
+    /// A node does not speak the protocol that the cluster has switched to.
+    TooOld { name: String, addr: SocketAddr, protocol: u16 },
+    /// The wall clock of a member is ahead of another one, or behind it.
+    ClockDiffers { name: String, than: String, by: Duration, ahead: bool },
+    /// Another member has notices with these codes; the severity of the gravest.
+    NoticesOfMember { name: String, addr: SocketAddr, codes: Vec<String>, severity: Severity },
+    /// This node has another address than in the ring, and has not heard these members since its start.
+    Moved { from: SocketAddr, to: SocketAddr, names: Vec<String> },
 
     /// A member is silent because it does not have this node's secret.
     OtherSecret { name: String, addr: SocketAddr },
@@ -124,6 +135,21 @@ pub(in crate::control) enum Problem {
     SharedZones { count: usize, of: usize, zones: Option<usize>, wanted: usize },
 }
 
+/// Why the switch to a newer protocol waits. Reasons that need an operator come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::control) enum Holdback {
+    /// Members run an older release.
+    OlderRelease,
+    /// An operator has members delay it.
+    Held,
+    /// Members are down, and may come back with any release.
+    Down,
+    /// Members are up, but this node has had no heartbeat of their running processes.
+    Unheard,
+    /// No member holds it back, and the leader has still to decide it.
+    Deciding,
+}
+
 /// How a member that may have forgotten votes gets them back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Rejoin {
@@ -171,6 +197,13 @@ impl Problem {
             Problem::ForeignHeartbeats { .. } => "foreign-heartbeats",
             Problem::CopyOfMe { .. } | Problem::CopyOfMember { .. } => "copied-directory",
             Problem::NotAMember { .. } => "not-a-member",
+            Problem::SwitchWaits { why: Holdback::OlderRelease, .. } => "older-release",
+            Problem::SwitchWaits { why: Holdback::Held, .. } => "protocol-held",
+            Problem::SwitchWaits { .. } => "switch-waits",
+            Problem::TooOld { .. } => "release-too-old",
+            Problem::ClockDiffers { .. } => "clock-differs",
+            Problem::NoticesOfMember { .. } => "member-notices",
+            Problem::Moved { .. } => "moved",
             Problem::Down { .. } => "down",
             Problem::Stopped { .. } => "stopped",
             Problem::LinkDown { .. } => "link-down",
@@ -218,7 +251,12 @@ impl Problem {
             Problem::Restored { next, .. } if next.is_empty() => Severity::Waits,
             Problem::Partitions { stall, .. } => stall.severity(),
             Problem::Notice(notice) => notice.severity,
+            Problem::NoticesOfMember { severity, .. } => *severity,
+            Problem::SwitchWaits { why: Holdback::Down | Holdback::Deciding, .. } => {
+                Severity::Waits
+            }
             Problem::NotAMember { .. }
+            | Problem::SwitchWaits { .. }
             | Problem::SameName { .. }
             | Problem::Staged { .. }
             | Problem::LittleData { .. }
@@ -244,6 +282,9 @@ impl Problem {
             | Problem::ForeignHeartbeats { .. }
             | Problem::CopyOfMe { .. }
             | Problem::CopyOfMember { .. }
+            | Problem::TooOld { .. }
+            | Problem::ClockDiffers { .. }
+            | Problem::Moved { .. }
             | Problem::Down { .. }
             | Problem::Stopped { .. }
             | Problem::LinkDown { .. }
@@ -283,6 +324,7 @@ impl Problem {
             Problem::NoDataConnection { .. }
                 | Problem::LinkDown { .. }
                 | Problem::OtherSecret { .. }
+                | Problem::TooOld { .. }
                 | Problem::VotesLost { .. }
                 | Problem::ReadOnly { .. }
                 | Problem::KeysFull { .. }

@@ -1,7 +1,7 @@
 //! Everything that is wrong, or takes its time, as one typed list.
 //!
 //! `status` shows the gravest problems, `doctor` all of them, and `members` those that its two letters leave out. They are
-//! found in one place (`finding`; `partitions` and `leaving` for changes of the ring) and put into words in one place (`words`).
+//! found in one place (`finding`; `partitions` and `leaving` for changes of the ring) and put into words in one place (`words`, `member_words`).
 //! A new kind of problem is a variant in `kinds`, with its code and severity; its words; and a line in `finding` that notices
 //! it.
 //!
@@ -11,13 +11,14 @@ mod comeback;
 mod diagnosis;
 mod kinds;
 mod leaving;
+mod member_words;
 mod partitions;
 #[cfg(test)]
 mod tests;
 mod words;
 
 pub(super) use diagnosis::{Diagnosis, same_names};
-pub(super) use kinds::Problem;
+pub(super) use kinds::{Holdback, Problem};
 pub use words::SECURE;
 
 use super::advice::name;

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::comeback::Comeback;
-use super::kinds::{Kept, Problem, Rejoin, Stall};
+use super::kinds::{Holdback, Kept, Problem, Rejoin, Stall};
 use crate::control::notice::Severity;
-use crate::ring::Epoch;
+use crate::ring::{Epoch, Feature};
 use crate::wire::gossip::Disks;
 
 /// The most words of a fact, an effect and a remedy.
@@ -110,7 +110,33 @@ fn samples() -> Vec<Problem> {
         Problem::OneZone { zone: "cellar".to_owned() },
         Problem::SharedZones { count: 3, of: 48, zones: Some(2), wanted: 3 },
         Problem::SharedZones { count: 3, of: 48, zones: None, wanted: 3 },
+        Problem::TooOld { name: name.clone(), addr, protocol: 7 },
+        Problem::ClockDiffers {
+            name: name.clone(),
+            than: "most members".to_owned(),
+            by: Duration::from_secs(3),
+            ahead: true,
+        },
+        Problem::NoticesOfMember {
+            name: name.clone(),
+            addr,
+            codes: vec!["log-salvaged".to_owned()],
+            severity: Severity::Bad,
+        },
+        Problem::Moved { from: addr, to: addr, names: vec![name.clone(); 9] },
     ];
+    let holdbacks = [
+        Holdback::OlderRelease,
+        Holdback::Held,
+        Holdback::Down,
+        Holdback::Unheard,
+        Holdback::Deciding,
+    ];
+    samples.extend(holdbacks.map(|why| Problem::SwitchWaits {
+        why,
+        names: some.clone(),
+        off: vec![Feature::Renewals],
+    }));
     samples.extend(stalls.map(|stall| Problem::Partitions { count: 3, stall }));
     samples.extend(ways.map(|way| Problem::VotesLost { name: name.clone(), way }));
     samples.extend(kept.map(|kept| Problem::RetiredActors { count: 16, kept }));

@@ -131,7 +131,7 @@ impl Problem {
             Problem::Paused => {
                 Words::fact("Rebalancing is paused.").remedy("To continue: `ringdove resume`.")
             }
-            _ => self.words_on_nodes(),
+            _ => super::member_words::words(self).unwrap_or_else(|| self.words_on_nodes()),
         }
     }
 

@@ -38,6 +38,9 @@ pub fn follows(next: &Ring, ring: &Ring) -> Result<(), RingError> {
     if !next.lost.starts_with(&ring.lost) {
         return refuse("it does not list the lost members of the one before, in their order");
     }
+    if next.protocol < ring.protocol {
+        return refuse("it has an older protocol than the one before");
+    }
     if highest(next) < highest(ring) {
         return refuse("it forgets which member numbers were given");
     }

@@ -26,6 +26,9 @@ pub(crate) use network::{Weather, addr};
 /// The shortest time that anything takes.
 pub(crate) const LEAST: Duration = Duration::from_micros(50);
 
+/// The true time when a run begins, in milliseconds since 1970.
+const WALL_START_MS: u64 = 1_700_000_000_000;
+
 /// The place of every node ID that ever ran.
 pub(crate) type Ids = BTreeMap<NodeId, usize>;
 
@@ -34,6 +37,11 @@ pub(crate) trait Watch {
     /// A machine sends a datagram. Returns whether it can arrive.
     fn sends(&mut self, _now: Duration, _from: usize, _to: Option<usize>, _bytes: &[u8]) -> bool {
         true
+    }
+
+    /// The bytes of a datagram as they leave a machine, before [`Watch::sends`] sees them.
+    fn rewrites(&mut self, _from: usize, bytes: Vec<u8>) -> Vec<u8> {
+        bytes
     }
 
     /// A machine sends a message on a connection. Returns it as it arrives, if it can.
@@ -79,6 +87,10 @@ pub(crate) struct Node {
     pub(crate) born: Duration,
     /// How far its clock is ahead of its uptime.
     pub(crate) skew: Duration,
+    /// How far its wall clock is ahead of the true time.
+    pub(crate) wall_ahead_ms: i64,
+    /// Whether it is started with `--hold-protocol`.
+    pub(crate) holds_protocol: bool,
     pub(crate) paused: Duration,
     /// The part of the network that it is in: parts cannot reach each other.
     pub(crate) part: u8,
@@ -163,6 +175,8 @@ impl<W: Watch> Machines<W> {
                 life: 0,
                 born: Duration::ZERO,
                 skew: Duration::ZERO,
+                wall_ahead_ms: 0,
+                holds_protocol: false,
                 paused: Duration::ZERO,
                 part: 0,
                 view: None,
@@ -183,7 +197,9 @@ impl<W: Watch> Machines<W> {
         let node = &mut self.nodes[at];
         assert!(node.machine.is_none(), "started twice");
         let machine = Control::new(node.config.clone(), node.disk.clone(), self.dice.bits());
-        node.machine = Some(machine.expect("a fine configuration"));
+        node.machine
+            .insert(machine.expect("a fine configuration"))
+            .set_hold_protocol(node.holds_protocol);
         (node.life, node.born, node.paused) = (node.life + 1, self.now, Duration::ZERO);
         node.view = None;
         self.step(at, Event::Tick);
@@ -272,6 +288,8 @@ impl<W: Watch> Machines<W> {
         let node = &mut self.nodes[at];
         let Some(machine) = &mut node.machine else { return };
         let (mut effects, life) = (Vec::new(), node.life);
+        let wall_ms = WALL_START_MS + self.now.as_millis() as u64;
+        machine.set_wall_clock(wall_ms.saturating_add_signed(node.wall_ahead_ms));
         machine.step(now, event, &mut effects);
         let due = machine.next_deadline();
         assert!(due > now, "a machine that is always due");
@@ -283,7 +301,10 @@ impl<W: Watch> Machines<W> {
     fn carry_out(&mut self, at: usize, life: u64, effect: Effect) {
         let node = &mut self.nodes[at];
         match effect {
-            Effect::Datagram(to, bytes) => self.send(at, to, bytes),
+            Effect::Datagram(to, bytes) => {
+                let bytes = self.watch.rewrites(at, bytes);
+                self.send(at, to, bytes);
+            }
             Effect::Tell { to, at: known, message } => self.tell(at, to, known, message),
             Effect::Persist(number, _) if node.full => {
                 self.later(LEAST, Item::Persisted { at, life, number, fits: false });

@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::*;
-use crate::wire::gossip::{Beat, Errand};
+use crate::wire::gossip::Errand;
 
 /// Outside of heartbeats a member's new address is believed only with a new boot counter, because any node that knows
 /// its ID could claim it.
@@ -44,15 +44,7 @@ fn nobody_answers_for_another() {
     let seq = world.members.probe(world.now, target, &mut Vec::new());
     for (from, heard) in [(by, Err(Ignored::Stale)), (target, Ok(()))] {
         let head = world.head(from);
-        let beat = Beat {
-            head,
-            seq,
-            log: Vec::new(),
-            rolled_back: false,
-            secret: 0,
-            plain: false,
-            news: Vec::new(),
-        };
+        let beat = super::beat(head, seq);
         assert_eq!(world.try_hear(from, Datagram::Ack(beat)), heard);
     }
 }

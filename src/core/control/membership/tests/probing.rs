@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::world::World;
 use super::*;
-use crate::wire::gossip::{Beat, Errand, Rank};
+use crate::wire::gossip::{Errand, Rank};
 
 const ELEVEN: [&str; 11] = ["a", "a", "a", "a", "a", "a", "b", "b", "b", "a", "a"];
 
@@ -86,15 +86,7 @@ fn an_answer_counts_for_a_while_only() {
         // Nothing else happens meanwhile: not even old probes are cleared.
         world.now += Duration::from_secs_f64(wait);
         let head = world.head(target);
-        let beat = Beat {
-            head,
-            seq,
-            log: Vec::new(),
-            rolled_back: false,
-            secret: 0,
-            plain: false,
-            news: Vec::new(),
-        };
+        let beat = super::beat(head, seq);
         let heard = world.try_hear(target, Datagram::Ack(beat));
         assert_eq!(heard.is_ok(), counts, "{wait} s later: {heard:?}");
     }
@@ -264,15 +256,7 @@ fn who_speaks_is_alive_though_it_does_not_answer() {
     world.run(60.0, |world| probed(world, target).is_some());
     for seq in 1..100 {
         let head = world.head(target);
-        let beat = Beat {
-            head,
-            seq,
-            log: Vec::new(),
-            rolled_back: false,
-            secret: 0,
-            plain: false,
-            news: Vec::new(),
-        };
+        let beat = super::beat(head, seq);
         world.hear(target, Datagram::Probe(beat));
         world.run(0.1, |_| false);
         assert_eq!(world.rank(target), Some(Rank::Alive));

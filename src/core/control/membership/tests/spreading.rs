@@ -96,15 +96,7 @@ fn the_second_process_of_a_life_is_told_if_it_is_behind() {
         let probe = |world: &World, life, seq, position| {
             let head = Head { life, ..world.head(of) };
             let (log, news) = (vec![7, position], Vec::new());
-            Datagram::Probe(Beat {
-                head,
-                seq,
-                log,
-                rolled_back: false,
-                secret: 0,
-                plain: false,
-                news,
-            })
+            Datagram::Probe(Beat { log, news, ..super::beat(head, seq) })
         };
         let heard = probe(&world, 9, 1, first);
         world.hear(of, heard);

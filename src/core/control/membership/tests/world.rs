@@ -1,7 +1,7 @@
 //! One node among members that are played by hand.
 
 use super::*;
-use crate::wire::gossip::{Beat, Errand, Essentials, Gossip, Rank, Stamp};
+use crate::wire::gossip::{Errand, Essentials, Gossip, Rank, Stamp};
 
 /// The node under test, number 1 in zone "a", and members that answer unless a test says otherwise.
 pub struct World {
@@ -98,15 +98,7 @@ impl World {
     /// A member answers a probe.
     pub fn answer(&mut self, from: MemberNumber, seq: u64) {
         let head = self.head(from);
-        let beat = Beat {
-            head,
-            seq,
-            log: Vec::new(),
-            rolled_back: false,
-            secret: 0,
-            plain: false,
-            news: Vec::new(),
-        };
+        let beat = super::beat(head, seq);
         self.hear(from, Datagram::Ack(beat));
     }
 

@@ -1,0 +1,46 @@
+//! Members whose wall clocks differ from this node's. Each node judges expiry by its own clock.
+//!
+//! The answer to a probe has the time of its sender, which was read between the probe's departure and the answer's
+//! arrival. So the middle of the round trip gives the offset, to within half of the round trip (Cristian 1989).
+//!
+//! Invariant: a slow network never makes equal clocks look different. Nothing but reports depends on an offset.
+
+use std::time::Duration;
+
+use super::membership::Membership;
+use super::problems::{Found, Problem};
+use crate::ring::MemberNumber;
+
+/// Clocks that certainly differ by more than this are a problem.
+const TOLERATED_MS: u64 = 1000;
+
+/// The members that are up and have told their time, each with its offset in milliseconds if that is too large.
+fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<i64>)> {
+    members.known.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
+        let clock = known.clock?;
+        let certain = clock.ahead_ms.unsigned_abs().saturating_sub(clock.error_ms);
+        Some((*number, (certain > TOLERATED_MS).then_some(clock.ahead_ms)))
+    })
+}
+
+/// The clocks that differ. If most of the others differ from this node's in one direction, this node's is named.
+pub(super) fn problems(members: &Membership) -> Vec<Found> {
+    let differing = Vec::from_iter(measured(members).filter_map(|(of, ms)| Some((of, ms?))));
+    let problem = |number: MemberNumber, ahead_ms: i64, than: &str| {
+        let (name, than) = (members.name_of(number), than.to_owned());
+        let by = Duration::from_millis(ahead_ms.unsigned_abs());
+        Problem::ClockDiffers { name, than, by, ahead: ahead_ms > 0 }.of_member(number)
+    };
+    let clocks = measured(members).count() + 1;
+    for direction in [1, -1] {
+        let offsets = differing.iter().map(|(_, ms)| *ms);
+        let mut offsets = Vec::from_iter(offsets.filter(|ms| ms.signum() == direction));
+        if 2 * offsets.len() > clocks {
+            offsets.sort_unstable();
+            let median = offsets[offsets.len() / 2];
+            return vec![problem(members.me, median.saturating_neg(), "most members")];
+        }
+    }
+    let me = members.name_of(members.me);
+    differing.into_iter().map(|(number, ms)| problem(number, ms, &me)).collect()
+}

@@ -1,0 +1,135 @@
+//! Nodes whose release is too old for the protocol that the cluster has switched to.
+//!
+//! Their heartbeats are ignored, so they count as down, and they are not admitted. Their connections are refused in the
+//! handshake (`wire`).
+//!
+//! Invariant: the table of such nodes is bounded, and each is logged once while it keeps trying. Not here: the switch
+//! (`upgrade`).
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::core::{Core, Phase};
+use super::event::{Effect, Now};
+use super::problems::{Found, Problem, Subject};
+use crate::ring::NodeId;
+use crate::wire::datagram::{Card, Datagram, Hello, Stage};
+
+/// The most nodes that are remembered.
+const MAX_NODES: usize = 64;
+/// For how long a node is reported after it was last heard.
+const REPORTED: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+struct Refused {
+    name: String,
+    addr: SocketAddr,
+    /// The random number of its process.
+    life: u64,
+    heard: Now,
+}
+
+/// The nodes that were refused lately.
+#[derive(Debug, Default)]
+pub(super) struct Outdated {
+    nodes: BTreeMap<NodeId, Refused>,
+}
+
+impl Outdated {
+    /// Whether a datagram comes from a node that is too old for this cluster.
+    pub(super) fn refuses(&mut self, core: &mut Core, datagram: &Datagram) -> bool {
+        let (needed, now) = (core.protocol(), core.me.now);
+        self.nodes.retain(|_, node| now <= node.heard + REPORTED);
+        let (id, life, speaks) = match datagram {
+            Datagram::Hello(hello) if is_of_another_cluster(core, hello) => return false,
+            Datagram::Hello(hello) => (hello.card.id, hello.life, hello.protocols.speaks),
+            Datagram::Probe(beat) | Datagram::Ack(beat) => {
+                (beat.head.from, beat.head.life, beat.protocols.speaks)
+            }
+            // Other datagrams do not tell the protocol, but they name their process.
+            other => {
+                let known = |from| self.nodes.get(from).map(|node| node.life);
+                return other.head().is_some_and(|head| known(&head.from) == Some(head.life));
+            }
+        };
+        if speaks >= needed && self.nodes.is_empty() {
+            return false;
+        }
+        let Some((name, addr)) = sender(core, datagram) else { return false };
+        if speaks >= needed {
+            // It was upgraded, perhaps with a new data directory.
+            self.nodes.retain(|other, node| *other != id && node.addr != addr);
+            return false;
+        }
+        let (node, is_new) = (Refused { name, addr, life, heard: now }, !self.has(id));
+        if is_new && self.nodes.len() >= MAX_NODES {
+            return true;
+        }
+        if is_new {
+            let sentence = node.problem(needed).of(Subject::Node).sentence();
+            core.effects.push(Effect::Log(log::Level::Warn, sentence));
+        }
+        self.nodes.insert(id, node);
+        true
+    }
+
+    /// Whether this node was refused lately.
+    pub(super) fn has(&self, id: NodeId) -> bool {
+        self.nodes.contains_key(&id)
+    }
+
+    /// A problem for each node that was refused lately, with its member if it is one.
+    pub(super) fn problems(&self, core: &Core) -> Vec<Found> {
+        let lately = self.nodes.iter().filter(|(_, node)| core.me.now <= node.heard + REPORTED);
+        let found = |(id, node): (&NodeId, &Refused)| {
+            let member = core.number_of(*id).map(|number| Subject::Members(vec![number]));
+            node.problem(core.protocol()).of(member.unwrap_or_default())
+        };
+        lately.map(found).collect()
+    }
+}
+
+impl Refused {
+    fn problem(&self, protocol: u16) -> Problem {
+        Problem::TooOld { name: self.name.clone(), addr: self.addr, protocol }
+    }
+}
+
+fn is_of_another_cluster(core: &Core, hello: &Hello) -> bool {
+    match hello.stage {
+        Stage::Founded { cluster, .. } | Stage::Ready { cluster } => {
+            core.register.bound() != Some(cluster)
+        }
+        Stage::Gathering | Stage::Voted { .. } | Stage::Doubting => false,
+    }
+}
+
+/// The name and address of a node that introduces itself, or of a member.
+fn sender(core: &Core, datagram: &Datagram) -> Option<(String, SocketAddr)> {
+    if let Datagram::Hello(Hello { card, .. }) = datagram {
+        return Some((card.name.clone(), card.addr));
+    }
+    let Phase::Member(members) = &core.phase else { return None };
+    let known = members.known.get(&core.number_of(datagram.head()?.from)?)?;
+    Some((known.name.clone(), known.addr))
+}
+
+/// Answers a node that is too old, so that it shows the reason if it can.
+pub(super) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
+    let is_member = matches!(core.phase, Phase::Member(_));
+    if !is_member || asked.answer || asked.stage != Stage::Gathering {
+        return core.hello(from, asked);
+    }
+    // If an old node heard of the cluster, it would wait for its admission for ever without saying why. The only text
+    // of another node that it prints is a seed list that differs from its own, and that also keeps it from founding.
+    let hello = core.me.hello(true, asked.round, asked.at, Stage::Gathering, None);
+    let seeds = format!(
+        "none that this node can use. Its cluster has switched to protocol {}, and refuses the older release of this \
+         node. Upgrade ringdove here, and start it again",
+        core.protocol()
+    );
+    let card = Card { seeds: !asked.card.seeds, ..hello.card };
+    let refusal = Datagram::Hello(Hello { card, seeds, past: None, ..hello });
+    core.effects.push(Effect::Datagram(from, refusal.encode()));
+}

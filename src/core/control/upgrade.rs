@@ -1,0 +1,126 @@
+//! The switch to a newer protocol, which turns features on for the whole cluster.
+//!
+//! | step | condition | what happens |
+//! |---|---|---|
+//! | offer | none | every heartbeat tells the newest protocol that its sender speaks, and the newest that it would switch to |
+//! | commit | the leader has heard a newer offer from the running process of every member | each member saves the protocol, so that older releases refuse its directory, and then reports that |
+//! | switch | every member has committed | the leader has a ring with that protocol decided |
+//!
+//! An offer alone is not enough, because its process may have been replaced by an older release a moment later. That
+//! member never commits, so the cluster stays as it is.
+//!
+//! Invariant: when a ring has a protocol, no member of that ring can run a release without it. Not here: clusters that
+//! are founded with a protocol (`proposal`), and nodes that are refused afterwards (`outdated`).
+
+use std::collections::BTreeMap;
+
+use super::core::{Core, Phase};
+use super::event::Effect;
+use super::leading::Leading;
+use super::membership::Membership;
+use super::problems::{Found, Holdback, Problem, Subject};
+use super::register::successor;
+use crate::ring::{Feature, MemberNumber, Ring};
+use crate::wire::PROTOCOL_MAX;
+use crate::wire::gossip::Protocols;
+
+/// How many members the leader probes at a time for what they have not told it yet.
+const PROBED_AT_ONCE: usize = 16;
+
+/// What a member says of its protocols, if it is up and its running process was heard.
+fn protocols_of(members: &Membership, number: MemberNumber) -> Option<Protocols> {
+    if number == members.me {
+        return Some(members.voice.protocols);
+    }
+    members.known.get(&number).filter(|known| known.up)?.protocols()
+}
+
+/// The newest protocol that all members of the ring offer, if the ring does not have it yet.
+fn offered(members: &Membership, ring: &Ring) -> Option<u16> {
+    let mut offers = ring.members.iter().map(|member| protocols_of(members, member.number));
+    let oldest = offers.try_fold(PROTOCOL_MAX, |oldest, it| Some(oldest.min(it?.offers)))?;
+    (oldest > ring.protocol).then_some(oldest)
+}
+
+/// Commits this node if the leader asks for that; as the leader, asks the others.
+pub(super) fn prepare(core: &mut Core, leading: &Leading) {
+    // The cheap question first: nearly all the time there is nothing to switch to.
+    let leads = core.protocol() < PROTOCOL_MAX && leading.drives(core);
+    let Phase::Member(members) = &mut core.phase else { return };
+    let asks = if leads { offered(members, &members.ring).unwrap_or(0) } else { 0 };
+    members.voice.protocols.asks = asks;
+    if leads {
+        // In a large cluster the leader would otherwise wait minutes for its turn to probe each member.
+        let lags = |it: Option<Protocols>| it.is_none_or(|it| it.committed < asks);
+        let lagging = members.known.iter().filter(|(_, known)| known.up && lags(known.protocols()));
+        for number in Vec::from_iter(lagging.map(|(number, _)| *number).take(PROBED_AT_ONCE)) {
+            members.call(core.me.now, number, &mut core.effects);
+        }
+    }
+    let asked = asks.max(std::mem::take(&mut members.asked_to_commit));
+    if core.me.state.protocol < asked && asked <= members.voice.protocols.offers {
+        core.me.state.protocol = asked;
+        let sentence = format!(
+            "all members speak protocol {asked}, so the cluster switches to it; from now on older releases \
+             refuse this data directory"
+        );
+        core.effects.push(Effect::Log(log::Level::Warn, sentence));
+        core.persist(false);
+    }
+}
+
+/// The ring after `ring` with a newer protocol, if every member has committed to one.
+pub(super) fn switched(members: &Membership, ring: &Ring) -> Option<Ring> {
+    let protocol = offered(members, ring)?;
+    let committed =
+        |number| protocols_of(members, number).is_some_and(|it| it.committed >= protocol);
+    // Nothing else changes in this ring, so it has exactly the members that were checked.
+    let all = ring.members.iter().all(|member| committed(member.number));
+    all.then(|| Ring { protocol, ..successor(ring) })
+}
+
+/// Why a member keeps the cluster from switching to this release's protocol, if it does.
+fn holdback(members: &Membership, number: MemberNumber) -> Option<Holdback> {
+    match protocols_of(members, number) {
+        _ if members.ring.protocol >= PROTOCOL_MAX => None,
+        None if !members.is_up(number) => Some(Holdback::Down),
+        None => Some(Holdback::Unheard),
+        Some(it) if it.speaks < PROTOCOL_MAX => Some(Holdback::OlderRelease),
+        Some(it) if it.offers < PROTOCOL_MAX => Some(Holdback::Held),
+        Some(_) => None,
+    }
+}
+
+/// What `members` notes about a member that holds the switch back.
+pub(super) fn note(members: &Membership, number: MemberNumber) -> Option<String> {
+    // The two letters of a member show that it is down.
+    let why = holdback(members, number).filter(|why| *why < Holdback::Down)?;
+    let problem =
+        Problem::SwitchWaits { why, names: vec![members.name_of(number)], off: Vec::new() };
+    Some(problem.of_member(number).sentence())
+}
+
+/// The members that hold the switch back, grouped by the reason.
+pub(super) fn problems(members: &Membership) -> Vec<Found> {
+    if members.ring.protocol >= PROTOCOL_MAX {
+        return Vec::new();
+    }
+    let mut groups: BTreeMap<Holdback, Vec<MemberNumber>> = BTreeMap::new();
+    for member in &members.ring.members {
+        if let Some(why) = holdback(members, member.number) {
+            groups.entry(why).or_default().push(member.number);
+        }
+    }
+    if groups.is_empty() {
+        groups.insert(Holdback::Deciding, Vec::new());
+    }
+    let mut off = Vec::from_iter(Feature::ALL.iter().copied().filter(|it| !members.ring.has(*it)));
+    let found = |(why, numbers): (Holdback, Vec<MemberNumber>)| {
+        let mut names = Vec::from_iter(numbers.iter().map(|number| members.name_of(*number)));
+        names.sort();
+        // Only the first of the problems says what is missing until the switch.
+        Problem::SwitchWaits { why, names, off: std::mem::take(&mut off) }
+            .of(Subject::Members(numbers))
+    };
+    groups.into_iter().map(found).collect()
+}
