@@ -5,6 +5,6 @@ import json
 import schemathesis
 
 
-@schemathesis.serializer("application/x-ndjson")
+@schemathesis.serializer("application/x-ndjson", "application/jsonl")
 def lines(context: schemathesis.SerializationContext, value: object) -> bytes:
     return value if isinstance(value, bytes) else (json.dumps(value) + "\n").encode()
