@@ -19,11 +19,13 @@ pub(super) const FLOOR: HeaderName = HeaderName::from_static("ringdove-floor");
 pub(super) const WRITER: HeaderName = HeaderName::from_static("ringdove-writer");
 /// How long the value of a write lives.
 pub(super) const TTL: HeaderName = HeaderName::from_static("ringdove-ttl");
+/// When the value of a write, or of an answer, expires.
+pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("ringdove-expires-at");
 /// The name of a write, the same for every attempt.
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The headers of this product that a request may have.
-const KNOWN: [HeaderName; 4] = [CONTEXT, FLOOR, TTL, WRITER];
+const KNOWN: [HeaderName; 5] = [CONTEXT, EXPIRES_AT, FLOOR, TTL, WRITER];
 
 /// Refuses a mistyped header of ours: without its context, a write would replace other values than the client means.
 pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
@@ -31,7 +33,7 @@ pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
     match headers.keys().filter(ours).find(|name| !KNOWN.contains(name)) {
         Some(name) => Err(Problem::invalid(
             format!("unknown header {name}; nothing was done"),
-            "send ringdove-context, ringdove-floor, ringdove-ttl or ringdove-writer",
+            "send ringdove-context, ringdove-floor, ringdove-ttl, ringdove-expires-at or ringdove-writer",
         )),
         None => Ok(()),
     }

@@ -78,7 +78,7 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
     let count = got.values.len() + usize::from(got.omitted);
     let problem = (count != 1).then(|| match count {
         0 => no_value(key, got.source),
-        _ => conflict(key, count),
+        _ => conflict(key, count, &got),
     });
     let mut response = match (&problem, form) {
         (None, Form::Raw | Form::Either) if got.omitted == 0 => {
@@ -95,9 +95,6 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
             set(response.headers_mut(), "ringdove-dot", dot);
             set(response.headers_mut(), "ringdove-writer", &value.meta.writer);
             set(response.headers_mut(), "ringdove-written-at", words::time(value.meta.stamp));
-            if let Some(at) = value.meta.expires_at() {
-                set(response.headers_mut(), "ringdove-expires-at", words::time(at));
-            }
             response
         }
         (Some(problem), _) if count == 0 => problem.response(),
@@ -108,6 +105,9 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
         _ => json(show::get_json(key, &got)),
     };
     let headers = response.headers_mut();
+    if let Some(at) = last_expiry(&got) {
+        set(headers, "ringdove-expires-at", words::time(at));
+    }
     set(headers, "vary", "accept");
     set_context(headers, &got.context);
     set(headers, "ringdove-answered", got.answered);
@@ -168,6 +168,13 @@ fn source(source: Source) -> &'static str {
     }
 }
 
+/// When the last of the values expires. `None` if one of them stays, or may stay.
+fn last_expiry(got: &Got) -> Option<u64> {
+    let all: Option<Vec<u64>> =
+        got.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
+    all.filter(|_| got.omitted == 0)?.into_iter().max()
+}
+
 /// The error for a key without a value.
 fn no_value(key: &Key, source: Source) -> Problem {
     let hint = match source {
@@ -182,12 +189,18 @@ fn no_value(key: &Key, source: Source) -> Problem {
 }
 
 /// The error for a key with several values where one was expected.
-fn conflict(key: &Key, count: usize) -> Problem {
+fn conflict(key: &Key, count: usize, got: &Got) -> Problem {
+    let expires = got.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
+    let ttl = match (last_expiry(got), expires) {
+        (Some(_), _) => " and this ringdove-expires-at; without it the result never expires",
+        (None, true) => "; some of them expire, but the result only if you send ringdove-ttl",
+        (None, false) => "",
+    };
     Problem::new(
         StatusCode::CONFLICT,
         "conflict",
         format!("{key} has {count} conflicting values; all of them are kept"),
-        "merge them, and PUT the result with this ringdove-context",
+        format!("merge them, and PUT the result with this ringdove-context{ttl}"),
     )
 }
 

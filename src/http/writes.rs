@@ -5,17 +5,19 @@
 
 use std::hash::Hasher;
 
-use hyper::HeaderMap;
+use hyper::{HeaderMap, Method};
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-use super::headers::{self, CONTEXT, FLOOR, IDEMPOTENCY_KEY, TTL, WRITER, set, set_context};
+use super::headers::{
+    self, CONTEXT, EXPIRES_AT, FLOOR, IDEMPOTENCY_KEY, TTL, WRITER, set, set_context,
+};
 use super::problem::Problem;
 use super::query::Query;
 use super::{Whole, json};
 use crate::client::PutDone;
 use crate::key::Key;
 use crate::show;
-use crate::show::words::typed_lifetime;
+use crate::show::words::{self, typed_lifetime};
 use crate::wire::{
     Basis, Message, NAME_BYTES_MAX, Outcome, Put, PutReply, check_writer, ttl_of, with_ttl,
 };
@@ -60,7 +62,48 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put
 /// The write with the lifetime of its value, if it has one.
 pub(super) fn with_lifetime(put: Put, ttl: Option<String>) -> Result<Put, Problem> {
     let Some(text) = ttl else { return Ok(put) };
-    let put = with_ttl(put, ttl_ms(&text)?);
+    with_ttl_ms(put, ttl_ms(&text)?)
+}
+
+/// The time at which the value of a write is to expire, in milliseconds since 1970, if the client names one.
+pub(crate) fn expiry(method: &Method, headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+    let (has_ttl, at) = (headers.contains_key(TTL), headers::text(headers, &EXPIRES_AT)?);
+    if method == Method::DELETE && (has_ttl || at.is_some()) {
+        return Err(Problem::invalid(
+            "a delete takes effect at once, so it takes no TTL; nothing was deleted",
+            "to have a value expire, PUT it with ringdove-ttl",
+        ));
+    }
+    let Some(text) = at else { return Ok(None) };
+    if has_ttl {
+        let message = "the write has ringdove-ttl and ringdove-expires-at; nothing was written";
+        return Err(Problem::invalid(message, "leave out one of the two"));
+    }
+    // A time that overflows is read as the largest one.
+    words::parse_time(&text).filter(|at_ms| *at_ms < u64::MAX).map(Some).ok_or_else(|| {
+        Problem::invalid(
+            format!("ringdove-expires-at {text:?} is not a time; nothing was written"),
+            "write it as in an answer: 2030-01-31T12:00:00.000Z",
+        )
+    })
+}
+
+/// The write with the TTL that is left until its [`expiry`]. Call it last, because waiting would lengthen the TTL.
+pub(crate) fn with_expiry(put: Put, at_ms: Option<u64>, now_ms: u64) -> Result<Put, Problem> {
+    match at_ms {
+        None => Ok(put),
+        Some(at_ms) if at_ms > now_ms => with_ttl_ms(put, at_ms - now_ms),
+        Some(at_ms) => Err(Problem::new(
+            hyper::StatusCode::BAD_REQUEST,
+            "expired",
+            format!("the value expired at {}; nothing was written", words::time(at_ms)),
+            "send a later ringdove-expires-at, or DELETE the key",
+        )),
+    }
+}
+
+fn with_ttl_ms(put: Put, ttl_ms: u64) -> Result<Put, Problem> {
+    let put = with_ttl(put, ttl_ms);
     check_writer(&put).map_err(invalid_ttl)?;
     Ok(put)
 }
@@ -81,7 +124,12 @@ pub(crate) struct BatchTtl(Option<String>);
 impl BatchTtl {
     /// Reads the TTL, and refuses the headers that can only belong to one key.
     pub(crate) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
-        let fields = [(CONTEXT, "context"), (FLOOR, "floor"), (IDEMPOTENCY_KEY, "idempotency_key")];
+        let fields = [
+            (CONTEXT, "context"),
+            (FLOOR, "floor"),
+            (IDEMPOTENCY_KEY, "idempotency_key"),
+            (EXPIRES_AT, "ttl"),
+        ];
         if let Some((name, field)) = fields.iter().find(|(name, _)| headers.contains_key(name)) {
             return Err(Problem::invalid(
                 format!("a batch takes no header {name}, which is for one key; nothing was done"),
@@ -153,13 +201,16 @@ pub(crate) struct Written {
     operation: u128,
     repeatable: bool,
     strict: bool,
+    has_value: bool,
+    ttl_ms: Option<u64>,
 }
 
 impl Written {
     /// Those of this write.
     pub(crate) fn of(put: &Put) -> Self {
         let repeatable = put.basis != Basis::Overwrite;
-        Written { operation: put.operation, repeatable, strict: put.strict }
+        let (has_value, ttl_ms) = (put.value.is_some(), ttl_of(put));
+        Written { operation: put.operation, repeatable, strict: put.strict, has_value, ttl_ms }
     }
 
     /// The result of the write.
@@ -221,6 +272,11 @@ impl Written {
         set(headers, "ringdove-fallbacks", reply.fallbacks);
         set(headers, "ringdove-needed", reply.needed);
         set(headers, "ringdove-siblings", reply.siblings);
+        // A write does not inherit the TTL of the values that it replaces, so the answer says what it has.
+        if self.has_value {
+            let ttl = self.ttl_ms.map_or_else(|| "none".to_owned(), |ms| format!("{ms}ms"));
+            set(headers, "ringdove-ttl", ttl);
+        }
         response
     }
 }

@@ -37,10 +37,26 @@ pub(crate) fn size(bytes: u64) -> String {
     format!("{amount:.1} {}", UNITS[unit])
 }
 
+/// `humantime::parse_duration`, which panics if the terms add up to exactly 2^64 seconds. No single term can.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::DurationError> {
+    let mut in_unit = false;
+    let starts = text.char_indices().filter_map(|(at, c)| {
+        let starts_term = in_unit && c.is_ascii_digit();
+        in_unit = c.is_alphabetic() || in_unit && c.is_whitespace();
+        starts_term.then_some(at)
+    });
+    let bounds: Vec<usize> = [0].into_iter().chain(starts).chain([text.len()]).collect();
+    let mut terms =
+        bounds.windows(2).map_while(|at| humantime::parse_duration(&text[at[0]..at[1]]).ok());
+    let sum = terms.try_fold(Duration::ZERO, Duration::checked_add);
+    sum.ok_or(humantime::DurationError::NumberOverflow)?;
+    humantime::parse_duration(text)
+}
+
 /// A time as it is typed: `500ms`, `5s`, `1m`.
 pub(crate) fn typed_time(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; write it like 500ms, 5s or 1m"))?;
+    let duration =
+        parse_duration(text).map_err(|error| format!("{error}; write it like 500ms, 5s or 1m"))?;
     // A client's wait travels as 32 bits of milliseconds.
     if duration < Duration::from_millis(1) || duration.as_millis() > u128::from(u32::MAX) {
         return Err("a time between 1ms and 49 days is needed, like 500ms, 5s or 1m".to_owned());
@@ -50,7 +66,11 @@ pub(crate) fn typed_time(text: &str) -> Result<Duration, String> {
 
 /// Reads how long a value lives.
 pub(crate) fn typed_lifetime(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
+    match parse_duration(text) {
+        // The expiry is 64 bits of milliseconds since 1970, which last 584 million years.
+        Ok(time) if time > Duration::from_secs(580_000_000 * 31_557_600) => {
+            Err("a TTL is at most 580000000years; leave it out to keep the value".to_owned())
+        }
         Ok(time) if time >= Duration::from_millis(1) => Ok(time),
         Ok(_) => Err("a value must live for at least 1ms".to_owned()),
         Err(error) => Err(format!("{error}; write it like 90s, 10m or 30days")),
@@ -322,6 +342,20 @@ mod tests {
         assert_eq!(time(1_794_000_131_120), "2026-11-06T21:22:11.120Z");
         assert_eq!(time_of_day(1_794_000_131_120), "21:22:11.120");
         assert_eq!(day(0), "1970-01-01");
+    }
+
+    #[test]
+    fn a_duration_that_overflows_is_an_error() {
+        assert_eq!(typed_lifetime("1h 30 m5s"), Ok(Duration::from_secs(5_405)));
+        assert!(typed_lifetime("580000000years").is_ok());
+        for text in [
+            "600000000years",
+            "18446744073709551615s 1000000000ns",
+            "500ms 500ms18446744073709551614.5s 500ms",
+            "1000ms 18446744073709551615s",
+        ] {
+            assert!(typed_lifetime(text).is_err() && typed_time(text).is_err(), "{text}");
+        }
     }
 
     #[test]

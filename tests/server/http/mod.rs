@@ -6,6 +6,7 @@ mod keys;
 mod limits;
 mod lists;
 mod protocol;
+mod ttls;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

@@ -164,6 +164,7 @@ async fn write(
     body: &mut Upload,
 ) -> Result<Whole, Problem> {
     let mut put = writes::put(key, query, &head.headers)?;
+    let expiry = writes::expiry(&head.method, &head.headers)?;
     let (value, _held) = body.read(&context.http.room, VALUE_BYTES_MAX).await?;
     if head.method == Method::PUT {
         put.value = Some(value);
@@ -171,6 +172,7 @@ async fn write(
         return Err(Problem::invalid("a delete has no body; nothing was deleted", "leave it out"));
     }
     context.startup_gate.wait(Some(put.timeout_ms)).await;
+    let put = writes::with_expiry(put, expiry, wall_ms())?;
     let written = Written::of(&put);
     match ask(context, Message::Put(put)).await {
         Ok(Message::PutReply(reply)) => Ok(written.answer(reply)),
