@@ -88,6 +88,8 @@ pub enum Rule {
     LateIsLeft,
     /// So does what is named after the client's time is over: it may have gone on to its next write.
     TimeIsOver,
+    /// When its replica set changes, an overwrite forgets its acknowledgements and asks again.
+    AskAgain,
     /// A hint is dropped for a newer one only when the newer one's writer had seen it.
     SupersedeSeen,
     /// A hint that stands for older ones brings their dots, too: no owner lacks them for ever.
@@ -128,7 +130,7 @@ pub enum Rule {
     CloseCovered,
     /// A copy that holds dots of a listed actor which it never refused is an old one, and starts over, empty.
     StartOver,
-    /// An own actor with a gap in the own clock is given up.
+    /// A node stops writing under an actor ID if some of its dots may be lost for good.
     Retire,
     /// The other shards of the node give it up, too: as long as it is in use it cannot be listed.
     RetireTogether,
@@ -200,7 +202,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of the list above.
-    pub const ALL: [Rule; 93] = [
+    pub const ALL: [Rule; 94] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -240,6 +242,7 @@ impl Rule {
         Rule::LastContext,
         Rule::LateIsLeft,
         Rule::TimeIsOver,
+        Rule::AskAgain,
         Rule::SupersedeSeen,
         Rule::TellReplaced,
         Rule::RepairHasDot,

@@ -157,6 +157,7 @@ impl<D: Disk> Shard<D> {
                 "slot {slot}: some values of an old copy cannot be read; it will be deleted without them"
             );
             self.renew(slot, &view);
+            self.core.retire_if_dots_are_lost();
         }
         self.scrub.heal(&mut self.core, slot, key, rotten);
     }

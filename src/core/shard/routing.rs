@@ -342,7 +342,7 @@ impl<D: Disk> Shard<D> {
         let gets = &self.gets;
         let rotten = self.compactor.go_on(&mut self.core, |going| gets.read_from(going));
         if let Some(hint) = rotten {
-            self.hints.give_up(&mut self.core, hint);
+            self.give_up_hint(hint);
         }
         self.removals.go_on(&mut self.core, &mut self.puts, &mut self.hints);
         self.go_on_with_ready();

@@ -1,5 +1,5 @@
 //! Slots that start over: copies that are older than the ring's list of retired actors (`closing` says why), and
-//! dropped ones.
+//! dropped ones. Also hints that are discarded, because they can take dots of the own actor with them in the same way.
 //!
 //! Invariant: the counters of the own actor stay, because its dots are known elsewhere. Answers to requests of the old
 //! copy do not count. Data that came since this process began are applied again, because perhaps no other copy has
@@ -18,7 +18,7 @@ use crate::causality::{Actor, Delta, Dot, Entry, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token, View};
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, Place};
+use crate::storage::{Disk, HintHead, HintId, Place};
 use crate::wire::Reason;
 
 /// Values of a key, and where they are stored.
@@ -112,6 +112,19 @@ impl<D: Disk> Shard<D> {
             write_again(&mut self.core, slot, key, as_written(dot, value));
         }
         self.is_stray_again(slot);
+    }
+
+    /// Drops a hint that cannot be read. If this node coordinated its write, or one that it replaced, no other node may
+    /// have that dot.
+    pub(super) fn give_up_hint(&mut self, hint: HintId) {
+        if let Some(HintHead { slot, delta, .. }) = self.core.store.hint(hint) {
+            let mut dots = delta.dots().chain(delta.replaced.iter().copied());
+            if dots.any(|dot| Some(dot.actor) == self.core.actor()) {
+                self.core.counters.note_discarded(*slot);
+            }
+        }
+        self.hints.give_up(&mut self.core, hint);
+        self.core.retire_if_dots_are_lost();
     }
 
     /// For a node that starts anew with another member's disk, when it gets its first ring. Where that member's copy

@@ -38,6 +38,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::LastContext, "an_overwrite_returns_the_context_of_its_last_write"),
     (Rule::LateIsLeft, "what_is_named_after_the_answer_stays"),
     (Rule::TimeIsOver, "what_is_named_after_the_time_is_over_stays"),
+    (Rule::AskAgain, "an_overwrite_asks_again_when_its_replica_set_shrinks"),
     (Rule::SeatHints, "a_hint_follows_its_seat"),
     (Rule::CountOnce, "a_node_counts_once"),
     (Rule::RepairPasses, "repair_passes_the_sibling_limit"),
@@ -88,6 +89,7 @@ pub const CLOSING: &[Rule] = &[
 
 /// Rules of seats that change hands: their histories are of the profile in which they do.
 pub const MOVES: &[Rule] = &[
+    Rule::AskAgain,
     Rule::SeatHints,
     Rule::SettledCounts,
     Rule::SeatFirst,
@@ -110,6 +112,7 @@ const HARDLY_MET: &[Rule] = &[
     Rule::DamagedClock,
     Rule::SalvageSeen,
     Rule::TellAgain,
+    Rule::AskAgain,
 ];
 
 /// Histories of the register are small: so many times as many are run.

@@ -12,11 +12,14 @@ pub(in crate::shard) struct Counters {
     last: Box<[u64]>,
     /// Each new view asks for gaps, and a look at all clocks would hold up requests for milliseconds.
     doubted: BTreeSet<Slot>,
+    /// Slots in which this node has discarded data that perhaps no replica has, since the last check for gaps.
+    discarded: BTreeSet<Slot>,
 }
 
 impl Default for Counters {
     fn default() -> Self {
-        Counters { last: vec![0; usize::from(SLOTS)].into(), doubted: BTreeSet::new() }
+        let last = vec![0; usize::from(SLOTS)].into();
+        Counters { last, doubted: BTreeSet::new(), discarded: BTreeSet::new() }
     }
 }
 
@@ -44,6 +47,16 @@ impl Counters {
     /// The clock of a slot may lack dots that were minted here.
     pub(in crate::shard) fn doubt(&mut self, slot: Slot) {
         self.doubted.insert(slot);
+    }
+
+    /// Data of a slot were discarded although perhaps no replica has them.
+    pub(in crate::shard) fn note_discarded(&mut self, slot: Slot) {
+        self.discarded.insert(slot);
+    }
+
+    /// The slots in which data were discarded since the last call.
+    pub(in crate::shard) fn take_discarded(&mut self) -> BTreeSet<Slot> {
+        std::mem::take(&mut self.discarded)
     }
 
     /// The slots whose clocks lack some. `base` tells up to which counter a slot's clock has all.

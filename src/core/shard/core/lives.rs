@@ -65,20 +65,38 @@ impl<D: Disk> Core<D> {
         self.store.refuses(actor) || self.store.dead().contains(actor)
     }
 
-    /// Changes to a new actor ID if the current one has a gap or is refused or listed.
+    /// Changes to a new actor ID if the current one is refused or listed, or if some of its dots may be lost for good.
+    /// A context that names a later dot could then never be stripped while the ID is in use.
     pub(in crate::shard) fn retire_if_over(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.life);
         let over = self.store.refuses(own) || self.store.dead().contains(own);
-        let base = |slot: Slot| self.store.clock(slot).base(own);
-        let gaps = !self.store.dead().is_empty()
-            && self.counters.gaps(base).iter().any(|slot| view.owns(*slot));
-        let gaps = gaps && holds(Rule::Retire);
-        if !over && !gaps {
+        let discarded = self.counters.take_discarded();
+        let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
+        // Where this node is no replica, it normally lacks its own dots because the replicas have them. That is in
+        // doubt once it has discarded data, or an operator has given up the copies of a member.
+        let lost_here = gaps.iter().any(|slot| !view.owns(*slot) && discarded.contains(slot));
+        let given_up_before = self.view.as_ref().map_or(0, |before| before.ring.lost.len());
+        let lost_elsewhere = view.ring.lost.len() > given_up_before && !gaps.is_empty();
+        let lost = lost_here || lost_elsewhere || gaps.iter().any(|slot| view.owns(*slot));
+        let lost = lost && holds(Rule::Retire);
+        if !over && !lost {
             return;
+        }
+        if lost_here && !over && self.store.poisoned().is_none() {
+            // The next process may resume this actor ID, and nothing else in the log would tell it of the loss.
+            self.store.stage_refused(own);
+            self.staged();
         }
         let new = Actor::new(view.me.0, self.rng.random::<u64>() & ((1 << Actor::LIFE_BITS) - 1));
         self.retire(own, new);
         self.effects.push(Effect::Retired(own, new));
+    }
+
+    /// Checks for lost dots between two views, after data were discarded.
+    pub(in crate::shard) fn retire_if_dots_are_lost(&mut self) {
+        if let Some(view) = self.view.clone() {
+            self.retire_if_over(&view);
+        }
     }
 
     /// Another shard of this node retired its actor ID. It will be listed, so no shard may go on under it.

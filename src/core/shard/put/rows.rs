@@ -1,14 +1,16 @@
 //! Writes during which the replica set changes, or that reach a replica that does not count yet.
 //!
 //! Invariant: only replicas in the set that this node knows count, each once it has settled. A write waits for those as
-//! long as it has time. Not here: how a replica settles (`seats`), fallbacks for unreachable replicas (the module
-//! above).
+//! long as it has time. All answers that count for the first write of an overwrite were given under one epoch of the
+//! replica set. Not here: how a replica settles (`seats`), fallbacks for unreachable replicas (the module above).
 
-use super::send::{hand_on, send_delta, send_incoming};
-use super::{PutRequest, Puts, Seat, count_own};
+use super::second::ask_all_anew;
+use super::send::{hand_on, send_delta, send_incoming, send_out};
+use super::{PutRequest, Puts, Seat, count_own, look_beside};
 use crate::ring::{MemberNumber, View};
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::steps::Due;
+use crate::shard::core::steps::{Coordinator, Due};
 use crate::storage::Disk;
 
 /// Asks those members again that knew another replica set, or did not count yet.
@@ -25,7 +27,7 @@ pub(super) fn ask_again<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutReque
 impl Puts {
     /// The replica set has changed during the write: the current replicas must get it. Acknowledgements of members that
     /// are still replicas stay valid: they had applied the write before they refused the old set. A member that left
-    /// the set and settles in it again counts as a new one.
+    /// the set and settles in it again counts as a new one. Only the first write of an overwrite starts again.
     pub(in crate::shard) fn reseat<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -41,6 +43,9 @@ impl Puts {
         let row = partition.row.clone();
         let settling = partition.settling().map(|(member, _)| member);
         put.acks.change_row(&row, settling, put.level.needed(row.len()));
+        if put.overwrites && holds(Rule::AskAgain) {
+            return self.restart_overwrite(core, view, id, put);
+        }
         put.seats.retain(|member, _| row.contains(member));
         put.standing.retain(|fallback, owed_to| row.contains(owed_to) && !row.contains(fallback));
         for member in row.into_iter().filter(|member| *member != view.me) {
@@ -60,6 +65,38 @@ impl Puts {
         self.settle(core, id, put);
         // Whether the own copy counts may have changed.
         core.when_synced(Due::Own(id));
+    }
+
+    /// Sends the first write of an overwrite again, with the same dot, and counts only the new answers.
+    ///
+    /// An acknowledgement of an overwrite also says which other values the replica held. A quorum of such answers names
+    /// every acknowledged value only if all were given under one replica set: when the set changes, replicas copy
+    /// values that their earlier answers could not name. Values that were named already stay named.
+    fn restart_overwrite<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        view: &View,
+        id: u64,
+        mut put: PutRequest,
+    ) {
+        // Answers, disk reads and fsyncs that are still in flight must match no request.
+        let id = self.waiting.renew(id, core.ids.draw());
+        let (slot, key, dot) = (put.slot(), put.key.clone(), put.dot);
+        // Fallbacks must be asked again, too, early enough to answer before the deadline.
+        let time_left = put.deadline.saturating_sub(core.now.elapsed);
+        ask_all_anew(core, view, &mut put, time_left);
+        let is_replica = view.owns(slot);
+        put.looking = is_replica;
+        put.came_early = core.is_new_here(slot);
+        send_out(core, view, id, &mut put, true);
+        self.rearm(core, id, &put);
+        self.waiting.restore(id, put);
+        if is_replica {
+            // The own copy is one of the answers, so it must name what it has copied since.
+            look_beside(core, slot, key, dot, Coordinator::Own(id));
+        } else {
+            core.when_synced(Due::Own(id));
+        }
     }
 
     /// A member knows another replica set than this node. It is asked again after a while, or when this node has a

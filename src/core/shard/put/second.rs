@@ -9,6 +9,8 @@
 //! the client's timeout: it could replace the client's next write. A second write has its own dot in the context that
 //! is kept with the value: by that a retry recognizes it, and sends it unchanged.
 
+use std::time::Duration;
+
 use super::send::send_out;
 use super::{PutRequest, Puts, context_after};
 use crate::causality::{Delta, Dot, DotSet, Value};
@@ -80,7 +82,8 @@ impl Puts {
         // Late answers to the first write match no request any more.
         let id =
             if holds(Rule::CountSecond) { self.waiting.renew(id, core.ids.draw()) } else { id };
-        ask_all_anew(core, &view, &mut put);
+        let timeout = put.deadline.saturating_sub(put.began);
+        ask_all_anew(core, &view, &mut put, timeout);
         send_out(core, &view, id, &mut put, true);
         self.rearm(core, id, &put);
         if !holds(Rule::AwaitSecond) {
@@ -112,8 +115,13 @@ impl Puts {
     }
 }
 
-/// Resets the request: no node has the second write yet.
-fn ask_all_anew<D: Disk>(core: &Core<D>, view: &View, put: &mut PutRequest) {
+/// Resets a request as if no node had been asked yet. Replicas count as late after the usual share of `timeout`.
+pub(super) fn ask_all_anew<D: Disk>(
+    core: &Core<D>,
+    view: &View,
+    put: &mut PutRequest,
+    timeout: Duration,
+) {
     put.acks.begin_anew();
     put.seats.clear();
     put.standing.clear();
@@ -122,6 +130,5 @@ fn ask_all_anew<D: Disk>(core: &Core<D>, view: &View, put: &mut PutRequest) {
     put.since = core.row_since(put.slot());
     let fallbacks = view.ring.fallbacks(put.token).into_iter();
     put.spare = fallbacks.filter(|other| *other != view.me).collect();
-    let timeout = put.deadline.saturating_sub(put.began);
     put.patience_at = core.now.elapsed + timeout / core.config.patience_divisor;
 }

@@ -27,12 +27,15 @@
 //! ring may have gone back with it, and it cannot know that before it has the newer one, so members with a newer ring
 //! do not use what it says.
 //!
-//! **Own gaps.** A slot that starts over keeps its counters, because its dots are known elsewhere. Some may be lost for
-//! good. Every clock would then have a gap there, and every entry a residual context, for as long as the actor is in
-//! use. So the shard *retires* the actor and goes on under a new one. Each other shard of the node does the same,
-//! because an actor in use cannot be listed. The new actor needs no note on the disk: it is random, so it never comes
-//! twice. After a restart the process has another one, or, when its restore-detection file is whole, the previous one,
-//! which no gap, refusal or listing forbids, or which is retired again.
+//! **Own gaps.** A shard keeps its counters whatever happens to its copy, because its dots are known elsewhere. Some
+//! may be lost for good: with a slot that starts over, with an unreadable hint, or with the disks of the replicas. Every
+//! clock would then have a gap there, and every entry a residual context, for as long as the actor is in use. So the
+//! shard *retires* the actor and goes on under a new one. A replica sees the gap in its own clock. Any other node cannot
+//! see it, and retires the actor when it discards such data, or when the ring gives up the copies of a member. Each
+//! other shard of the node does the same, because an actor in use cannot be listed. The new actor needs no note on the
+//! disk: it is random, so it never comes twice. After a restart the process has another one, or, when its
+//! restore-detection file is whole, the previous one, which no gap, refusal or listing forbids, or which is retired
+//! again.
 //!
 //! Invariant: the sets of an incoming message are resolved with the list that this shard's log knows. A message that
 //! speaks of more retired actors comes from a node with a newer ring: it has no effect, and its sender is told.

@@ -27,6 +27,7 @@ impl Sync {
         slot: Slot,
     ) {
         self.forget_slot(core, gets, slot);
+        core.counters.note_discarded(slot);
         core.recover_slot(slot);
         core.metrics.slots_started_over += 1;
     }

@@ -35,7 +35,7 @@ fn ends_as_told(name: &str) -> bool {
 }
 
 /// The script that guards each rule kept in this folder.
-const GUARDED: [(Rule, &str); 64] = [
+const GUARDED: [(Rule, &str); 71] = [
     (Rule::PutContext, "a_put_returns_only_what_its_writer_saw"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -56,6 +56,8 @@ const GUARDED: [(Rule, &str); 64] = [
     (Rule::LastContext, "an_overwrite_returns_the_context_of_its_last_write"),
     (Rule::LateIsLeft, "what_is_named_after_the_answer_stays"),
     (Rule::TimeIsOver, "what_is_named_after_the_time_is_over_stays"),
+    (Rule::AskAgain, "an_overwrite_asks_again_when_its_replica_set_shrinks"),
+    (Rule::AskAgain, "a_delete_ignores_late_answers_of_an_earlier_replica_set"),
     (Rule::HintAfterAck, "a_hint_stays_until_its_owner_has_it"),
     (Rule::TellReplaced, "a_hint_tells_of_those_that_it_replaced"),
     (Rule::SeatHints, "a_hint_follows_its_seat"),
@@ -90,6 +92,11 @@ const GUARDED: [(Rule, &str); 64] = [
     (Rule::StartOver, "an_old_copy_with_dots_of_a_dead_actor_starts_over"),
     (Rule::StartOver, "who_begins_anew_forgets_what_was_folded_without_it"),
     (Rule::Retire, "a_gap_in_the_own_actor_retires_it"),
+    (Rule::Retire, "a_dot_lost_with_an_old_copy_retires_its_actor"),
+    (Rule::Retire, "a_dot_lost_with_a_hint_retires_its_actor"),
+    (Rule::Retire, "a_dot_lost_with_a_member_retires_its_actor"),
+    (Rule::Retire, "a_new_replica_that_lacks_its_own_dot_retires_its_actor"),
+    (Rule::Retire, "an_actor_that_lost_a_dot_is_not_resumed"),
     (Rule::RetireTogether, "the_shards_of_a_node_retire_together"),
     (Rule::RingWentBack, "a_copy_whose_ring_went_back_is_not_believed"),
     (Rule::SeatFirst, "who_is_to_have_a_seat_has_no_vote"),

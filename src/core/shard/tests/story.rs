@@ -11,12 +11,14 @@
 //! full n1                                             starts it again without memory for any key
 //! rot n1 k                                            flips a bit of k's first value
 //! split "1,2" "3,4,5" · suspect n1 n2 · up · stop n1 · start n1 · crash n1 · heal
+//! resume n1                                           restarts it under the actor ID that its process began with
 //! save n1 [copy=NAME] · restore n1 [copy=NAME] [noticed]      a saved copy replaces the disks
 //! salvage n1 k                                        or the salvaged rest, without the batch that brought k
 //! refuse n1 life=L · list n1 life=L [late=n2]         the ring is going to list an actor as retired, and does
 //! outdate n1 · learn [n1]                             a node gets the previous ring; one, or all, get the newest
 //! ring prepare n4 [for n1] | switch | give n5 | lose n1 | whole | forget n1 [late="n2,n3"]       takes a step
 //! ring leave n1 | left n1                             a member is leaving, and has left
+//! ring give-up n1                                     an operator gives up the copies of a member
 //! clock n1 behind=MS                                  the clock of a node is behind the others
 //! wait 2s · show k · live k · hints n4 · explain n1 k · siblings n1 · keys n1 [prefix] · answer · status n1
 //! ```
@@ -326,6 +328,7 @@ impl Story {
             "suspect" => cluster.suspect(args.node(0)?, args.node(1)?),
             "stop" => cluster.stop(args.node(0)?),
             "start" => cluster.start(args.node(0)?),
+            "resume" => cluster.resume(args.node(0)?),
             "crash" => cluster.crash(args.node(0)?),
             "save" | "restore" => {
                 let copy = args.named.get("copy").map_or("", String::as_str);

@@ -225,6 +225,16 @@ impl Cluster {
         let life = self.lives.entry(node).or_default();
         *life += 1;
         let life = *life;
+        self.start_as(node, life, None);
+    }
+
+    /// Restarts a node after a clean stop: the new process resumes the actor ID of the one before.
+    pub(in crate::shard) fn resume(&mut self, node: u16) {
+        let life = self.lives[&node];
+        self.start_as(node, life, Some(life));
+    }
+
+    fn start_as(&mut self, node: u16, life: u64, last_life: Option<u64>) {
         let shards = self.shards(node);
         for index in 0..shards {
             let mut config = ShardConfig {
@@ -238,7 +248,7 @@ impl Cluster {
                 config.key_memory_max = 0;
             }
             let place = self.places.get_mut(&(node, index)).expect("made with the cluster");
-            let options = Options { segment_bytes: SEGMENT_BYTES, last_life: None };
+            let options = Options { segment_bytes: SEGMENT_BYTES, last_life };
             let (store, _) = Store::open(place.disk.clone(), options).expect("a sound disk");
             place.jobs.clear();
             let shard = place.shard.insert(Shard::new(store, config));

@@ -69,6 +69,7 @@ impl Cluster {
                 let leaver = member(name)?;
                 next.members.retain(|member| member.number != leaver);
             }
+            ["give-up", name] => next.lost.push(member(name)?),
             _ => next.partitions.iter_mut().try_for_each(|row| step(row, epoch, words))?,
         }
         self.next_ring(next, late);
