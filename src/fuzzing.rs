@@ -32,3 +32,22 @@ pub fn percent_encoded(bytes: &[u8]) -> String {
 pub fn parameters(query: &str) -> Option<Vec<(String, String)>> {
     Query::of(Some(query)).ok().map(Query::into_all)
 }
+
+/// A text file as UTF-8, decoded in pieces of this many bytes. `None` if it is refused.
+pub fn decoded_text(bytes: &[u8], piece_bytes: usize) -> Option<Vec<u8>> {
+    let (mut decoder, mut text) = (crate::text::Decoder::default(), Vec::new());
+    bytes.chunks(piece_bytes).try_for_each(|piece| decoder.push(piece, false, &mut text)).ok()?;
+    decoder.push(&[], true, &mut text).ok().map(|()| text)
+}
+
+/// The lines of a text with line ends of any kind, read through a buffer of this many bytes.
+pub fn lines_of_text(text: &[u8], buffer_bytes: usize) -> Vec<Vec<u8>> {
+    let mut source = std::io::BufReader::with_capacity(buffer_bytes, text);
+    let mut lines = crate::text::Lines::new(crate::text::LineEnds::Any);
+    std::iter::from_fn(|| lines.read(&mut source, usize::MAX).ok().flatten()).collect()
+}
+
+/// The milliseconds since 1970 in an `expires_at`, and the text that an export has for them.
+pub fn expiry_time(text: &str) -> Option<(u64, String)> {
+    crate::show::words::parse_time(text).map(|time| (time, crate::show::words::time(time)))
+}

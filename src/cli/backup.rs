@@ -14,7 +14,7 @@ use super::show::{
     restored_text,
 };
 use super::trouble::Trouble;
-use super::words::{count, quoted};
+use super::words::count;
 use crate::server::{self, Coverage};
 use crate::shell;
 use crate::storage::{BackupError, Checked, DirectoryError, MANIFEST, StoreError, lacks_room};
@@ -173,7 +173,7 @@ pub(super) fn failed(error: &BackupError, doing: Doing) -> Trouble {
             (Exit::Usage, format!("name another directory; or stop the node first, then move {dir} away"))
         }
         BackupError::Mounted(dir) => {
-            let inside = quoted(&dir.join("monday").display().to_string());
+            let inside = shell::path(dir.join("monday"));
             (Exit::Usage, format!("name a directory inside it, like {inside}"))
         }
         BackupError::NotData(_) if doing == Doing::BackUp => {
@@ -188,7 +188,7 @@ pub(super) fn failed(error: &BackupError, doing: Doing) -> Trouble {
         BackupError::NoManifest(dir) if server::is_backup(dir) => (Exit::Usage, COPY_AGAIN.to_owned()),
         BackupError::NoManifest(_) => (
             Exit::Usage,
-            "name a directory that `ringdove backup` made; for a plain copy, start the node on it with --restored"
+            "name a directory that the command `backup` made; for a plain copy, start the node on it with --restored"
                 .to_owned(),
         ),
         BackupError::Directory(DirectoryError::InUse { .. }) => {

@@ -19,7 +19,7 @@ pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<Proposed>, Trouble> {
         Ok(weight) if weight > 0 => Ok(Proposed::Weight { member: member.to_owned(), weight }),
         Ok(_) | Err(_) => Err(Trouble::usage(
             format!("invalid weight {weight:?} for {member}"),
-            "give a number from 1; to remove a member: `ringdove apply leave`",
+            "give a number from 1; to remove a member: `ringdove apply leave NODE`",
         )),
     };
     pairs(&args.weights, "weight", "n1=2 n2=3")?.into_iter().map(weight).collect()

@@ -19,6 +19,7 @@ use super::trouble::Trouble;
 use super::words::{count, list};
 use crate::rt;
 use crate::server::{Links, Node, NodeConfig, NodeOptions, SECURE, StartError, SyncMode};
+use crate::shell;
 use crate::storage::StoreError;
 use crate::wire::{Answer, Question};
 
@@ -215,7 +216,7 @@ fn refused(error: &StartError, settings: &Settings) -> Trouble {
             let next = format!(
                 "start with --salvage: the readable records of {dir} go into a new log, and the node gets the \
                  rest from its peers. The damaged log is kept; `ringdove inspect {}` prints it",
-                dir.join(file).display(),
+                shell::path(dir.join(file)),
                 dir = dir.display(),
             );
             (Exit::Error, next)
@@ -251,6 +252,14 @@ fn is_disk_full(error: &StartError) -> bool {
 /// Reports which members the node waits for, and when it serves.
 async fn watch(mut common: Common, addr: SocketAddr, format: Format) {
     common.endpoint = vec![addr.to_string()];
+    let endpoint = shell::quote(addr.to_string());
+    // Another terminal may have another working directory, and none of the node's variables.
+    let secret = common.secret_file.as_ref().map_or_else(String::new, |file| {
+        format!(
+            " --secret-file {}",
+            shell::path(std::path::absolute(file).as_ref().unwrap_or(file))
+        )
+    });
     let mut said = String::new();
     loop {
         if let Ok(client) = connect(&common).await {
@@ -258,7 +267,7 @@ async fn watch(mut common: Common, addr: SocketAddr, format: Format) {
                 let mut screen = Screen::standard(format);
                 if !status.cluster_id.is_empty() && status.waiting.is_empty() {
                     let sentence = format!(
-                        "serving cluster {}, {}; try: ringdove --endpoint {addr} status",
+                        "serving cluster {}, {}; try: ringdove --endpoint {endpoint}{secret} status",
                         status.cluster_id,
                         count(status.members.into(), "member", "members"),
                     );

@@ -170,7 +170,7 @@ impl ClientError {
     pub fn next(&self) -> &str {
         match self {
             ClientError::Unreachable { .. } if self.is_locked_out() => {
-                "use the cluster's secret file, or a token that `ringdove token new` makes with it"
+                "use the cluster's secret file, or a token that `ringdove token new --role write` makes with it"
             }
             ClientError::Unreachable { .. } => {
                 "check the addresses, and that a node listens at one of them"

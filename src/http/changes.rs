@@ -6,10 +6,11 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 
-use super::content::utf8_start;
+use super::content::not_text;
 use super::problem::Problem;
 use crate::security::typed_number;
 use crate::show::basis_of;
+use crate::text;
 use crate::wire::{Proposed, Question};
 
 /// The body of a plan or change.
@@ -108,7 +109,8 @@ impl TryFrom<Change> for Proposed {
 
 fn read(body: &[u8]) -> Result<(String, Vec<Proposed>), Problem> {
     let hint = r#"send {"changes":[{"change":"leave","member":"n3"}]}"#;
-    let body: Body = serde_json::from_slice(utf8_start(body)?)
+    let body = text::decode(body).map_err(|why| not_text(&why, "nothing was done"))?;
+    let body: Body = serde_json::from_str(&body)
         .map_err(|error| Problem::invalid(format!("the body is invalid: {error}"), hint))?;
     if body.changes.is_empty() {
         return Err(Problem::invalid("the body has no changes; nothing was done", hint));

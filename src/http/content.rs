@@ -14,6 +14,7 @@ use hyper::{HeaderMap, Method, StatusCode, Version};
 
 use super::headers::{self, elements};
 use super::problem::{Problem, UNSUPPORTED_ENCODING};
+use crate::text::NotText;
 
 /// MIME's header for base64 and the like. HTTP does not use it, but some MIME libraries send it.
 const CONTENT_TRANSFER_ENCODING: HeaderName = HeaderName::from_static("content-transfer-encoding");
@@ -65,18 +66,9 @@ pub(crate) fn waits_for_continue(head: &Parts) -> bool {
     head.version == Version::HTTP_11 && head.headers.get_all(EXPECT).iter().any(is_continue)
 }
 
-/// The start of a JSON text without its byte order mark, which editors and shells on Windows write. An error names the
-/// format of a body that is plainly not UTF-8.
-pub(crate) fn utf8_start(bytes: &[u8]) -> Result<&[u8], Problem> {
-    let (format, hint) = match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => return Ok(text),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, ..] | [0, b'{', ..] | [0, 0, ..] => {
-            ("in UTF-16 or UTF-32", "convert it to UTF-8, for example with iconv")
-        }
-        [0x1f, 0x8b, ..] => ("compressed with gzip", "decompress it first"),
-        _ => return Ok(bytes),
-    };
-    Err(Problem::invalid(format!("the body is {format}; nothing was done"), hint))
+/// The error for a body that should be JSON, and is not text.
+pub(super) fn not_text(why: &NotText, effect: &str) -> Problem {
+    Problem::invalid(format!("the body cannot be read: {why}; {effect}"), why.advice(None))
 }
 
 fn is_continue(value: &hyper::header::HeaderValue) -> bool {

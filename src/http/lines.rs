@@ -4,12 +4,14 @@
 
 use serde::Deserialize;
 
+use super::content::not_text;
 use super::headers;
 use super::problem::Problem;
 use super::query::Query;
 use super::writes::{Written, basis, operation_of, with_lifetime, writer};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::show::{get_json, put_json};
+use crate::text::{Decoder, NotText};
 use crate::wire::{Get, Level, Message, Outcome, Put};
 
 /// The parameters that all lines of a batch share.
@@ -50,6 +52,23 @@ impl Shared {
     }
 }
 
+/// Decodes the body of a batch as it arrives, whatever program saved it.
+#[derive(Default)]
+pub(crate) struct BatchText(Decoder);
+
+impl BatchText {
+    /// The next bytes as UTF-8 in which every line, also the `last` one, ends in LF. It may have empty lines.
+    pub(crate) fn decode(&mut self, piece: &[u8], last: bool) -> Result<Vec<u8>, Problem> {
+        let mut text = Vec::new();
+        let decoded = self.0.push(piece, last, &mut text);
+        decoded.map_err(|why| not_text(&why, "the batch ends here"))?;
+        // JSON escapes a CR that is data.
+        text.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+        text.extend(last.then_some(b'\n'));
+        Ok(text)
+    }
+}
+
 /// A line as clients write it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -86,12 +105,21 @@ pub(crate) enum Asked {
 
 /// The request in a line.
 pub(crate) fn request(line: &[u8], shared: &Shared) -> Result<(Message, Asked), Problem> {
-    let line: Line = serde_json::from_slice(line).map_err(|error| {
+    let line = std::str::from_utf8(line).map_err(|_| {
+        let hint = format!("{}; send other bytes as `value_base64`", NotText::Line(1).advice(None));
         Problem::invalid(
-            format!("this line is invalid: {error}"),
-            r#"write {"op":"get","key":"k"}"#,
+            "this line is not UTF-8, and may be Windows-1252 or Latin-1; it had no effect",
+            hint,
         )
     })?;
+    // Files that were joined with `cat` have a byte order mark where each of them began.
+    let line: Line =
+        serde_json::from_str(line.trim_start_matches('\u{feff}')).map_err(|error| {
+            Problem::invalid(
+                format!("this line is invalid: {error}"),
+                r#"write {"op":"get","key":"k"}"#,
+            )
+        })?;
     let key = bytes("key", line.key, line.key_base64)?;
     let key = key.ok_or_else(|| Problem::invalid("this line has no key", "add `key`"))?;
     let key = Key::new(&shared.bucket, &key)?;

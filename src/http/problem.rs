@@ -60,8 +60,7 @@ impl Problem {
 
     /// The client has shown no token, or a wrong one.
     pub(crate) fn unauthorized(message: impl Into<String>) -> Self {
-        let hint =
-            "send the header authorization: Bearer TOKEN, with a token from `ringdove token new`";
+        let hint = "send the header authorization: Bearer TOKEN, with a token from `ringdove token new --role write`";
         Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message, hint)
     }
 

@@ -92,7 +92,8 @@ impl Secrets {
 #[cfg(any(feature = "cli", feature = "fuzzing", test))]
 pub(crate) fn token_in(text: &str) -> Result<Token, String> {
     let mut lines = content_lines(text).map(|(_, line)| line);
-    let line = lines.next().ok_or("it has no token; `ringdove token new` makes one")?;
+    let line =
+        lines.next().ok_or("it has no token; `ringdove token new --role write` makes one")?;
     let next = lines.next();
     if next.is_some_and(|next| next.starts_with(TOKEN_PREFIX)) && line.starts_with(TOKEN_PREFIX) {
         return Err("it has more than one token; keep only the one to use".to_owned());

@@ -151,14 +151,14 @@ impl Grant {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TokenError {
     /// It begins otherwise.
-    #[error("a token begins with {TOKEN_PREFIX}; `ringdove token new` makes one")]
+    #[error("a token begins with {TOKEN_PREFIX}; `ringdove token new --role write` makes one")]
     Prefix,
     /// Characters are missing, or others than they were, or it is of a later release.
     #[error("the token is cut or mistyped; copy the whole line again")]
     Altered,
     /// It was signed with another secret.
     #[error(
-        "the token belongs to another secret; `ringdove token new` makes one of this cluster's"
+        "the token belongs to another secret; `ringdove token new --role write` makes one of this cluster's"
     )]
     Foreign,
     /// It has an end, and the clock of the node cannot tell whether that has come.

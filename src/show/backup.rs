@@ -211,7 +211,7 @@ pub(crate) fn coverage_text(share: f64, catching_up: bool) -> String {
         let percent = (share * 100.0).floor();
         text.push_str(&format!(
             "This backup holds only a part of its cluster's keys, about {percent} %. The others are in the backups of \
-             other members, which `ringdove import` can add.\n"
+             other members, which `ringdove import BACKUP` can add.\n"
         ));
     }
     if catching_up {

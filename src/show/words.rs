@@ -268,11 +268,6 @@ pub(crate) fn members(names: &[&str]) -> String {
     if names.len() > 5 { count(names.len() as u64, "member", "members") } else { list(names) }
 }
 
-/// A word for a shell: quoted if necessary.
-pub(crate) fn quoted(word: &str) -> String {
-    crate::shell::quote(word)
-}
-
 /// The reason why a line is not a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a quote is opened and never closed")]

@@ -223,8 +223,7 @@ fn the_ring_is_changed_and_what_is_refused_changes_nothing() {
     assert!(shown.contains(&format!("ringdove apply --plan {id} weight ann 2")), "{shown}");
 
     let wrong = peer.run(&["apply", "--plan", "nonsense", "weight", "ann", "2"]).with(7);
-    let again = format!("next:  run `ringdove plan --endpoint {}` again\n", peer.addr);
-    assert!(wrong.err.contains(&again), "{}", wrong.err);
+    assert!(wrong.err.contains("next:  plan the change again\n"), "{}", wrong.err);
     for refused in [&["leave", "ann"][..], &["leave", "bob"], &["leave", "--lost", "ann"]] {
         peer.run(&[&["apply"], refused].concat()).with(7);
     }

@@ -56,7 +56,7 @@ fn loads_keep_deadlines_and_count_what_has_expired() {
         let far = values(&peer, "far");
         assert!(far.len() == 2 && far.iter().all(|value| value.contains(" +058692-")), "{far:?}");
 
-        peer.run(&["put", "overflows", "x", "--ttl", "900000000years"]).with(0);
+        peer.run(&["put", "overflows", "x", "--ttl", "500000000years"]).with(0);
         let overflows = values(&peer, "overflows");
         let exported = peer.run(&["export"]).with(0).out;
         peer.fed(&["delete", "--lines", "-"], b"far\noverflows\n").with(0);

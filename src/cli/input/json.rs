@@ -68,6 +68,11 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
     if text.trim().is_empty() {
         return Ok(None);
     }
+    if text.trim_start().starts_with('[') {
+        let why =
+            "it begins a JSON array; each line needs one object, as `jq -c '.[]'` prints them";
+        return Err(Flaw::Form(why.to_owned()));
+    }
     let said: Line<'_> = serde_json::from_str(text).map_err(|error| {
         if error.is_eof() {
             let why = "the file is truncated, or has an object on several lines";

@@ -46,6 +46,8 @@ pub(crate) struct Records<R> {
     form: Form,
     wanted: Wanted,
     lines: Lines,
+    has_header: bool,
+    /// Whether the header is still to be skipped.
     skip: bool,
     /// The columns, if a header names them.
     columns: Option<Columns>,
@@ -92,6 +94,7 @@ impl<R: BufRead> Records<R> {
             form,
             wanted,
             lines: Lines::new(ends),
+            has_header: skip_header,
             skip: skip_header,
             columns: None,
             over: false,
@@ -103,6 +106,16 @@ impl<R: BufRead> Records<R> {
         matches!(self.form, Form::Lines { checked: true })
     }
 
+    /// Whether the text is a table of cells.
+    pub(super) fn has_cells(&self) -> bool {
+        matches!(self.form, Form::Cells(_))
+    }
+
+    /// Whether the first line is skipped as a header.
+    pub(super) fn has_header(&self) -> bool {
+        self.has_header
+    }
+
     /// The next record; `None` at the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<Record>> {
         while !self.over {
@@ -110,11 +123,7 @@ impl<R: BufRead> Records<R> {
             let line = self.lines.number();
             let Some(entry) = self.entry()? else { break };
             let Some(entry) = entry.transpose() else { continue };
-            // A header that hides the other lines in it is not skipped silently.
-            let hides_lines = matches!(entry, Err(Flaw::NotText(NotText::Returns(_))));
-            if !std::mem::take(&mut self.skip) || hides_lines {
-                return Ok(Some(Record { line, entry }));
-            }
+            return Ok(Some(Record { line, entry }));
         }
         Ok(None)
     }
@@ -130,16 +139,9 @@ impl<R: BufRead> Records<R> {
                 self.over = row.is_err();
                 return Ok(Some(match row {
                     Ok(row) if row.iter().all(|cell| cell.trim_ascii().is_empty()) => Ok(None),
-                    Ok(header) if std::mem::take(&mut self.skip) => {
-                        self.columns = Columns::named(&header, wanted);
-                        Ok(None)
-                    }
+                    Ok(header) if self.skip => self.header(Columns::named(&header, wanted)),
                     Ok(row) => of_cells(row, self.columns, number, wanted),
-                    Err(why) => {
-                        // Nothing can be read after it, so it must not be taken for the header.
-                        self.skip = false;
-                        Err(Flaw::Form(why.to_owned()))
-                    }
+                    Err(why) => Err(Flaw::Form(why.to_owned())),
                 }));
             }
             Form::Json => None,
@@ -149,7 +151,10 @@ impl<R: BufRead> Records<R> {
         let Some(bytes) = self.lines.read(&mut self.source, most)? else { return Ok(None) };
         Ok(Some(match (checked, wanted) {
             _ if bytes.is_empty() => Ok(None),
-            _ if self.skip && bytes.trim_ascii().contains(&b'\r') => Err(returns(number)),
+            _ if self.skip && bytes.trim_ascii().is_empty() => Ok(None),
+            _ if self.skip => {
+                self.header(plain_header(&bytes, number, checked == Some(true), wanted))
+            }
             _ if bytes.len() > most => {
                 Err(Flaw::Record("it is longer than a key and a value can be".to_owned()))
             }
@@ -159,6 +164,33 @@ impl<R: BufRead> Records<R> {
             (Some(checked), Wanted::Values) => of_line(&bytes, number, checked),
         }))
     }
+
+    /// Skips the header. After an invalid one, no record could be read as it was meant.
+    fn header(&mut self, columns: Result<Option<Columns>, Flaw>) -> Parsed {
+        (self.skip, self.over) = (false, columns.is_err());
+        self.columns = columns?;
+        Ok(None)
+    }
+}
+
+/// Checks the header of a text without cells, which has no columns to choose from.
+fn plain_header(
+    line: &[u8],
+    number: u64,
+    checked: bool,
+    wanted: Wanted,
+) -> Result<Option<Columns>, Flaw> {
+    if line.trim_ascii().contains(&b'\r') {
+        // All other lines would be skipped as a part of it.
+        return Err(returns(number));
+    }
+    let names: Vec<&[u8]> = line.split(|byte| *byte == b'\t').collect();
+    let fits =
+        Columns::named(&names, wanted).is_ok_and(|it| it.is_none_or(Columns::fit_plain_lines));
+    if checked && wanted == Wanted::Values && !fits {
+        return Err(Flaw::Form("the header names columns that only --format tsv reads".to_owned()));
+    }
+    Ok(None)
 }
 
 /// Whether a text of plain lines with these first bytes has CR alone as its line end.
@@ -343,6 +375,26 @@ mod tests {
             );
         }
         assert_eq!(records.next().expect("memory"), None);
+    }
+
+    #[test]
+    fn a_header_is_not_skipped_if_its_columns_would_be_misread() {
+        let first = |format, text: &str| {
+            let records = Records::new(text.as_bytes(), format, true, Wanted::Values);
+            records
+                .expect("memory")
+                .expect("a form")
+                .next()
+                .expect("memory")
+                .expect("a record")
+                .entry
+        };
+        let csv = Some(LinesFormat::Csv);
+        assert!(first(None, "value\tkey\n1\ta\n").is_err());
+        assert!(first(None, "key\tvalue\tttl\na\t1\t1h\n").is_err());
+        assert!(first(csv, "key,ttl\na,1h\n").is_err());
+        let spelled = first(csv, "Key,Value,Expires At\na,1,2030-01-01T00:00:00Z\n");
+        assert!(spelled.is_ok_and(|entry| entry.expiry(0).is_some()));
     }
 
     #[test]

@@ -27,6 +27,8 @@ pub(crate) enum Against {
     Fields,
 }
 
+/// A header is looked for among this many records, because a title may stand above it.
+const TITLE_LINES: u64 = 5;
 const AS_IT_IS: &str =
     "name its format with --format tsv, csv or jsonl; --format lines takes each byte as it is";
 
@@ -37,14 +39,31 @@ pub(crate) fn survey<R: BufRead>(
 ) -> io::Result<Survey> {
     let mut survey = Survey::default();
     let (mut good, mut first_bad, mut quotes, mut doubt) = (0_u64, None, None, None);
+    let (mut with_tab, mut with_space) = (0, 0);
     while !stop.load(Ordering::Relaxed) {
         let Some(Record { line, entry }) = records.next()? else { break };
         match entry {
             Ok(entry) => {
                 if good == 0 && is_header(&entry) {
+                    let flag = if records.has_header() {
+                        format!("--from-line {}", line + 1)
+                    } else {
+                        "--skip-header".to_owned()
+                    };
                     survey.notes.push(format!(
-                        "line {line} looks like a header, and is a key like the others; --skip-header leaves it out"
+                        "line {line} looks like a header, and is a key like the others; {flag} leaves it out"
                     ));
+                }
+                if (1..TITLE_LINES).contains(&good) && is_header(&entry) {
+                    survey.notes.push(format!(
+                        "line {line} looks like a header, and it and the lines above it are keys like the others; \
+                         --from-line {} leaves them out",
+                        line + 1
+                    ));
+                }
+                if let [value] = entry.values.as_slice() {
+                    with_tab += u64::from(records.is_checked() && value.contains(&b'\t'));
+                    with_space += u64::from(records.has_cells() && value.starts_with(b" "));
                 }
                 if quotes.is_none() && records.is_checked() && is_quoted(&entry) {
                     quotes = Some(line);
@@ -72,6 +91,18 @@ pub(crate) fn survey<R: BufRead>(
         format!("line {line}: the quotes around its value are kept; --format tsv takes them off")
     }));
     survey.notes.extend(doubt);
+    for (count, note) in [
+        (
+            with_tab,
+            "every value has a tab in it, because all after the first tab is the value; --format tsv reads columns",
+        ),
+        (
+            with_space,
+            "every value begins with a space, which is kept; the file may have spaces after its separators",
+        ),
+    ] {
+        survey.notes.extend((good > 1 && count == good).then(|| note.to_owned()));
+    }
     if let (0, Some((line, why, against))) = (good, first_bad) {
         survey.against = Some((format!("line {line}: {why}"), against));
     }
@@ -143,6 +174,13 @@ mod tests {
             "{notes:?}"
         );
         assert_eq!(look(Some(LinesFormat::Tsv), b"a\t\"\"\"x\"\"\"").notes, [""; 0]);
+        for (format, text, note) in [
+            (None, &b"Report\t\nkey\tvalue\na\t1\n"[..], "--from-line 3"),
+            (None, b"a\t1\tx\nb\t2\t\n", "every value has a tab"),
+            (Some(LinesFormat::Csv), b"a, 1\nb, 2\n", "begins with a space"),
+        ] {
+            assert!(look(format, text).notes.concat().contains(note), "{note}");
+        }
         assert!(doubt_of(b"a ").is_some() && doubt_of(b"a,1").is_some());
         assert_eq!(doubt_of(b"a b"), None);
     }

@@ -14,14 +14,29 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// `None` unless the header names all columns that are needed.
-    pub(super) fn named(header: &[Vec<u8>], wanted: Wanted) -> Option<Columns> {
-        let at = |name: &str| {
-            header.iter().position(|cell| cell.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
-        };
-        let (key, value) = (at("key")?, at("value"));
-        let columns = Columns { key, value, expires_at: at("expires_at"), ttl: at("ttl") };
-        (value.is_some() || wanted != Wanted::Values).then_some(columns)
+    /// `None` unless the header names all columns that are needed. An error if the first two columns cannot be the key
+    /// and the value either.
+    pub(super) fn named(
+        header: &[impl AsRef<[u8]>],
+        wanted: Wanted,
+    ) -> Result<Option<Columns>, Flaw> {
+        let at = |name: &str| position(header, name);
+        let (value, expires_at, ttl) = (at("value"), at("expiresat"), at("ttl"));
+        match at("key") {
+            Some(key) if value.is_some() || wanted != Wanted::Values => {
+                Ok(Some(Columns { key, value, expires_at, ttl }))
+            }
+            _ if wanted == Wanted::Values && expires_at.or(ttl).is_some() => Err(Flaw::Form(
+                "the header has a column for the expiry, so it must also name `key` and `value`"
+                    .to_owned(),
+            )),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a line that is split at its first tab has the key and the value that these columns give.
+    pub(super) fn fit_plain_lines(self) -> bool {
+        (self.key, self.value, self.expires_at, self.ttl) == (0, Some(1), None, None)
     }
 
     fn entry(self, mut row: Vec<Vec<u8>>, wanted: Wanted) -> Parsed {
@@ -39,6 +54,14 @@ impl Columns {
         let expiries = vec![expiry(&text(self.expires_at), &text(self.ttl))?];
         Ok(Some(Entry { key, values: vec![value], expiries, ..Entry::default() }))
     }
+}
+
+/// The position of a column, whose name may be spelled like `expires_at`, `Expires At` or `expiresAt`.
+fn position(header: &[impl AsRef<[u8]>], name: &str) -> Option<usize> {
+    header.iter().position(|cell| {
+        let letters = cell.as_ref().iter().filter(|byte| !b" \t_-".contains(byte));
+        letters.map(u8::to_ascii_lowercase).eq(name.bytes())
+    })
 }
 
 /// Parses a row that is not blank.
@@ -59,6 +82,8 @@ pub(super) fn of_cells(
         return columns.entry(row, wanted);
     }
     let used = row.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
+    let is_header = position(&row, "key").and(position(&row, "value")).is_some();
+    let has_separator = row.iter().flatten().any(|byte| b",;\t".contains(byte));
     let mut cells = row.into_iter();
     match (used, cells.next(), cells.next()) {
         (_, Some(key), _) if wanted != Wanted::Values => {
@@ -67,6 +92,13 @@ pub(super) fn of_cells(
         (..=2, Some(key), Some(value)) => {
             Ok(Some(Entry { key, values: vec![value], ..Entry::default() }))
         }
+        (1, ..) if has_separator => Err(Flaw::Form(
+            "it has one cell, not a key and a value; it may have another separator than the format"
+                .to_owned(),
+        )),
+        _ if is_header => Err(Flaw::Form(
+            "it looks like a header; remove any lines above it, and add --skip-header".to_owned(),
+        )),
         (1, ..) => Err(Flaw::Form("it has one cell, not a key and a value".to_owned())),
         (some, ..) => Err(Flaw::Form(format!(
             "it has {some} cells, not a key and a value; with --skip-header, a header can name the columns \

@@ -368,7 +368,7 @@ fn grant(
     let now = basis(ring);
     if !wanted.basis.is_empty() && wanted.basis != now {
         return Err(format!(
-            "plan {} no longer holds; nothing was changed; run `ringdove plan` again",
+            "plan {} no longer holds; nothing was changed; plan the change again",
             wanted.basis
         ));
     }

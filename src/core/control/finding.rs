@@ -208,7 +208,7 @@ impl Control {
             Err(NoLeader::Waiting) => Some(Problem::NoLeaderYet.of(Subject::Node)),
             Err(NoLeader::NoQuorum) if !replaced.is_empty() => {
                 let left = members.filter(|member| !replaced.contains(&member.number));
-                let left = left.map(|member| member.name.clone()).collect();
+                let left = left.map(|member| called(diagnosis.ring, member.number)).collect();
                 let gone = diagnosis.names(replaced);
                 let problem = Problem::QuorumReplaced { gone, left };
                 Some(problem.of(Subject::Members(replaced.to_vec())))

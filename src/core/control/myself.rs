@@ -6,11 +6,13 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use super::advice::called;
 use super::event::Now;
 use super::proposal::seeds_hash;
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
 use crate::ring::Ring;
+use crate::shell;
 use crate::wire::PROTOCOL_MAX;
 use crate::wire::datagram::{Card, Hello, MAX_SEEDS_SHOWN, Past, Stage};
 use crate::wire::gossip::Protocols;
@@ -58,9 +60,11 @@ impl Myself {
         let (name, zone) = (&member.name, &member.zone);
         let stands = if zone.is_empty() { "no zone".to_owned() } else { format!("zone {zone}") };
         (!given.is_empty() && given != zone).then(|| {
+            let separator = if given.starts_with('-') { "-- " } else { "" };
+            let arguments = format!("{separator}{} {}", called(ring, member.number), shell::quote(given));
             format!(
                 "started with zone {given}, but the ring has {name} in {stands}, and that counts: `ringdove apply zone \
-                 {name} {given}` changes it"
+                 {arguments}` changes it"
             )
         })
     }

@@ -64,7 +64,7 @@ const REASONS: [(&[&str], &str); 10] = [
     ),
     (
         &[CLEARS],
-        "other programs may share this cluster; delete keys by their prefix, with `ringdove delete --prefix`",
+        "other programs may share this cluster; delete keys by their prefix, with `ringdove delete --prefix PREFIX`",
     ),
     (&[SERVER], "nodes are managed with the `ringdove` command; see `ringdove --help`"),
 ];

@@ -124,7 +124,7 @@ impl Failure {
     /// The next step: the remedy in the message, or else that of all failures of the kind.
     pub fn next(&self) -> &str {
         if self.is_forbidden() {
-            return "use a token that allows this: `ringdove token new` makes one";
+            return "use a token that allows this: `ringdove token new --help` shows how to make one";
         }
         if self.lacks_key_memory() {
             return "delete keys, raise `key-memory` in the configuration of the node, or add a node";
@@ -175,6 +175,6 @@ mod tests {
         assert_eq!(parts("it is odd; nothing was done"), said("it is odd", general));
         assert_eq!(parts("it is odd"), said("it is odd", general));
         let forbidden = Failure::forbidden("this needs the role write");
-        assert!(forbidden.next().contains("`ringdove token new`"));
+        assert!(forbidden.next().contains("`ringdove token new "));
     }
 }

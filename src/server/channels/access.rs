@@ -168,10 +168,10 @@ fn change(change: &Proposed) -> String {
 pub(crate) const AUDIT: &str = "ringdove::audit";
 
 /// The answer to a caller without TLS where a secret is in force.
-pub(in crate::server) const NEEDS_TLS: &str = "this node has a secret, so nothing was read; connect by TLS, with a token from `ringdove token new`";
+pub(in crate::server) const NEEDS_TLS: &str = "this node has a secret, so nothing was read; connect by TLS, with a token from `ringdove token new --role write`";
 /// Told to a caller that shows no token where one is needed.
 pub(in crate::server) const NO_TOKEN: &str =
-    "this node needs a token; nothing was done; `ringdove token new` makes one";
+    "this node needs a token; nothing was done; `ringdove token new --role write` makes one";
 
 fn bucket_of(key: &[u8]) -> Option<&str> {
     let (&len, rest) = key.split_first()?;

@@ -88,8 +88,22 @@ fn a_batch_in_another_encoding_is_read_or_refused_by_its_cause() {
     let text = "\u{feff}{\"op\":\"put\",\"key\":\"k\",\"value\":\"v\"}\r\n\r\n";
     assert_eq!(batch(text.as_bytes())["outcome"], "ok");
     let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for (body, cause) in [(&wide[..], "UTF-16"), (b"\x1f\x8b\x08\n\n\x03", "gzip")] {
+    assert_eq!(batch(&wide)["outcome"], "ok");
+    let refused = [
+        (&b"\x1f\x8b\x08\n\n\x03"[..], "gzip"),
+        (b"\x28\xb5\x2f\xfd\x04", "zstd"),
+        (b"{\"op\":\"get\",\"key\":\"Jos\xe9\"}", "Latin-1"),
+    ];
+    for (body, cause) in refused {
         let error = batch(body);
         assert!(error["error"]["message"].as_str().unwrap().contains(cause), "{error}");
     }
+    let returns =
+        b"{\"op\":\"put\",\"key\":\"m\",\"value\":\"mac\"}\r{\"op\":\"get\",\"key\":\"m\"}\r";
+    let answer =
+        http.ask("POST /v1/kv/b", &[("content-type", "application/x-ndjson")], returns).text();
+    assert!(
+        answer.lines().nth(1).is_some_and(|line| line.contains(r#""value":"mac""#)),
+        "{answer}"
+    );
 }

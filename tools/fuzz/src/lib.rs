@@ -13,6 +13,7 @@ mod memory;
 mod redis;
 mod seeds;
 mod segments;
+mod text;
 mod tokens;
 
 use std::fs;
@@ -31,7 +32,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
     Target { name: "control-state", check: control::check_state, seeds: seeds::control_states },
@@ -41,6 +42,7 @@ pub const TARGETS: [Target; 10] = [
     Target { name: "http", check: http::check, seeds: seeds::http },
     Target { name: "tokens", check: tokens::check, seeds: seeds::tokens },
     Target { name: "credentials", check: credentials::check, seeds: credentials::seeds },
+    Target { name: "text", check: text::check, seeds: text::seeds },
     Target { name: "segments", check: segments::check, seeds: seeds::segments },
 ];
 

@@ -84,7 +84,7 @@ impl Diagnosis<'_> {
     /// A member that may have forgotten votes, one of `all` that may.
     pub fn votes_lost(&self, number: MemberNumber, all: &[MemberNumber]) -> Found {
         let rest = self.ring.members.iter().filter(|member| !all.contains(&member.number));
-        let rest = Vec::from_iter(rest.map(|member| member.name.clone()));
+        let rest = Vec::from_iter(rest.map(|member| advice::called(self.ring, member.number)));
         let enough = quorum(self.ring, |id| {
             self.ring.member_by_id(id).is_some_and(|member| !all.contains(&member.number))
         });

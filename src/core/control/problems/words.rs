@@ -372,7 +372,7 @@ impl Problem {
 }
 
 /// What to do about two rings that cannot both be right.
-const WRONG_SIDE: &str = "Compare `ringdove ring` on both. Stop the wrong side, keep its data, and run `ringdove force-epoch` on the other.";
+const WRONG_SIDE: &str = "Compare `ringdove ring` on both. Stop the wrong side, keep its data, and use `force-epoch` on the other.";
 
 /// How a cluster of one joins another cluster and keeps its data.
 const JOIN: &str = "To join: stop this node, move its data directory away, start it again, then `ringdove import OLD-DIRECTORY`.";

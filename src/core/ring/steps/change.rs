@@ -195,7 +195,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         }
         RingChange::Weight(number, 0) => refused(
             format!("member {number} would have a weight of 0"),
-            "give it at least 1, or remove it: `ringdove apply leave`",
+            "give it at least 1, or remove it: `ringdove apply leave NODE`",
         ),
         RingChange::Weight(number, weight) => {
             member(next, *number)?.weight = *weight;

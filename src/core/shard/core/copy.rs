@@ -91,7 +91,7 @@ impl<D: Disk> Core<D> {
         let after = entry.values().len();
         if is_worth_a_warning(self.config.siblings_warn, before, after) {
             log::warn!(
-                "key {key} has {after} conflicting values, and at most {} are allowed; `ringdove siblings show` \
+                "key {key} has {after} conflicting values, and at most {} are allowed; `ringdove siblings show KEY` \
                  lists them",
                 self.config.siblings_max
             );

@@ -20,9 +20,9 @@ use hyper::http::request::Parts;
 
 use super::ask::{Asker, Deadline};
 use super::body::{Content, Upload, counted};
-use crate::http::content::{check_trailers, utf8_start};
+use crate::http::content::check_trailers;
 use crate::http::headers::check_type;
-use crate::http::lines::{self, Asked, Shared};
+use crate::http::lines::{self, Asked, BatchText, Shared};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
@@ -65,7 +65,7 @@ pub(super) async fn answer(
         shared,
         ttl,
         body: body.stream(),
-        is_first_line: true,
+        text: BatchText::default(),
         unread: BytesMut::new(),
         searched: 0,
         next: None,
@@ -97,7 +97,7 @@ struct Batch {
     ttl: BatchTtl,
     /// `None` once all is read.
     body: Option<Incoming>,
-    is_first_line: bool,
+    text: BatchText,
     /// Bytes that were read and are in no request yet; the first `searched` of them have no end of a line.
     unread: BytesMut,
     searched: usize,
@@ -172,8 +172,7 @@ impl Batch {
             Came::Body(Some(Ok(frame))) => self.take(frame),
             Came::Body(None) => {
                 self.body = None;
-                // The last line may have no end.
-                self.unread.extend_from_slice(b"\n");
+                self.append(&[], true);
             }
             Came::Body(Some(Err(error))) => {
                 let message = format!("the batch ends here, because its body broke off: {error}");
@@ -221,18 +220,13 @@ impl Batch {
         }
         while self.may_start() {
             let Some(line) = self.next_line() else { return };
-            let is_first = std::mem::take(&mut self.is_first_line);
-            let line = match if is_first { utf8_start(&line) } else { Ok(&line[..]) } {
-                Ok(line) => line,
-                Err(problem) => return self.stop(problem),
-            };
             if line.trim_ascii().is_empty() {
                 continue;
             }
             if !self.context.is_open() {
                 return self.stop(Problem::stopping());
             }
-            let request = lines::request(line, &self.shared);
+            let request = lines::request(&line, &self.shared);
             match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
                 Err(problem) => self.under_way.push_back(Turn::Wrong(problem)),
@@ -285,6 +279,15 @@ impl Batch {
             return self.stop(problem);
         }
         let Ok(data) = frame.into_data() else { return };
+        self.append(&data, false);
+    }
+
+    /// Adds a piece of the body to the unread bytes.
+    fn append(&mut self, piece: &[u8], last: bool) {
+        let data = match self.text.decode(piece, last) {
+            Ok(data) => data,
+            Err(problem) => return self.stop(problem),
+        };
         match self.context.http.room.take(self.unread.len() + data.len()) {
             Ok(held) => {
                 self.held = held;

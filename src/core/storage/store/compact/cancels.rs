@@ -87,7 +87,7 @@ impl Examine for Search {
                 found.cancels.extend(cancels.into_iter().map(|cancel| (cancel, segment)));
             }
             Err(why) => log::warn!(
-                "{name} is damaged: {why}; it stays until all older segments are gone; `ringdove verify` names its keys"
+                "{name} is damaged: {why}; it stays until all older segments are gone; `ringdove verify DATA-DIRECTORY` names its keys"
             ),
         }
     }
