@@ -1,12 +1,16 @@
 //! The files in `tools/monitoring`, held against the metrics of a real node.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::Cluster;
 use super::http::Http;
 use super::tools::{installed, output_of};
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/monitoring")
+}
 
 /// The metrics that a text names, without the suffixes of a histogram's parts.
 fn named(text: &str) -> BTreeSet<String> {
@@ -21,9 +25,8 @@ fn monitoring_uses_metrics_that_exist() {
     let page = Http::to(cluster.addrs[0]).ask("GET /metrics", &[], b"").text();
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let exported: BTreeSet<&str> = types.collect();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/monitoring");
-    for file in ["alerts.yml", "dashboard.json"] {
-        let text = std::fs::read_to_string(folder.join(file)).unwrap();
+    for file in ["alerts.yml", "alerts.test.yml", "dashboard.json"] {
+        let text = std::fs::read_to_string(folder().join(file)).unwrap();
         let named = named(&text);
         assert!(!named.is_empty(), "{file} names metrics");
         for name in named {
@@ -34,9 +37,39 @@ fn monitoring_uses_metrics_that_exist() {
 
 #[test]
 #[ignore = "needs promtool"]
-fn monitoring_has_alert_rules_that_prometheus_accepts() {
-    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/monitoring/alerts.yml");
-    output_of(Command::new(installed("promtool")).args(["check", "rules"]).arg(rules));
+fn monitoring_has_alert_rules_that_judge_each_cluster_by_itself() {
+    let mut promtool = Command::new(installed("promtool"));
+    output_of(promtool.args(["test", "rules", "alerts.test.yml"]).current_dir(folder()));
+}
+
+#[test]
+#[ignore = "needs promtool and curl"]
+fn monitoring_scrapes_a_cluster_with_a_secret_as_its_readme_says() {
+    let (directory, work) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shell = |script: &str| {
+        let script = format!("umask 077; ringdove() {{ \"$RINGDOVE\" \"$@\"; }}; {script}");
+        let mut shell = Command::new("sh");
+        shell.env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove")).current_dir(&work);
+        output_of(shell.args(["-ec", &script]))
+    };
+    let readme = std::fs::read_to_string(folder().join("README.md")).unwrap();
+    let block = |language: &str| {
+        let (_, rest) = readme.split_once(&format!("```{language}\n")).unwrap();
+        rest.split_once("```").unwrap().0
+    };
+    shell("ringdove secret new > cluster.secret");
+    shell(block("sh"));
+    std::fs::copy(folder().join("alerts.yml"), work.path().join("alerts.yml")).unwrap();
+    std::fs::write(work.path().join("prometheus.yml"), block("yaml")).unwrap();
+    // This also checks that the settings name the files that the commands have made.
+    let mut promtool = Command::new(installed("promtool"));
+    output_of(promtool.args(["check", "config", "prometheus.yml"]).current_dir(&work));
+    let cluster = Cluster::start_in(&[1], directory, Some(work.path().join("cluster.secret")));
+    let page = shell(&format!(
+        "curl -fsS --noproxy '*' --cacert ringdove.pem -H \"authorization: Bearer $(cat ringdove.token)\" https://{}/metrics",
+        cluster.addrs[0]
+    ));
+    assert!(page.contains("ringdove_cluster_info{cluster_id=\""), "{page}");
 }
 
 #[test]

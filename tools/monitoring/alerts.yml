@@ -1,25 +1,44 @@
-# Alert rules for Prometheus. Scrape /metrics of every node, with the job name `ringdove`.
+# Alert rules for Prometheus. Scrape /metrics of every node, in jobs whose names contain `ringdove`: see README.md.
 groups:
   - name: ringdove
     rules:
+      # Figures of a whole cluster get its ID, so that the alerts never mix two clusters, even within one job. Nodes of
+      # earlier releases export no ID; for them the labels `job` and `cluster` must do.
+      - record: instance:ringdove_partitions:unavailable
+        expr: |
+          max without (replicas) (ringdove_partitions{replicas="too_few"}) * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) max without (replicas) (ringdove_partitions{replicas="too_few"})
+      - record: instance:ringdove_failures_tolerated:with_cluster_id
+        expr: |
+          ringdove_failures_tolerated * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) ringdove_failures_tolerated
+      - record: instance:ringdove_ring_epoch:with_cluster_id
+        expr: |
+          ringdove_ring_epoch * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) ringdove_ring_epoch
+
       - alert: RingdoveNodeDown
-        expr: up{job="ringdove"} == 0
+        expr: up{job=~".*ringdove.*"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer. `ringdove doctor` on another node says what that means."
+          summary: "{{ $labels.instance }} cannot be scraped. `ringdove doctor` on another node says whether it is down; if not, check the token and certificate of the scrape."
       - alert: RingdoveUnavailable
-        expr: max(ringdove_partitions{replicas="too_few"}) > 0
+        expr: max by (job, cluster, cluster_id) (instance:ringdove_partitions:unavailable) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no quorum. Start the members that are down: `ringdove status`."
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no quorum. Start the members that are down: `ringdove status`."
       - alert: RingdoveNoFailureTolerated
-        expr: min(ringdove_failures_tolerated) == 0 and max(sum by (instance) (ringdove_members)) >= 3
+        expr: |
+          min by (job, cluster, cluster_id) (
+            instance:ringdove_failures_tolerated:with_cluster_id
+            and ignoring (cluster_id) sum without (reachable, state) (ringdove_members) >= 3
+          ) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "One more failure makes keys unavailable at quorum. `ringdove doctor` says why."
+          summary: "One more failure makes keys of {{ $labels.job }} unavailable at quorum. `ringdove doctor` says why."
       - alert: RingdoveDiskFullSoon
         expr: ringdove_disk_full_seconds < 2 * 24 * 3600
         for: 30m
@@ -32,6 +51,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes, because its disk is full or failed: `ringdove doctor`."
+      # The sums over shards are absent during a stall, so the rules that use them are silent.
+      - alert: RingdoveShardStalled
+        expr: ringdove_shards_stalled > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.instance }} do not answer. Check its disk with `dmesg` and `iostat`."
+      - alert: RingdoveControlStalled
+        expr: ringdove_shards unless ignoring (state) ringdove_cluster_health
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The control thread of {{ $labels.instance }} does not answer. Check its disk with `dmesg` and `iostat`."
       - alert: RingdoveKeyMemory
         expr: ringdove_key_memory_bytes / ringdove_key_memory_max_bytes > 0.9
         for: 15m
@@ -43,9 +75,9 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} more keys conflict than an hour ago. Writers must send the context of their last read."
+          summary: "{{ $value }} more keys conflict on {{ $labels.instance }} than an hour ago. Writers must send the context of their last read."
       - alert: RingdoveHintsWait
-        expr: ringdove_hints_pending > 0 and on () max(ringdove_members{reachable="down", state="normal"}) == 0
+        expr: ringdove_hints_pending > 0 and sum without (reachable, state) (ringdove_members{reachable="down"}) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -57,14 +89,44 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not caught up for half an hour: `ringdove doctor`."
       - alert: RingdoveRingsDiffer
-        expr: max(ringdove_ring_epoch) - min(ringdove_ring_epoch) > 0
+        expr: |
+          max by (job, cluster, cluster_id) (instance:ringdove_ring_epoch:with_cluster_id)
+          - min by (job, cluster, cluster_id) (instance:ringdove_ring_epoch:with_cluster_id) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Some nodes have an older ring than others. `ringdove members` shows which are unreachable."
+          summary: "Some nodes of {{ $labels.job }} have an older ring than others. `ringdove members` shows which are unreachable."
       - alert: RingdoveUnknownOutcomes
-        expr: sum by (instance) (rate(ringdove_requests_total{outcome="unknown"}[5m])) > 0.1
+        expr: sum without (front, kind, outcome) (rate(ringdove_requests_total{outcome="unknown"}[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Writes at {{ $labels.instance }} end without a known outcome. Check its disk and network."
+      - alert: RingdoveNeedsOperator
+        expr: ringdove_notices{grade="bad", code!~"certificate-expired|(secret|certificate)-unreadable"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. `ringdove doctor` on that node names the remedy."
+      - alert: RingdoveLogSalvaged
+        expr: ringdove_notices{code="log-salvaged"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has salvaged a corrupt log. Check its disk; `ringdove doctor` on that node names the damaged files."
+      - alert: RingdoveCredentialFileUnusable
+        expr: ringdove_credential_file_ok == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its {{ $labels.file }} file, and goes on with the old content. `ringdove doctor` on that node says why."
+      - alert: RingdoveCertificateExpiresSoon
+        expr: ringdove_certificate_expiry_timestamp_seconds - time() < 21 * 24 * 3600 > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew the file of `--tls-cert`."
+      - alert: RingdoveCertificateExpired
+        expr: ringdove_certificate_expiry_timestamp_seconds <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired, so clients that check it cannot connect. Renew the file of `--tls-cert`."

@@ -1,0 +1,85 @@
+# Tests of alerts.yml, for `promtool test rules`. Each compares all alerts that fire.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: two healthy clusters in one job raise no alert, although their epochs and sizes differ
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a1", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="b1", cluster_id="b"}', values: 1x30}
+      - {series: 'ringdove_ring_epoch{job="ringdove", instance="a1"}', values: 7x30}
+      - {series: 'ringdove_ring_epoch{job="ringdove", instance="b1"}', values: 1x30}
+      - {series: 'ringdove_failures_tolerated{job="ringdove", instance="a1"}', values: 1x30}
+      - {series: 'ringdove_failures_tolerated{job="ringdove", instance="b1"}', values: 0x30}
+      - {series: 'ringdove_members{job="ringdove", instance="a1", reachable="up", state="normal"}', values: 3x30}
+      - {series: 'ringdove_members{job="ringdove", instance="b1", reachable="up", state="normal"}', values: 1x30}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+
+  - name: a cluster's problems are reported under its own labels, and hide none of another cluster
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_cluster_info{job="ringdove-a", instance="a1", zone="x", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_cluster_info{job="ringdove-a", instance="a2", zone="y", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_ring_epoch{job="ringdove-a", instance="a1", zone="x"}', values: 7x30}
+      - {series: 'ringdove_ring_epoch{job="ringdove-a", instance="a2", zone="y"}', values: 6x30}
+      - {series: 'ringdove_partitions{job="ringdove-a", instance="a1", zone="x", replicas="too_few"}', values: 4x30}
+      - {series: 'ringdove_failures_tolerated{job="ringdove-a", instance="a1", zone="x"}', values: 0x30}
+      - {series: 'ringdove_members{job="ringdove-a", instance="a1", zone="x", reachable="up", state="normal"}', values: 2x30}
+      - {series: 'ringdove_members{job="ringdove-a", instance="a1", zone="x", reachable="down", state="normal"}', values: 1x30}
+      - {series: 'ringdove_hints_pending{job="ringdove-a", instance="a1", zone="x"}', values: 9x30}
+      - {series: 'up{job="ringdove-a", instance="a3"}', values: 0x30}
+      - {series: 'up{job="node", instance="a3"}', values: 0x30}
+      - {series: 'ringdove_members{job="ringdove-b", instance="b1", reachable="down", state="normal"}', values: 0x30}
+      - {series: 'ringdove_hints_pending{job="ringdove-b", instance="b1"}', values: 9x30}
+    promql_expr_test:
+      - expr: count by (alertname, job, cluster_id) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveRingsDiffer", job="ringdove-a", cluster_id="a"}', value: 1}
+          - {labels: '{alertname="RingdoveUnavailable", job="ringdove-a", cluster_id="a"}', value: 1}
+          - {labels: '{alertname="RingdoveNoFailureTolerated", job="ringdove-a", cluster_id="a"}', value: 1}
+          - {labels: '{alertname="RingdoveNodeDown", job="ringdove-a"}', value: 1}
+          - {labels: '{alertname="RingdoveHintsWait", job="ringdove-b"}', value: 1}
+
+  - name: nodes that export no cluster ID are told apart by the label cluster
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_ring_epoch{job="ringdove", cluster="a", instance="n1"}', values: 7x30}
+      - {series: 'ringdove_ring_epoch{job="ringdove", cluster="b", instance="n1"}', values: 2x30}
+      - {series: 'ringdove_ring_epoch{job="ringdove", cluster="b", instance="n2"}', values: 3x30}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveRingsDiffer", cluster="b"}', value: 1}
+
+  - name: each problem of a node raises one alert
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_shards{instance="fine"}', values: 2x30}
+      - {series: 'ringdove_shards_stalled{instance="fine"}', values: 0x30}
+      - {series: 'ringdove_cluster_health{instance="fine", state="healthy"}', values: 1x30}
+      - {series: 'ringdove_credential_file_ok{instance="fine", file="secret"}', values: 1x30}
+      - {series: 'ringdove_certificate_expiry_timestamp_seconds{instance="fine"}', values: 9000000x30}
+      - {series: 'ringdove_notices{instance="fine", code="secret-world-readable", grade="fine"}', values: 1x30}
+      - {series: 'ringdove_shards_stalled{instance="shard"}', values: 1x30}
+      - {series: 'ringdove_shards{instance="control"}', values: 2x30}
+      - {series: 'ringdove_notices{instance="value", code="unreadable-value", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_notices{instance="log", code="log-salvaged", grade="fine"}', values: 1x30}
+      - {series: 'ringdove_credential_file_ok{instance="file", file="secret"}', values: 0x30}
+      - {series: 'ringdove_notices{instance="file", code="secret-unreadable", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_certificate_expiry_timestamp_seconds{instance="soon"}', values: 90000x30}
+      - {series: 'ringdove_certificate_expiry_timestamp_seconds{instance="expired"}', values: 60x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveShardStalled", instance="shard"}', value: 1}
+          - {labels: '{alertname="RingdoveControlStalled", instance="control"}', value: 1}
+          - {labels: '{alertname="RingdoveNeedsOperator", instance="value"}', value: 1}
+          - {labels: '{alertname="RingdoveLogSalvaged", instance="log"}', value: 1}
+          - {labels: '{alertname="RingdoveCredentialFileUnusable", instance="file"}', value: 1}
+          - {labels: '{alertname="RingdoveCertificateExpiresSoon", instance="soon"}', value: 1}
+          - {labels: '{alertname="RingdoveCertificateExpired", instance="expired"}', value: 1}
