@@ -8,7 +8,6 @@
 //!
 //! Invariant: the backup is checked before anything is sent, and is not changed.
 
-use std::collections::BTreeSet;
 use std::io::{BufWriter, PipeWriter, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -20,7 +19,7 @@ use super::lines::{self, LineSource};
 use super::screen::Screen;
 use super::show;
 use super::trouble::Trouble;
-use crate::causality::{Dot, Entry, Value};
+use crate::causality::as_shown;
 use crate::client::Got;
 use crate::rt;
 use crate::server::verify_backup;
@@ -61,7 +60,8 @@ pub(super) async fn import_backup(
 fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), BackupError> {
     let mut pipe = BufWriter::new(pipe);
     read_entries(backup, shards, |key, entry| {
-        let values = values_to_import(&entry);
+        // Expired values are among them, so that the import counts them.
+        let values = as_shown(entry.values().to_vec(), entry.renewals());
         if values.is_empty() {
             return ControlFlow::Continue(());
         }
@@ -74,14 +74,4 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
             Err(_) => ControlFlow::Break(()),
         }
     })
-}
-
-/// The values of a stored entry as a read would show them, and also the expired ones, which the import counts.
-fn values_to_import(entry: &Entry<Value>) -> Vec<(Dot, Value)> {
-    // A write that was retried may be stored under two dots, and is still one value.
-    let mut operations = BTreeSet::new();
-    let mut values = entry.values().to_vec();
-    values
-        .retain(|(_, value)| value.meta.operation == 0 || operations.insert(value.meta.operation));
-    values
 }

@@ -156,6 +156,36 @@ pub enum Rule {
     HiddenIsGone,
     /// The delete of an expired value covers no other live value.
     OthersStay,
+    /// An expired value is deleted only by a node that has asked a majority for its renewals.
+    QuorumLook,
+    /// It is judged by the time before they were asked.
+    TimeFirst,
+    /// A read at quorum that hides a value is answered only when a majority has its delete.
+    DeleteFirst,
+    /// Of a value's renewals, the one with the latest deadline counts.
+    LongestRenewal,
+    /// A renewal replaces those of the same value that it has seen.
+    ReplaceRenewals,
+    /// A renewal is dropped when its value is gone.
+    RenewalFollows,
+    /// It is kept while its value has not arrived yet.
+    RenewalWaits,
+    /// The context of a put or delete removes no renewal.
+    ContextsApart,
+    /// Nor does it supersede the hint of one.
+    RenewalHintStays,
+    /// A renewal's context includes those of the renewals that it has seen.
+    RenewalClosed,
+    /// It includes the bases of the clocks, but no residual context.
+    RenewalBases,
+    /// The coordinator joins its own copy again in the step in which it mints a renewal.
+    OwnCopyAgain,
+    /// Anti-entropy sends an entry for the dot of a renewal as for that of a value.
+    SyncRenewals,
+    /// A list does not take a value for deleted that a replica merely hides.
+    ListHidden,
+    /// Nor does the context of a read cover such a value.
+    HiddenIsUnseen,
     /// Where fingerprints are equal nothing more is said.
     EqualIsQuiet,
     /// A residual context goes once the clock has come to cover it.
@@ -202,7 +232,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of the list above.
-    pub const ALL: [Rule; 94] = [
+    pub const ALL: [Rule; 109] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -276,6 +306,21 @@ impl Rule {
         Rule::Floor,
         Rule::HiddenIsGone,
         Rule::OthersStay,
+        Rule::QuorumLook,
+        Rule::TimeFirst,
+        Rule::DeleteFirst,
+        Rule::LongestRenewal,
+        Rule::ReplaceRenewals,
+        Rule::RenewalFollows,
+        Rule::RenewalWaits,
+        Rule::ContextsApart,
+        Rule::RenewalHintStays,
+        Rule::RenewalClosed,
+        Rule::RenewalBases,
+        Rule::OwnCopyAgain,
+        Rule::SyncRenewals,
+        Rule::ListHidden,
+        Rule::HiddenIsUnseen,
         Rule::EqualIsQuiet,
         Rule::StripResidual,
         Rule::TrimDeletes,

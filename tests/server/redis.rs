@@ -1,6 +1,7 @@
 //! The Redis front of real nodes, as programs for Redis meet it.
 
 mod pipelines;
+mod renewals;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

@@ -217,6 +217,23 @@ pub fn is_live(bytes: &[u8], now_ms: u64) -> bool {
     expiry(&mut Reader::new(bytes)).is_ok_and(|at| at.is_none_or(|at| at > now_ms))
 }
 
+/// Makes the encoded value that begins at `start` tell the deadline of its renewals, as [`as_shown`](super::as_shown) does.
+pub fn show_deadline(
+    out: &mut Vec<u8>,
+    start: usize,
+    deadline: Option<u64>,
+) -> Result<(), Malformed> {
+    let mut reader = Reader::new(&out[start..]);
+    let (_format, _operation, stamp) = (reader.byte()?, reader.u128_le()?, reader.u64_le()?);
+    let from = out.len() - reader.rest().len();
+    let (name, _) = lifetime::split(reader.text()?);
+    let to = out.len() - reader.rest().len();
+    let mut writer = Vec::new();
+    writer.put_run(lifetime::join(name, deadline.map(|at| at.saturating_sub(stamp))).as_bytes());
+    out.splice(from..to, writer);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

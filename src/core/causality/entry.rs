@@ -2,20 +2,21 @@
 //!
 //! Invariant: once applied, every value's dot is in the clock beside it. A value is dropped only when a context covers
 //! its dot, and never comes back, because the clock or the residual context covers every dot that is not live. An entry
-//! without values and residual is empty and need not exist: the clock is its tombstone.
+//! without values, renewals and residual is empty and need not exist: the clock is its tombstone.
 //! Not here: storing entries and clocks (`storage`), minting dots (`shard`).
 
-use super::{Dead, Dot, DotSet, Resolve, Unresolved};
+use super::{Dead, Dot, DotSet, Renewals, Resolve, Unresolved};
 use crate::rules::{Rule, holds};
 
-/// A key's live values by dot, and the context its slot's clock does not cover yet.
+/// A key's live values by dot, their renewals, and the context its slot's clock does not cover yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<V> {
     values: Vec<(Dot, V)>,
+    renewals: Renewals,
     residual: DotSet,
 }
 
-/// A change as it is sent: a put, a delete, or a whole joined entry. Applying it twice, late or out of order gives the
+/// A change as it is sent: a put, a delete, renewals, or a whole joined entry. Applying it twice, late or out of order gives the
 /// same result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delta<V> {
@@ -25,6 +26,8 @@ pub struct Delta<V> {
     pub deleted: Option<Dot>,
     /// Dots of older writes of the key that it replaced before its receiver had them: no other delta brings them.
     pub replaced: Vec<Dot>,
+    /// The renewals it brings. Each has a context of its own.
+    pub renewals: Renewals,
     /// The dots the writer had seen, or for a joined entry, all its sender covers.
     pub context: DotSet,
 }
@@ -32,17 +35,23 @@ pub struct Delta<V> {
 impl<V> Delta<V> {
     /// A put of one value by a writer that saw `context`.
     pub fn put(dot: Dot, value: V, context: DotSet) -> Self {
-        Delta { values: vec![(dot, value)], deleted: None, replaced: Vec::new(), context }
+        Delta { values: vec![(dot, value)], context, ..Delta::renew(Renewals::NONE) }
     }
 
     /// A delete by a writer that saw `context`.
     pub fn delete(dot: Dot, context: DotSet) -> Self {
-        Delta { values: Vec::new(), deleted: Some(dot), replaced: Vec::new(), context }
+        Delta { deleted: Some(dot), context, ..Delta::renew(Renewals::NONE) }
     }
 
-    /// The delta's own dots: its values' and its delete's.
+    /// Renewals of values. The delta's own context is empty, because it replaces no value.
+    pub fn renew(renewals: Renewals) -> Self {
+        let (values, replaced) = (Vec::new(), Vec::new());
+        Delta { values, deleted: None, replaced, renewals, context: DotSet::EMPTY }
+    }
+
+    /// The delta's own dots: those of its values, its delete and its renewals.
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.values.iter().map(|(dot, _)| *dot).chain(self.deleted)
+        self.values.iter().map(|(dot, _)| *dot).chain(self.deleted).chain(self.renewals.dots())
     }
 
     /// The dots that applying it adds to the clock without a value.
@@ -52,9 +61,9 @@ impl<V> Delta<V> {
 
     /// The same delta with every value converted by `turn`.
     pub fn map<W>(self, mut turn: impl FnMut(Dot, V) -> W) -> Delta<W> {
-        let Delta { values, deleted, replaced, context } = self;
+        let Delta { values, deleted, replaced, renewals, context } = self;
         let values = values.into_iter().map(|(dot, value)| (dot, turn(dot, value))).collect();
-        Delta { values, deleted, replaced, context }
+        Delta { values, deleted, replaced, renewals, context }
     }
 }
 
@@ -69,6 +78,8 @@ pub struct Applied {
     pub dropped: Vec<Dot>,
     /// Whether the residual context has changed.
     pub residual_changed: bool,
+    /// Whether a renewal was added or dropped.
+    pub renewals_changed: bool,
 }
 
 impl Applied {
@@ -78,18 +89,20 @@ impl Applied {
             || !self.added.is_empty()
             || !self.dropped.is_empty()
             || self.residual_changed
+            || self.renewals_changed
     }
 }
 
 impl<V> Default for Entry<V> {
     fn default() -> Self {
-        Entry { values: Vec::new(), residual: DotSet::EMPTY }
+        Entry { values: Vec::new(), renewals: Renewals::NONE, residual: DotSet::EMPTY }
     }
 }
 
 impl<V: Resolve> Resolve for Entry<V> {
     fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
         self.residual.resolve(dead)?;
+        self.renewals.resolve(dead)?;
         self.values.iter_mut().try_for_each(|(_, value)| value.resolve(dead))
     }
 }
@@ -97,6 +110,7 @@ impl<V: Resolve> Resolve for Entry<V> {
 impl<V: Resolve> Resolve for Delta<V> {
     fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
         self.context.resolve(dead)?;
+        self.renewals.resolve(dead)?;
         self.values.iter_mut().try_for_each(|(_, value)| value.resolve(dead))
     }
 }
@@ -105,7 +119,29 @@ impl<V> Entry<V> {
     /// An entry as it was stored: values by ascending dot, and its residual context.
     pub fn from_parts(mut values: Vec<(Dot, V)>, residual: DotSet) -> Self {
         values.sort_by_key(|(dot, _)| *dot);
-        Entry { values, residual }
+        Entry { values, renewals: Renewals::NONE, residual }
+    }
+
+    /// The same entry with these renewals, as they were stored with it.
+    #[must_use]
+    pub fn with_renewals(self, renewals: Renewals) -> Self {
+        Entry { renewals, ..self }
+    }
+
+    /// The renewals of its values, and of values that have not arrived yet.
+    pub fn renewals(&self) -> &Renewals {
+        &self.renewals
+    }
+
+    /// Whether it has a renewal whose value has not arrived yet.
+    pub fn awaits_value(&self) -> bool {
+        self.awaited().next().is_some()
+    }
+
+    /// The dots of the values that renewals wait for.
+    pub fn awaited(&self) -> impl Iterator<Item = Dot> + '_ {
+        let renewed = self.renewals.all().iter().map(|(_, renewal)| renewal.value);
+        renewed.filter(|dot| self.value(*dot).is_none())
     }
 
     /// The live values, by ascending dot.
@@ -130,13 +166,13 @@ impl<V> Entry<V> {
 
     /// Whether there is nothing left to keep.
     pub fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.residual.is_empty()
+        self.values.is_empty() && self.residual.is_empty() && self.renewals.is_empty()
     }
 
     /// The same entry with every value converted by `turn`.
     pub fn map<W>(self, mut turn: impl FnMut(Dot, V) -> W) -> Entry<W> {
         let values = self.values.into_iter().map(|(dot, value)| (dot, turn(dot, value)));
-        Entry { values: values.collect(), residual: self.residual }
+        Entry { values: values.collect(), renewals: self.renewals, residual: self.residual }
     }
 
     /// Joins a delta into this entry and its slot's clock.
@@ -154,8 +190,10 @@ impl<V> Entry<V> {
             !drop
         });
         let emptied: Vec<Dot> = delta.emptied().collect();
-        let brings = delta.values.iter().map(|(dot, _)| dot).chain(&emptied);
-        applied.dots.extend(brings.filter(|dot| !clock.contains(**dot)));
+        let brings = delta.values.iter().map(|(dot, _)| *dot).chain(emptied.iter().copied());
+        applied
+            .dots
+            .extend(brings.chain(delta.renewals.dots()).filter(|dot| !clock.contains(*dot)));
         for (dot, value) in delta.values {
             let covered = clock.contains(dot) || self.residual.contains(dot);
             if !covered || (!holds(Rule::CoveredStaysGone) && self.value(dot).is_none()) {
@@ -165,7 +203,7 @@ impl<V> Entry<V> {
             }
             clock.insert(dot);
         }
-        emptied.into_iter().for_each(|dot| clock.insert(dot));
+        emptied.into_iter().chain(delta.renewals.dots()).for_each(|dot| clock.insert(dot));
         let before = std::mem::take(&mut self.residual);
         let mut residual = before.clone();
         if holds(Rule::KeepResidual) {
@@ -173,18 +211,36 @@ impl<V> Entry<V> {
         }
         self.residual = residual.stripped_by(clock);
         applied.residual_changed = self.residual != before;
+        if !self.renewals.is_empty() || !delta.renewals.is_empty() {
+            let before: Vec<Dot> = self.renewals.dots().collect();
+            if !holds(Rule::ContextsApart) {
+                self.renewals = self.renewals.only(|dot| !delta.context.contains(dot));
+            }
+            self.renewals.join(&delta.renewals);
+            self.prune_renewals(clock);
+            applied.renewals_changed = !self.renewals.dots().eq(before);
+        }
         applied
     }
 
-    /// Drops what the clock now covers. Returns whether that changed anything.
+    /// Drops the renewals that have ended. Returns whether there were any.
+    fn prune_renewals(&mut self, clock: &DotSet) -> bool {
+        let Entry { values, renewals, residual } = self;
+        let is_live = |dot: Dot| values.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
+        renewals.prune(is_live, |dot| clock.contains(dot) || residual.contains(dot))
+    }
+
+    /// Drops what the clock now covers: a part of the residual context, and renewals that wait for a value which will
+    /// never come. Returns whether that changed anything.
     pub fn strip(&mut self, clock: &DotSet) -> bool {
+        let pruned = self.prune_renewals(clock);
         if self.residual.is_empty() {
-            return false;
+            return pruned;
         }
         let left = self.residual.stripped_by(clock);
         let changed = left != self.residual;
         self.residual = left;
-        changed
+        changed || pruned
     }
 
     /// The context for a client that is shown all this. It is causally closed: with each dot it covers all that lies

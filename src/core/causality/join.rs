@@ -3,7 +3,7 @@
 //! Invariant: a value survives unless another answer covers its dot without holding it. The joined
 //! context covers exactly what the answers' contexts do, so it is causally closed as they are.
 
-use super::{Delta, Dot, DotSet, Entry};
+use super::{Delta, Dot, DotSet, Entry, Renewals};
 use crate::rules::{Rule, holds};
 
 /// One replica's answer for one key, or several answers joined.
@@ -15,12 +15,22 @@ pub struct Seen<V> {
     pub covered: DotSet,
     /// The context for a client that is shown the values.
     pub context: DotSet,
+    /// The renewals that live.
+    pub renewals: Renewals,
+    /// The contiguous parts of the clocks. Unlike `context`, they cover no renewal that the replica never had.
+    pub bases: DotSet,
 }
 
 impl<V> Default for Seen<V> {
     /// The answer of an empty replica.
     fn default() -> Self {
-        Seen { values: Vec::new(), covered: DotSet::EMPTY, context: DotSet::EMPTY }
+        Seen {
+            values: Vec::new(),
+            covered: DotSet::EMPTY,
+            context: DotSet::EMPTY,
+            renewals: Renewals::NONE,
+            bases: DotSet::EMPTY,
+        }
     }
 }
 
@@ -31,6 +41,8 @@ impl<V: Clone> Seen<V> {
             values: entry.values().to_vec(),
             covered: entry.covered(clock),
             context: entry.context(clock),
+            renewals: entry.renewals().clone(),
+            bases: clock.bases(),
         }
     }
 
@@ -60,11 +72,16 @@ impl<V: Clone> Seen<V> {
         self.values = values;
         self.covered.union(&other.covered);
         self.context.union(&other.context);
+        self.bases.union(&other.bases);
+        self.renewals.join(&other.renewals);
+        let Seen { values, covered, renewals, .. } = self;
+        let is_live = |dot: Dot| values.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
+        renewals.prune(is_live, |dot| covered.contains(dot));
     }
 
     /// The delta that brings a replica up to this answer: all values, and all they replaced.
     pub fn into_delta(self) -> Delta<V> {
-        Delta { values: self.values, deleted: None, replaced: Vec::new(), context: self.covered }
+        Delta { values: self.values, context: self.covered, ..Delta::renew(self.renewals) }
     }
 }
 

@@ -30,6 +30,7 @@ mod dotset;
 mod entry;
 mod join;
 pub mod lifetime;
+mod renewal;
 mod runs;
 mod text;
 mod value;
@@ -37,12 +38,13 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use bases::{Bases, UsualValue, is_live};
+pub use bases::{Bases, UsualValue, is_live, show_deadline};
 pub use context::{ContextError, Secret, open_context, open_usual, put_token, seal_context};
 pub use dead::{Dead, ListedTwice, Resolve, Unresolved};
 pub use dot::{Actor, Dot};
 pub use dotset::DotSet;
 pub use entry::{Applied, Delta, Entry};
 pub use join::{Seen, join};
+pub use renewal::{Renewal, Renewals, later};
 pub use runs::Runs;
-pub use value::{Meta, Value};
+pub use value::{Meta, Value, as_shown};

@@ -11,9 +11,11 @@
 //!
 //! Invariant: nothing here takes part in causality; the dot beside the value does.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
-use super::{Dead, DotSet, Resolve, Unresolved, lifetime};
+use super::{Dead, Dot, DotSet, Renewals, Resolve, Unresolved, lifetime};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const FORMAT: u8 = 1;
@@ -85,6 +87,18 @@ impl Meta {
         let context = DotSet::decode(reader)?;
         Ok(Meta { operation, stamp, writer, ttl_ms, context })
     }
+}
+
+/// Values as a client is shown them: with the deadlines of their renewals, and one for each operation. Two dots of one
+/// operation are two attempts at one write.
+pub fn as_shown(mut values: Vec<(Dot, Value)>, renewals: &Renewals) -> Vec<(Dot, Value)> {
+    let mut shown = BTreeSet::new();
+    values.retain(|(_, value)| value.meta.operation == 0 || shown.insert(value.meta.operation));
+    for (dot, value) in values.iter_mut().filter(|(dot, _)| renewals.renews(*dot)) {
+        let deadline = renewals.deadline(*dot, None);
+        value.meta.ttl_ms = deadline.map(|at| at.saturating_sub(value.meta.stamp));
+    }
+    values
 }
 
 impl Resolve for Value {

@@ -1,17 +1,21 @@
 //! Commands about the time at which a value expires.
 //!
-//! `EXPIRE` and its relatives write the value again with another TTL, because a value never changes.
+//! `EXPIRE` and its relatives ask for a renewal, which names the values and does not write them. Until the ring is
+//! switched to renewals they write the values again instead, which can undo a concurrent `DEL` or `SET`.
+//!
 //! Not here: the syntax of times and conditions (`times`).
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Begun, Options, Settings, Step, get, newest, read, value, written};
-use super::times::{Conditions, Expiry, ExpiryOption, Unit, signed};
+use super::times::{Expiry, ExpiryOption, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
-use crate::wire::{Basis, GetReply, Message, Put, check_writer, with_ttl};
+use crate::wire::{Basis, Conditions, GetReply, Message, Put, Renew, check_writer, with_ttl};
 
 /// The write with its TTL. `old` describes the value before it. With a deadline in the past it deletes.
 pub fn with_expiry(
@@ -35,25 +39,12 @@ pub fn with_expiry(
     Ok(Message::Put(put))
 }
 
-/// The time until a key's value expires.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Left {
-    /// There is no value.
-    NoKey,
-    /// It does not expire.
-    Endless,
-    /// Milliseconds since 1970.
-    At(u64),
-}
-
-impl Left {
-    fn of(got: &GetReply) -> Result<Self, Reply> {
-        Ok(match newest(got)?.map(|(_, value)| value.meta.expires_at()) {
-            None => Left::NoKey,
-            Some(None) => Left::Endless,
-            Some(Some(at)) => Left::At(at),
-        })
-    }
+/// The metadata of the value that expires last. Its deadline is that of the key.
+pub fn last_to_expire(got: &GetReply) -> Result<Option<&Meta>, Reply> {
+    // This refuses an answer that leaves values out.
+    newest(got)?;
+    let metas = got.values.iter().map(|(_, value)| &value.meta);
+    Ok(metas.max_by_key(|meta| (meta.ttl_ms.is_none(), meta.expires_at())))
 }
 
 /// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
@@ -63,10 +54,11 @@ pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> Begun {
     Ok(Step::Ask(
         get,
         Box::new(move |answer, settings| {
-            Ok(Step::Done(Reply::Number(match Left::of(&read(answer)?)? {
-                Left::NoKey => -2,
-                Left::Endless => -1,
-                Left::At(at) => unit.report(at, settings.now_ms),
+            let deadline = last_to_expire(&read(answer)?)?.map(Meta::expires_at);
+            Ok(Step::Done(Reply::Number(match deadline {
+                None => -2,
+                Some(None) => -1,
+                Some(Some(at)) => unit.report(at, settings.now_ms),
             })))
         }),
     ))
@@ -76,29 +68,41 @@ pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> Begun {
 pub fn expire(settings: &mut Settings, arguments: &Arguments) -> Begun {
     let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
     let at = Unit::of_command(name).deadline(&arguments[2], name, settings.now_ms)?;
-    rewrite(settings, &arguments[1], move |old| conditions.hold(old, at).then_some(Expiry::At(at)))
+    change(settings, settings.key(&arguments[1])?, Expiry::At(at), conditions)
 }
 
 /// `PERSIST key`
 pub fn persist(settings: &mut Settings, arguments: &Arguments) -> Begun {
-    rewrite(settings, &arguments[1], |old| old.map(|_| Expiry::Never))
+    let conditions = Conditions { with_ttl: true, ..Conditions::default() };
+    change(settings, settings.key(&arguments[1])?, Expiry::Never, conditions)
 }
 
-/// Writes a key's value again with the expiry that `choose` returns for its old deadline.
-/// The reply is 1, or 0 if nothing changes.
-fn rewrite(
-    settings: &mut Settings,
-    name: &Bytes,
-    choose: impl FnOnce(Option<u64>) -> Option<Expiry> + Send + 'static,
-) -> Begun {
-    let (key, get) = (settings.key(name)?, settings.get(name)?);
+/// The deadline of a renewal. One that is past here is past for every node, whatever its clock says.
+fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
+    match expiry {
+        Expiry::At(_) if expiry.is_past(now_ms) => Some(0),
+        Expiry::At(at) => Some(at.unsigned_abs()),
+        Expiry::Never | Expiry::Kept => None,
+    }
+}
+
+/// Gives a key a new expiry if the conditions hold. The reply is 1, or 0 if nothing changes.
+fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditions) -> Begun {
+    let new = deadline(expiry, settings.now_ms);
+    if settings.has_renewals {
+        let renew = Renew { conditions, ..Renew::new(new, settings.read) };
+        let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
+        let reply = |answer| Ok(Reply::Number(written(answer)?.dot.is_some().into()));
+        return Ok(Step::Ask(put, Box::new(move |answer, _| reply(answer).map(Step::Done))));
+    }
     Ok(Step::Ask(
-        get,
+        settings.get(key.key())?,
         Box::new(move |answer, settings| {
             let got = read(answer)?;
-            let expiry = newest(&got)?.and_then(|(_, value)| choose(value.meta.expires_at()));
-            let Some(expiry) = expiry else { return Ok(Step::Done(Reply::Number(0))) };
-            again(settings, key, got, expiry, Reply::Number(1))
+            if !last_to_expire(&got)?.is_some_and(|old| conditions.hold(old.expires_at(), new)) {
+                return Ok(Step::Done(Reply::Number(0)));
+            }
+            rewrite(settings, key, got, expiry, Reply::Number(1))
         }),
     ))
 }
@@ -106,13 +110,18 @@ fn rewrite(
 /// Writes all values of a key once more, with another TTL, and then replies. A deadline in the past deletes them.
 ///
 /// The newest value comes last and replaces those that were read. So it stays the newest, and none is lost in between.
-fn again(settings: &mut Settings, key: Key, got: GetReply, expiry: Expiry, reply: Reply) -> Begun {
+fn rewrite(
+    settings: &mut Settings,
+    key: Key,
+    got: GetReply,
+    expiry: Expiry,
+    reply: Reply,
+) -> Begun {
     let is_over = expiry.is_past(settings.now_ms);
-    let newest = newest(&got)?.map(|(dot, value)| (*dot, value.bytes.clone()));
-    let others = got
-        .values
-        .iter()
-        .filter(|(dot, _)| !is_over && newest.as_ref().is_some_and(|(newest, _)| newest != dot));
+    let newest = newest(&got)?.map(|(_, value)| value.bytes.clone());
+    // Two clients that rewrite a value at once leave two copies. Writing both again would double them each time.
+    let mut distinct: BTreeSet<&Bytes> = newest.iter().collect();
+    let others = got.values.iter().filter(|(_, value)| !is_over && distinct.insert(&value.bytes));
     let mut beside = Vec::new();
     for (_, value) in others {
         let put = settings.put(key.clone(), Some(value.bytes.clone()), Basis::Blind);
@@ -122,7 +131,7 @@ fn again(settings: &mut Settings, key: Key, got: GetReply, expiry: Expiry, reply
         beside,
         Box::new(move |answers, settings| {
             answers.into_iter().try_for_each(|answer| written(answer).map(drop))?;
-            let value = newest.map(|(_, bytes)| bytes).filter(|_| !is_over);
+            let value = newest.filter(|_| !is_over);
             let expiry = if value.is_some() { expiry } else { Expiry::Never };
             let put = settings.put(key, value, Basis::Context(got.context));
             let put = with_expiry(put, expiry, None, settings.now_ms)?;
@@ -150,15 +159,23 @@ pub fn getex(settings: &mut Settings, arguments: &Arguments) -> Begun {
         Box::new(move |answer, settings| {
             let got = read(answer)?;
             let reply = value(&got)?;
-            let changes = match Left::of(&got)? {
-                Left::NoKey => false,
-                Left::Endless => expiry != Ok(Expiry::Never),
-                Left::At(_) => true,
+            let Some(old) = last_to_expire(&got)?.map(Meta::expires_at) else {
+                return Ok(Step::Done(reply));
             };
-            if !changes {
+            let expiry = expiry?;
+            if old.is_none() && expiry == Expiry::Never {
                 return Ok(Step::Done(reply));
             }
-            again(settings, key, got, expiry?, reply)
+            if !settings.has_renewals {
+                return rewrite(settings, key, got, expiry, reply);
+            }
+            // A value that was written after the read keeps its own TTL.
+            let renew = Renew {
+                only: got.context,
+                ..Renew::new(deadline(expiry, settings.now_ms), settings.read)
+            };
+            let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
+            Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
         }),
     ))
 }

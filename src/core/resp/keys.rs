@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use foldhash::HashSet;
 
-use super::expiry::with_expiry;
+use super::expiry::{last_to_expire, with_expiry};
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Begun, Options, Settings, Step, newest, read, value, written, wrong_arity};
@@ -101,7 +101,7 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> Begun {
         Box::new(move |answer, settings| {
             let got = read(answer)?;
             let reply = if get { super::step::value(&got)? } else { Reply::OK };
-            let old = newest(&got)?.map(|(_, value)| &value.meta);
+            let old = last_to_expire(&got)?;
             // A value that the reply does not tell of must not be lost.
             let basis = if get { seen(&got) } else { Basis::Overwrite };
             let put = settings.put(key, Some(value), basis);

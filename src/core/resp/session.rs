@@ -127,6 +127,12 @@ impl Session {
         self.settings.login = login;
     }
 
+    /// Whether the cluster changes TTLs by renewals now.
+    #[inline]
+    pub fn set_renewals(&mut self, has_renewals: bool) {
+        self.settings.has_renewals = has_renewals;
+    }
+
     /// For the next command that tells them.
     pub fn set_figures(&mut self, figures: Figures) {
         self.settings.figures = figures;

@@ -56,6 +56,8 @@ pub struct Settings {
     pub strict: bool,
     /// The node's clock, in milliseconds since 1970.
     pub now_ms: u64,
+    /// Whether the cluster changes TTLs by renewals.
+    pub has_renewals: bool,
     /// What the node tells of itself.
     pub figures: Figures,
     /// Whether the client must log in.
@@ -80,6 +82,7 @@ impl Settings {
             write,
             strict: false,
             now_ms: 0,
+            has_renewals: false,
             figures: Figures::default(),
             login: Login::default(),
             operation,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::reply::Reply;
 use super::step::{number, syntax};
+use crate::wire::Conditions;
 
 /// When a value that a command writes expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,22 +128,9 @@ impl ExpiryOption {
     }
 }
 
-/// The options of `EXPIRE` and its relatives. All that are given must hold.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Conditions {
-    /// `NX`: the key has no TTL.
-    pub without_ttl: bool,
-    /// `XX`: the key has a TTL.
-    pub with_ttl: bool,
-    /// `GT`: the new deadline is later.
-    pub later: bool,
-    /// `LT`: the new deadline is earlier.
-    pub earlier: bool,
-}
-
 impl Conditions {
-    /// Reads the arguments after the time.
-    pub fn parse(options: &[Bytes]) -> Result<Self, Reply> {
+    /// Reads the options of `EXPIRE` and its relatives.
+    pub(super) fn parse(options: &[Bytes]) -> Result<Self, Reply> {
         let mut all = Conditions::default();
         for option in options {
             match option.to_ascii_uppercase().as_slice() {
@@ -165,16 +153,6 @@ impl Conditions {
             return Err(Reply::error("GT and LT options at the same time are not compatible"));
         }
         Ok(all)
-    }
-
-    /// Whether a key with the deadline `old` gets the new one. No TTL counts as the latest deadline.
-    pub fn hold(self, old: Option<u64>, new: i64) -> bool {
-        match old.map(signed) {
-            None => !self.with_ttl && !self.later,
-            Some(old) => {
-                !self.without_ttl && (!self.later || new > old) && (!self.earlier || new < old)
-            }
-        }
     }
 }
 
@@ -232,8 +210,12 @@ mod tests {
         ] {
             let words: Vec<Bytes> = options.split(' ').map(Bytes::from).collect();
             let conditions = Conditions::parse(&words).unwrap();
-            let cases = [(None, 5), (Some(5), -4), (Some(5), 5), (Some(5), 6)];
-            assert_eq!(cases.map(|(old, new)| conditions.hold(old, new)), expected, "{options}");
+            let cases = [(None, 5), (Some(5), 0), (Some(5), 5), (Some(5), 6)];
+            assert_eq!(
+                cases.map(|(old, new)| conditions.hold(old, Some(new))),
+                expected,
+                "{options}"
+            );
         }
     }
 }

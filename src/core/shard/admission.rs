@@ -8,11 +8,12 @@ use std::time::Duration;
 use super::Shard;
 use super::core::reply::{Asker, Head, WRONG_SHARD};
 use super::event::{Now, Origin};
+use super::get::Purpose;
 use super::metrics::Metrics;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Failure, FailureCode, Get, Header, KeysWanted, Kind, Put, Question, check_writer,
+    self, Failure, FailureCode, Get, Header, KeysWanted, Kind, Put, Question, Renew, check_writer,
 };
 
 /// The error for a request that would have to wait for too long.
@@ -20,6 +21,8 @@ const BUSY: &str = "this node is overloaded; nothing was done; try later, or ano
 /// The error when a forwarded request reaches no replica.
 const NOT_MINE: &str = "this node has no replica of the key any more, because data is \
                                    rebalancing; nothing was done; try again";
+/// The error for a renewal before the ring is switched.
+const NOT_SWITCHED: &str = "the cluster cannot renew a TTL yet; nothing was written; `ringdove status` shows who holds the upgrade back";
 
 impl<D: Disk> Shard<D> {
     /// Whether there is room for a request about a key, and it came to the right shard.
@@ -122,9 +125,17 @@ impl<D: Disk> Shard<D> {
             let message = format!("{why}; nothing was written");
             return self.core.refuse(asker, token, FailureCode::Refused, message);
         }
+        let renew = Renew::of(&put);
+        // A node that forwards a renewal has checked this, and may have heard of the switch before this one.
+        if renew.is_some() && !put.forwarded && !self.has_renewals() {
+            return self.core.refuse(asker, token, FailureCode::Refused, NOT_SWITCHED);
+        }
         let owner = self.core.view.as_ref().is_some_and(|view| view.owns(token.slot()));
         match (owner, put.forwarded) {
-            (true, _) => self.puts.coordinate(&mut self.core, &mut self.hints, asker, put),
+            (true, _) => match renew {
+                Some(renew) => self.begin_renewal(asker, put, renew),
+                None => self.puts.coordinate(&mut self.core, &mut self.hints, asker, put),
+            },
             (false, false) => self.forwards.put(&mut self.core, asker, put),
             (false, true) => self.core.refuse(asker, token, FailureCode::NotReady, NOT_MINE),
         }
@@ -144,7 +155,9 @@ impl<D: Disk> Shard<D> {
         };
         let owner = self.core.view.as_ref().is_some_and(|view| view.owns(token.slot()));
         match (owner, get.forwarded) {
-            (true, _) => self.gets.read_as_owner(&mut self.core, asker, token, get, floor),
+            (true, _) => {
+                self.gets.read_as_owner(&mut self.core, asker, token, get, floor, Purpose::Show);
+            }
             (false, false) => self.forwards.get(&mut self.core, asker, get),
             (false, true) => {
                 self.core.refuse(asker, token, FailureCode::NotReady, NOT_MINE);

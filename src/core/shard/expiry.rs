@@ -1,36 +1,40 @@
 //! Values that have expired: each is removed by an ordinary delete.
 //!
 //! ```text
-//! a value's time has come ─▶ the first live replica deletes it; the next one does if it is still there after a while
-//! a read hides a value ────▶ deleted at quorum, then the read goes on (`get::hide`)
+//! a value's time has come ─▶ the first live replica reads the key at quorum; the next one does after a while
+//!                                         │
+//! any read hides a value (`get::hide`) ◀──┘ ─▶ deleted at quorum, then the read goes on
 //! ```
 //!
-//! The delete has a dot of its own, so slot sync tells replicas that were away. Its context covers the expired values
+//! The read is needed because this replica may have missed a renewal. Without a majority the removal waits.
+//!
+//! The delete has a dot of its own, so anti-entropy tells replicas that were away. Its context covers the expired values
 //! and what they had replaced, nothing else: a newer value stays, and so does a concurrent one.
 //!
-//! Invariant: nothing else takes an expired value from the disk. Few deletes are under way at a time, and they share the
+//! Invariant: nothing else takes an expired value from the disk. Few removals are in flight at a time, and they share the
 //! budget of copying (`core::pace`), so that clients do not wait for a million of them. Not here: when a value expires
 //! (`storage::expiries`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::core::Core;
 use super::core::loads::Values;
 use super::core::reply::Asker;
-use super::core::steps::{Hidden, Then};
-use super::core::written::written_with;
+use super::core::steps::Hidden;
+use super::get::{Gets, Purpose};
 use super::hints::Hints;
 use super::put::Puts;
-use crate::causality::{Dot, DotSet, Entry};
+use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
-use crate::storage::{Disk, Expiry, Place};
-use crate::wire::{Basis, Level, Put};
+use crate::storage::{Disk, Expiry};
+use crate::wire::{Basis, Get, Level, Put};
 
-/// Deletes of expired values under way at a time, without those that reads ask for.
-const AT_ONCE: usize = 16;
+/// Removals in flight at a time, without those that clients' reads cause. Each takes two round trips.
+const AT_ONCE: usize = 32;
 /// The most values that are looked at in one step.
 const LOOKED_MAX: usize = 1024;
 /// The bytes that a delete takes from the budget of copying: so there are at least 128 deletes a second.
@@ -47,9 +51,9 @@ const TURN_MS: u64 = 30_000;
 /// The removal of expired values.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    /// The deletes under way, and the read that waits for each.
+    /// The reads of removals, and the deletes with the read that waits for each.
     under_way: BTreeMap<u64, Option<u64>>,
-    /// How many of them no read waits for.
+    /// How many removals there are.
     own: usize,
     /// The walk has looked at the expired values up to this one.
     last: Option<Expiry>,
@@ -59,36 +63,17 @@ pub(super) struct Removals {
     next: Duration,
 }
 
-/// The delete of a key's values that this context covers.
-fn delete_of<D: Disk>(core: &Core<D>, key: Key, context: &DotSet, level: Level) -> Put {
-    Put {
-        basis: Basis::Context(core.seal(&key, context)),
-        key,
-        value: None,
-        level,
-        strict: true,
-        operation: 0,
-        again: false,
-        writer: String::new(),
-        timeout_ms: 0,
-        forwarded: false,
-    }
-}
-
-/// How many replicas must have a delete. None follows before they do, so that no replica gets more than it can take.
-fn level<D: Disk>(core: &Core<D>, slot: Slot) -> Level {
-    let Some(view) = &core.view else { return Level::One };
-    let row = view.ring.row(slot);
-    let up = row.iter().filter(|owner| view.is_up(**owner)).count();
-    if up >= Level::Quorum.needed(row.len()) { Level::Quorum } else { Level::One }
-}
-
 /// Whether this node deletes a value now: the first live replica does at once, each further one some time later.
+/// None does while no majority is up.
 fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
     let Some(view) = core.view.as_ref().filter(|view| view.owns(token.slot())) else {
         return false;
     };
-    let mut live = view.ring.row(token.slot()).iter().filter(|owner| view.is_up(**owner));
+    let replicas = view.ring.row(token.slot());
+    let mut live = replicas.iter().filter(|owner| view.is_up(**owner));
+    if live.clone().count() < Level::Quorum.needed(replicas.len()) {
+        return false;
+    }
     let turn = live.position(|owner| *owner == view.me);
     turn.is_some_and(|turn| at.saturating_add(turn as u64 * TURN_MS) <= core.now.wall_ms)
 }
@@ -107,12 +92,7 @@ impl Removals {
     }
 
     /// Takes the next step if it is due.
-    pub(super) fn go_on<D: Disk>(
-        &mut self,
-        core: &mut Core<D>,
-        puts: &mut Puts,
-        hints: &mut Hints,
-    ) {
+    pub(super) fn go_on<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets) {
         let now = core.now;
         if self.due(core).is_none_or(|due| due > now.elapsed) {
             return;
@@ -135,7 +115,7 @@ impl Removals {
             };
             self.last = Some(next);
             if has_turn(core, next) {
-                self.remove(core, puts, hints, next);
+                self.remove(core, gets, next);
                 core.pace.pulled(now.elapsed, COST);
                 if self.own >= AT_ONCE || !core.pace.may_pull(now.elapsed, 0) {
                     return;
@@ -144,51 +124,18 @@ impl Removals {
         }
     }
 
-    /// Deletes a value, and all others of its key that have expired.
-    fn remove<D: Disk>(
-        &mut self,
-        core: &mut Core<D>,
-        puts: &mut Puts,
-        hints: &mut Hints,
-        (_, token, dot): Expiry,
-    ) {
-        let slot = token.slot();
+    /// Reads a value's key at quorum, which deletes all its values that have expired.
+    fn remove<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets, (_, token, dot): Expiry) {
         let Some(key) = core.store.key_of(token, dot) else { return };
-        let entry = core.copy_of(slot, &key);
-        let expired = expired(core, token, &entry);
         let id = core.ids.draw();
         self.under_way.insert(id, None);
         self.own += 1;
-        if expired.len() == entry.values().len() || !holds(Rule::OthersStay) {
-            // A client that reads this copy and deletes what it sees would send the same context.
-            let context = entry.context(core.store.clock(slot));
-            let delete = delete_of(core, key, &context, level(core, slot));
-            return puts.coordinate(core, hints, Asker::Shard(id), delete);
-        }
-        core.load(expired, Then::Expired(id, key));
+        let get =
+            Get { key, floor: Bytes::new(), level: Level::Quorum, timeout_ms: 0, forwarded: false };
+        gets.read_as_owner(core, Asker::Shard(id), token, get, DotSet::EMPTY, Purpose::Remove(id));
     }
 
-    /// The expired values of a key that has others, too, were read: they tell what they had replaced.
-    pub(super) fn loaded<D: Disk>(
-        &mut self,
-        core: &mut Core<D>,
-        puts: &mut Puts,
-        hints: &mut Hints,
-        (id, key): (u64, Key),
-        values: Values,
-    ) {
-        if values.is_empty() {
-            core.rotten(Token::of(&key).slot(), &key);
-            self.ended(id);
-            return;
-        }
-        let context = written_with(&values.into_iter().collect::<Vec<_>>());
-        let level = level(core, Token::of(&key).slot());
-        let delete = delete_of(core, key, &context, level);
-        puts.coordinate(core, hints, Asker::Shard(id), delete);
-    }
-
-    /// Whether deletes are under way that no read waits for.
+    /// Whether removals are in flight.
     pub(super) fn is_busy(&self) -> bool {
         self.own > 0
     }
@@ -203,22 +150,27 @@ impl Removals {
     ) {
         let id = core.ids.draw();
         self.under_way.insert(id, Some(hidden.read));
-        let delete = delete_of(core, hidden.key, &hidden.context, Level::Quorum);
+        let delete = Put {
+            basis: Basis::Context(core.seal(&hidden.key, &hidden.context)),
+            key: hidden.key,
+            value: None,
+            level: Level::Quorum,
+            strict: true,
+            operation: 0,
+            again: false,
+            writer: String::new(),
+            timeout_ms: 0,
+            forwarded: false,
+        };
         puts.coordinate(core, hints, Asker::Shard(id), delete);
     }
 
-    /// A delete has ended, whatever its outcome. Returns the read that waits for it.
+    /// A removal or a delete has ended, whatever its outcome. Returns the read that waits for it.
     pub(super) fn ended(&mut self, id: u64) -> Option<u64> {
         let read = self.under_way.remove(&id)?;
         self.own -= usize::from(read.is_none());
         read
     }
-}
-
-/// The values of an entry that have expired.
-fn expired<D: Disk>(core: &Core<D>, token: Token, entry: &Entry<Place>) -> Vec<(Dot, Place)> {
-    let values = entry.values().iter();
-    values.filter(|(dot, _)| core.is_known_expired(token, *dot)).copied().collect()
 }
 
 /// Notes which of a key's values expire, as their own bytes say: the log of an earlier release does not tell.
@@ -228,7 +180,8 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
     }
     let (token, entry) = (Token::of(key), core.copy_of(slot, key));
     let mut new = false;
-    for (dot, value) in values.iter().filter(|(dot, _)| entry.value(**dot).is_some()) {
+    let counts = |dot: Dot| entry.value(dot).is_some() && !entry.renewals().renews(dot);
+    for (dot, value) in values.iter().filter(|(dot, _)| counts(**dot)) {
         let at = value.meta.expires_at().filter(|_| core.store.expires(token, *dot).is_none());
         if let Some(at) = at {
             core.store.note_expiry(token, *dot, at);
@@ -243,7 +196,7 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::causality::{Actor, Meta, Value};
+    use crate::causality::{Actor, Entry, Meta, Value};
     use crate::shard::ShardConfig;
     use crate::storage::{Body, MemoryDisk, Options, Store};
 

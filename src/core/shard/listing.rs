@@ -115,6 +115,8 @@ impl Listing {
                 looked += 1;
                 let entry = core.store.entry(slot, &key);
                 self.seen.extend(entry.iter().flat_map(|entry| others(entry.residual())));
+                // So may a renewal whose value was lost everywhere. It goes when that actor ID is retired.
+                self.seen.extend(entry.iter().flat_map(|entry| others(&entry.awaited().collect())));
             }
         }
         let mut seen = std::mem::take(&mut self.seen);

@@ -15,7 +15,7 @@
 //!              │  a new ring ─▶ changes, start_over     │  from time to time ─▶ rounds
 //!              ▼                                        ▼
 //!   get ─▶ repair   store ─▶ put ─▶ hints   sync ─▶ old, get   forward   keys ─▶ gather   scrub   listing
-//!                   expiry ─▶ ┘
+//!    └◀──── expiry, renew ──▶ ┘
 //!              └──────────┴───────────┴───▶ core ◀──────────┴──────────────┴──────────┴───────┴─ compactor
 //! ```
 //!
@@ -25,6 +25,7 @@
 //! |---|---|
 //! | `usual` | where the paths part: requests about which nothing is unusual, handled where their frames lie |
 //! | `put`, `get` | coordinating writes and reads |
+//! | `renew` | coordinating a change of a TTL: a read, then a write |
 //! | `store` | deltas that other members send |
 //! | `forward` | requests that a replica must coordinate |
 //! | `repair`, `hints`, `sync` | the three ways in which copies become equal |
@@ -55,6 +56,7 @@ mod posts;
 mod put;
 mod quorum;
 mod ready;
+mod renew;
 mod repair;
 mod rounds;
 mod routing;

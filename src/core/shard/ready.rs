@@ -18,7 +18,7 @@ use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::storage::Place;
-use crate::wire::{Decline, Failure, FailureCode, Get, Level, PeerMessage, Put};
+use crate::wire::{Decline, Failure, FailureCode, Get, Level, PeerMessage, Put, Renew};
 
 impl<D: Disk> Shard<D> {
     /// Goes on with every step that can, until none is left.
@@ -39,11 +39,12 @@ impl<D: Disk> Shard<D> {
                     let (core, puts, hints) = (&mut self.core, &mut self.puts, &mut self.hints);
                     self.removals.remove_hidden(core, puts, hints, hidden);
                 }
-                Ready::Removed(id) => {
+                Ready::Ended(id, is_met) => {
                     if let Some(read) = self.removals.ended(id) {
-                        self.gets.hidden(&mut self.core, read);
+                        self.gets.hidden(&mut self.core, read, is_met);
                     }
                 }
+                Ready::Renew(renewing) => self.write_renewal(*renewing),
             }
         }
     }
@@ -69,10 +70,6 @@ impl<D: Disk> Shard<D> {
             Then::Again(slot, key) => self.values_again(slot, &key, values),
             Then::Look(looked) => self.gathers.show(core, looked, values),
             Then::Uncovered(beside) => self.puts.name_uncovered(core, beside, values, whole),
-            Then::Expired(id, key) => {
-                let (puts, hints) = (&mut self.puts, &mut self.hints);
-                self.removals.loaded(core, puts, hints, (id, key), values);
-            }
         }
     }
 
@@ -124,7 +121,8 @@ impl<D: Disk> Shard<D> {
         let counted =
             failure.as_ref().is_some_and(|failure| failure.code == FailureCode::LevelNotMet);
         match request {
-            Request::Put(put) if !put.strict && !counted => {
+            // A renewal must know the key's values, so a fallback cannot coordinate it.
+            Request::Put(put) if !put.strict && !counted && Renew::of(&put).is_none() => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, asker, put)
             }
             Request::Get(get) if get.level == Level::One && self.hints.has_any(&get.key) => {
@@ -156,7 +154,7 @@ impl<D: Disk> Shard<D> {
             log::error!(
                 "slot {slot}: some values of an old copy cannot be read; it will be deleted without them"
             );
-            self.renew(slot, &view);
+            self.rebuild(slot, &view);
             self.core.retire_if_dots_are_lost();
         }
         self.scrub.heal(&mut self.core, slot, key, rotten);

@@ -1,7 +1,7 @@
 //! Deltas that a read sends to replicas that had less.
 //!
 //! A repair repeats the writes that the replica missed: each live value that it lacks, as it was written, with the
-//! context of its own writer. A delete is no value, and comes by slot sync.
+//! context of its own writer, and the renewals that it lacks. A delete is no value, and comes by slot sync.
 //!
 //! Invariant: no value is replaced without the dot of the write that replaced it. Sending all that the answers had seen
 //! together would break that: it covers deletes whose dots the replica would not get. Once no other replica had those,
@@ -31,6 +31,13 @@ pub(super) fn repair<D: Disk>(
     values: Values,
 ) {
     let joined = join(&answers.values().cloned().collect::<Vec<_>>());
+    // Renewals go first, so that a value does not arrive without the deadline that keeps it.
+    for (member, seen) in answers.iter().filter(|_| !joined.renewals.is_empty()) {
+        let lacking = joined.renewals.only(|dot| seen.renewals.dots().all(|has| has != dot));
+        if !lacking.is_empty() {
+            send_repair(core, *member, token, &key, Delta::renew(lacking));
+        }
+    }
     let lacks = |seen: &Seen<()>| -> Vec<Dot> {
         joined.dots().filter(|dot| seen.dots().all(|has| has != *dot)).collect()
     };
@@ -58,17 +65,25 @@ pub(super) fn mend<D: Disk>(core: &mut Core<D>, mend: Mend, loaded: Values) {
             if !holds(Rule::RepairHasDot) {
                 delta.context.union(&covered);
             }
-            core.metrics.repairs += 1;
-            if core.is_me(member) {
-                mend_own(core, token, &key, delta);
-            } else {
-                let store =
-                    Store { key: key.clone(), delta, reason: Reason::Repair, overwrites: false };
-                let id = core.ids.draw();
-                core.send(member, Head::key(token, id), PeerMessage::Store(store));
-            }
+            send_repair(core, member, token, &key, delta);
         }
     }
+}
+
+fn send_repair<D: Disk>(
+    core: &mut Core<D>,
+    to: MemberNumber,
+    token: Token,
+    key: &Key,
+    delta: Delta<Value>,
+) {
+    core.metrics.repairs += 1;
+    if core.is_me(to) {
+        return mend_own(core, token, key, delta);
+    }
+    let store = Store { key: key.clone(), delta, reason: Reason::Repair, overwrites: false };
+    let id = core.ids.draw();
+    core.send(to, Head::key(token, id), PeerMessage::Store(store));
 }
 
 fn mend_own<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Delta<Value>) {

@@ -344,7 +344,7 @@ impl<D: Disk> Shard<D> {
         if let Some(hint) = rotten {
             self.give_up_hint(hint);
         }
-        self.removals.go_on(&mut self.core, &mut self.puts, &mut self.hints);
+        self.removals.go_on(&mut self.core, &mut self.gets);
         self.go_on_with_ready();
     }
 

@@ -14,7 +14,7 @@ use super::core::Core;
 use super::core::loads::Values;
 use super::core::steps::Then;
 use super::core::written::as_written;
-use crate::causality::{Actor, Delta, Dot, Entry, Value};
+use crate::causality::{Actor, Delta, Dot, Entry, Renewal, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token, View};
 use crate::rules::{Rule, holds};
@@ -47,6 +47,18 @@ fn values_of<D: Disk>(
         (!values.is_empty()).then_some((slot, key, values))
     };
     core.store.walk(slot, None).filter_map(of_key).collect()
+}
+
+/// The renewals of a slot as deltas, without those of retired actors and of their values.
+fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key, Delta<Value>)> {
+    let is_left = |(dot, renewal): &&(Dot, Renewal)| {
+        !dead.contains(&dot.actor) && !dead.contains(&renewal.value.actor)
+    };
+    let of_key = |(key, entry): (Key, Entry<Place>)| {
+        let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
+        (!left.is_empty()).then(|| (key, Delta::renew(left)))
+    };
+    core.store.unusual_entries(slot).filter_map(of_key).collect()
 }
 
 /// Applies a delta again, as it was written: as if it had been on its way all the time.
@@ -83,7 +95,9 @@ impl<D: Disk> Shard<D> {
             self.core.store.stage_recovering(true);
             self.core.staged();
         }
-        let written = self.puts.operations.about(&slots, self.core.store.dead());
+        let mut written = self.puts.operations.about(&slots, self.core.store.dead());
+        // The index does not tell which renewals are new. Old ones do no harm: they are like late deltas.
+        written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, listed)));
         // Perhaps no other copy has the data that came since this process began.
         let new = |place| self.core.store.is_new(place);
         let values =
@@ -141,7 +155,7 @@ impl<D: Disk> Shard<D> {
         let slots = self.core.store.occupied().filter(|slot| nobodys(slot) && dead(slot));
         let mut staged = 0;
         for slot in slots.collect::<Vec<_>>() {
-            staged += self.renew(slot, view);
+            staged += self.rebuild(slot, view);
             if staged >= RENEWED_AT_ONCE {
                 staged = 0;
                 if let Err(why) = self.core.store.make_durable() {
@@ -153,12 +167,13 @@ impl<D: Disk> Shard<D> {
 
     /// Rebuilds a copy as if its values had just been written, each by its own writer: it claims nothing else. Values
     /// of retired actors and unreadable ones are left out. Returns how many bytes the kept values have.
-    pub(super) fn renew(&mut self, slot: Slot, view: &View) -> u64 {
+    pub(super) fn rebuild(&mut self, slot: Slot, view: &View) -> u64 {
         let values = values_of(&self.core, slot, view.ring.dead.actors(), |_| true);
         let places = values.iter().flat_map(|(_, _, values)| values);
         let bytes = places.map(|(_, place)| u64::from(place.len)).sum();
+        let written = renewals_of(&self.core, slot, view.ring.dead.actors());
         self.sync.start_over(&mut self.core, &mut self.gets, slot);
-        self.take_again(Again { written: Vec::new(), values });
+        self.take_again(Again { written, values });
         bytes
     }
 }

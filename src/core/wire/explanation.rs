@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::question::serde_bytes_vec;
 use super::{Glimpse, Inspected};
-use crate::causality::{Delta, Dot, DotSet};
+use crate::causality::{Delta, Dot, DotSet, Renewals};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 
@@ -71,7 +71,7 @@ pub struct ValueShown {
     pub operation: String,
     /// Milliseconds since 1970 on the coordinator's clock.
     pub written_at_ms: u64,
-    /// When it expires, in milliseconds since 1970; `None` if it does not, and from older nodes.
+    /// When it expires by the renewals at this node, in milliseconds since 1970; `None` if it does not, and from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
     /// Dots of other values that its writer had seen, as text.
@@ -186,7 +186,7 @@ impl Writer<'_> {
         let hint = |(owed_to, delta): &(MemberNumber, Delta<Glimpse>)| HintShown {
             owed_to: self.view.name_of(*owed_to),
             dots: delta.dots().map(|dot| dot.to_string()).collect(),
-            values: self.values(&delta.values),
+            values: self.values(&delta.values, &Renewals::NONE),
         };
         ReplicaShown {
             member,
@@ -194,19 +194,20 @@ impl Writer<'_> {
             owner,
             clock: clock.to_string(),
             residual: residual.map(DotSet::to_string).unwrap_or_default(),
-            values: self.values(entry.values()),
+            values: self.values(entry.values(), entry.renewals()),
             replaced: self.texts(replaced),
-            hints: hints.iter().map(hint).collect(),
+            // Readers take a hint without values for a delete, which a renewal is not.
+            hints: hints.iter().filter(|(_, delta)| delta.renewals.is_empty()).map(hint).collect(),
         }
     }
 
-    fn values(&self, values: &[(Dot, Glimpse)]) -> Vec<ValueShown> {
+    fn values(&self, values: &[(Dot, Glimpse)], renewals: &Renewals) -> Vec<ValueShown> {
         let shown = |(dot, Glimpse { meta, head, len }): &(Dot, Glimpse)| ValueShown {
             dot: dot.to_string(),
             via: self.view.name_of(MemberNumber(dot.actor.member())),
             written_by: meta.writer.clone(),
             written_at_ms: meta.stamp,
-            expires_at_ms: meta.expires_at(),
+            expires_at_ms: renewals.deadline(*dot, meta.expires_at()),
             saw: self.texts(|other| other != dot && meta.context.contains(*other)),
             operation: format!("{:032x}", meta.operation),
             context: meta.context.to_string(),

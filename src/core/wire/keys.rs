@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::question::serde_bytes_vec;
-use crate::causality::{DotSet, Entry};
+use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 
@@ -120,6 +120,9 @@ pub struct ListedSlot {
     pub counts: bool,
     /// Its clock of the slot.
     pub clock: DotSet,
+    /// The listed values that have expired by its clock and by the renewals that it knows. Since protocol 7; before the
+    /// switch to it, such values are left out of the entries.
+    pub expired: Vec<Dot>,
     /// Its entries without their values, in the order of the list.
     pub keys: Vec<(Key, Entry<()>)>,
 }

@@ -31,6 +31,30 @@ impl Level {
     }
 }
 
+impl Level {
+    /// Its encoding: the form, and the number if it is one.
+    pub(super) fn to_bytes(self) -> [u8; 2] {
+        match self {
+            Level::One => [0, 0],
+            Level::Quorum => [1, 0],
+            Level::All => [2, 0],
+            Level::Count(count) => [3, count],
+        }
+    }
+
+    /// The level with this encoding, if there is one.
+    #[inline]
+    pub(super) fn from_bytes(bytes: [u8; 2]) -> Option<Self> {
+        match bytes {
+            [0, 0] => Some(Level::One),
+            [1, 0] => Some(Level::Quorum),
+            [2, 0] => Some(Level::All),
+            [3, count] if count > 0 => Some(Level::Count(count)),
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -165,7 +165,7 @@ pub enum Decline {
 pub struct Fetch {
     /// The key.
     pub key: Key,
-    /// Dots whose values the asker has: they need no bytes.
+    /// The dots of values that the asker has, which need no bytes; then those of its renewals, which are left out.
     pub have: Vec<Dot>,
     /// Whether it must be on the disk before the answer.
     pub synced: bool,
@@ -178,7 +178,7 @@ pub struct Fetched {
     pub recovering: bool,
     /// The slot's clock at the replica.
     pub clock: DotSet,
-    /// The entry; a value is `None` where the asker has it already.
+    /// The entry. A value is `None` where the asker has it already, and renewals that the asker has are left out.
     pub entry: Entry<Option<Value>>,
 }
 

@@ -84,7 +84,7 @@ impl Resolve for Inspected {
 
 impl Resolve for ListedSlot {
     fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
-        let ListedSlot { slot: _, counts: _, clock, keys } = self;
+        let ListedSlot { slot: _, counts: _, clock, expired: _, keys } = self;
         clock.resolve(dead)?;
         keys.iter_mut().try_for_each(|(_, entry)| entry.resolve(dead))
     }

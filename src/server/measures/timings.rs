@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::metrics::Counter;
-use crate::wire::{Answer, Message, Outcome};
+use crate::wire::{Answer, Message, Outcome, Renew};
 
 /// The upper bounds of the classes of times, in seconds; one more class has all that took longer.
 pub(in crate::server) const BOUNDS: [f64; 14] =
@@ -38,7 +38,7 @@ impl Kind {
     pub(in crate::server) fn of(request: &Message) -> Self {
         match request {
             Message::Get(_) => Kind::Get,
-            Message::Put(put) if put.value.is_none() => Kind::Delete,
+            Message::Put(put) if put.value.is_none() && Renew::of(put).is_none() => Kind::Delete,
             Message::Put(_) => Kind::Put,
             _ => Kind::Question,
         }

@@ -10,6 +10,7 @@ mod golden;
 mod histories;
 mod keys;
 mod oracle;
+mod renewals;
 mod salvage;
 
 use oracle::{Writer, state};

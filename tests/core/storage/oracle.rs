@@ -124,8 +124,8 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
     }
     let hints: Vec<_> = store.hints().map(|(id, head)| (id, head.clone())).collect();
     for (id, head) in hints {
-        let Delta { values, deleted, replaced, context } = head.delta;
-        let delta = Delta { values: intact(store, &values), deleted, replaced, context };
+        let Delta { values, deleted, replaced, renewals, context } = head.delta;
+        let delta = Delta { values: intact(store, &values), deleted, replaced, renewals, context };
         let hint = (head.owed_to, head.slot.number(), head.key.as_bytes().to_vec(), delta);
         state.hints.insert(id, hint);
     }

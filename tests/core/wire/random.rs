@@ -5,7 +5,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use ringdove::causality::{Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Value};
+use ringdove::causality::{Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, MemberNumber, SLOTS, Slot, Token};
 use ringdove::wire::{self, *};
@@ -62,15 +62,28 @@ fn glimpse() -> impl Strategy<Value = Glimpse> {
     })
 }
 
+fn renewals() -> impl Strategy<Value = Renewals> {
+    let renewal = (dot(), any::<u64>(), any::<Option<u64>>(), set())
+        .prop_map(|(value, began, deadline, context)| Renewal { value, began, deadline, context });
+    vec((dot(), renewal), 0..3).prop_map(Renewals::from_iter)
+}
+
 fn delta<V: std::fmt::Debug>(value: impl Strategy<Value = V>) -> impl Strategy<Value = Delta<V>> {
-    (vec((dot(), value), 0..4), option::of(dot()), vec(dot(), 0..4), set()).prop_map(
-        |(values, deleted, replaced, context)| Delta { values, deleted, replaced, context },
+    (vec((dot(), value), 0..4), option::of(dot()), vec(dot(), 0..4), renewals(), set()).prop_map(
+        |(values, deleted, replaced, renewals, context)| Delta {
+            values,
+            deleted,
+            replaced,
+            renewals,
+            context,
+        },
     )
 }
 
 fn entry<V: std::fmt::Debug>(value: impl Strategy<Value = V>) -> impl Strategy<Value = Entry<V>> {
-    (btree_map(dot(), value, 0..4), set())
-        .prop_map(|(values, residual)| Entry::from_parts(values.into_iter().collect(), residual))
+    (btree_map(dot(), value, 0..4), renewals(), set()).prop_map(|(values, renewals, residual)| {
+        Entry::from_parts(values.into_iter().collect(), residual).with_renewals(renewals)
+    })
 }
 
 fn level() -> impl Strategy<Value = Level> {
@@ -328,8 +341,15 @@ fn sync() -> impl Strategy<Value = PeerMessage> {
             bytes,
         },
     );
-    let listed_slot = (slot(), any::<bool>(), set(), vec((key(), entry(Just(()))), 0..4))
-        .prop_map(|(slot, counts, clock, keys)| ListedSlot { slot, counts, clock, keys });
+    let listed_slot =
+        (slot(), any::<bool>(), set(), vec(dot(), 0..3), vec((key(), entry(Just(()))), 0..4))
+            .prop_map(|(slot, counts, clock, expired, keys)| ListedSlot {
+                slot,
+                counts,
+                clock,
+                expired,
+                keys,
+            });
     let listed = (any::<u64>(), vec(listed_slot, 0..4))
         .prop_map(|(through, slots)| Listed { through: Token(through), slots });
     prop_oneof![

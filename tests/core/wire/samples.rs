@@ -1,7 +1,9 @@
 //! One message of every kind, with the fields of its body by name and length.
 
 use bytes::Bytes;
-use ringdove::causality::{Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Secret, Value};
+use ringdove::causality::{
+    Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, Secret, Value,
+};
 use ringdove::key::Key;
 use ringdove::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, Token,
@@ -50,6 +52,7 @@ fn delta() -> Delta<Value> {
         values: vec![(dot(2, 4), value(b"tea"))],
         deleted: Some(dot(1, 7)),
         replaced: Vec::new(),
+        renewals: Renewals::NONE,
         context: set(&[dot(1, 1), dot(1, 2)]),
     }
 }
@@ -74,6 +77,74 @@ const KEY: usize = 1 + 8;
 const SET: usize = 2 + 8 + 3;
 const DELTA: usize = SET + (1 + 16) + (1 + 16 + VALUE);
 const ENTRY: usize = SET + 1 + (16 + 1) + (16 + 1 + VALUE);
+
+/// The forms that only renewals have, each with the name of its vector.
+pub fn with_renewals() -> Vec<(&'static str, Sample)> {
+    const RENEWALS: usize = 1 + 1 + 9 + 9 + 1 + 2 + SET;
+    let renewal =
+        Renewal { value: dot(2, 4), began: 7, deadline: Some(900), context: set(&[dot(1, 1)]) };
+    let renewals: Renewals = [(dot(1, 2), renewal)].into_iter().collect();
+    let delta = Delta::renew(renewals.clone());
+    let store = Store { key: key(), delta, reason: Reason::Write, overwrites: false };
+    let keys = vec![(
+        key(),
+        Entry::from_parts(vec![(dot(2, 4), ())], DotSet::EMPTY).with_renewals(renewals),
+    )];
+    let listed = ListedSlot {
+        slot: slot(7),
+        counts: true,
+        clock: DotSet::EMPTY,
+        expired: vec![dot(2, 4)],
+        keys,
+    };
+    let listed = Listed { through: Token(0xffff), slots: vec![listed] };
+    let Spoken::Message(Frame { message: Message::Put(put), .. }) = sample(Kind::Put).spoken else {
+        panic!("a put")
+    };
+    let mut renew = Renew::new(Some(900), Level::Quorum);
+    renew.conditions.later = true;
+    let put = renew.into_put(Put { writer: String::new(), ..put });
+    let put_fields = [
+        ("level", 2),
+        ("options", 1),
+        ("timeout", 4),
+        ("operation", 16),
+        ("writer", 1),
+        ("key", KEY),
+        ("length of the renewal", 1),
+        ("tag", 1),
+        ("flags", 1),
+        ("read level", 2),
+        ("deadline", 2),
+    ];
+    let store_fields = [
+        ("reason", 1),
+        ("key", KEY),
+        ("context", 2),
+        ("flags", 1),
+        ("renewals", RENEWALS),
+        ("how many values", 1),
+    ];
+    let listed_fields = [
+        ("through", 8),
+        ("how many slots", 1),
+        ("slot", 2),
+        ("flags", 1),
+        ("expired", 1 + 16),
+        ("clock", 2),
+        ("how many keys", 1),
+        ("key", KEY),
+        ("it has renewals", 2),
+        ("renewals", RENEWALS),
+        ("residual", 2),
+        ("values", 1 + 16),
+    ];
+    vec![
+        ("put", message_sample(Message::Put(put), &put_fields)),
+        ("store", message_sample(PeerMessage::Store(store).into(), &store_fields)),
+        ("listed", message_sample(PeerMessage::Listed(listed).into(), &listed_fields)),
+    ]
+}
 
 /// A vote for the second ring of a cluster of one.
 fn vote() -> ControlMessage {
@@ -436,7 +507,8 @@ fn lane_sample(kind: Kind) -> Sample {
         Kind::Listed => {
             let held = Entry::from_parts(vec![(dot(2, 4), ())], set(&[dot(1, 2)]));
             let keys = vec![(key(), held)];
-            let slots = vec![ListedSlot { slot: slot(7), counts: true, clock, keys }];
+            let slots =
+                vec![ListedSlot { slot: slot(7), counts: true, clock, expired: Vec::new(), keys }];
             message_sample(
                 Message::Peer(PeerMessage::Listed(Listed { through: Token(0xffff), slots })),
                 &[

@@ -14,7 +14,7 @@ use ringdove::wire::{
     PeerMessage, ReplicaShown, Store, ValueShown, encode_for,
 };
 
-use super::samples::{Sample, sample};
+use super::samples::{Sample, sample, with_renewals};
 use super::{Spoken, read};
 
 const HEADER: [(&str, usize); 8] = [
@@ -92,6 +92,14 @@ fn every_kind_has_a_vector_and_keeps_to_it() {
         let sample = sample(kind);
         assert_eq!(sample.spoken.kind(), kind);
         check(&path(kind), &sample);
+    }
+}
+
+#[test]
+fn renewals_keep_to_their_vectors() {
+    for (name, sample) in with_renewals() {
+        let name = format!("../vectors/renewal-{name}.txt");
+        check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
     }
 }
 

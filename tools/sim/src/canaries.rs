@@ -72,6 +72,21 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::DropCovered, "an_old_copy_stays_until_all_owners_have_it"),
     (Rule::HiddenIsGone, "a_read_deletes_what_it_hides"),
     (Rule::OthersStay, "a_value_beside_an_expired_one_stays"),
+    (Rule::RenewalFollows, "a_renewal_does_not_undo_a_delete_or_a_put"),
+    (Rule::RenewalWaits, "a_renewal_waits_for_its_value"),
+    (Rule::LongestRenewal, "the_longest_of_concurrent_renewals_counts"),
+    (Rule::ContextsApart, "a_put_leaves_the_renewal_of_another_value"),
+    (Rule::RenewalHintStays, "a_put_does_not_supersede_the_hint_of_a_renewal"),
+    (Rule::RenewalClosed, "a_renewal_that_was_replaced_does_not_count_again"),
+    (Rule::RenewalBases, "a_renewal_replaces_none_that_it_was_not_shown"),
+    (Rule::OwnCopyAgain, "renewals_through_one_node_are_ordered"),
+    (Rule::SyncRenewals, "anti_entropy_brings_renewals"),
+    (Rule::QuorumLook, "a_replica_that_missed_a_renewal_deletes_nothing"),
+    (Rule::HiddenIsUnseen, "a_value_that_is_hidden_in_a_split_comes_back"),
+    (Rule::TimeFirst, "a_value_is_judged_by_the_time_before_the_replicas_were_asked"),
+    (Rule::DeleteFirst, "a_quorum_read_fails_if_it_cannot_delete_what_it_hides"),
+    (Rule::ListHidden, "a_list_has_a_key_that_one_replica_hides"),
+    (Rule::ReplaceRenewals, "the_longest_of_concurrent_renewals_counts"),
 ];
 
 /// Rules of closing: their histories are of the profile that lists dead actors all the time.
@@ -98,6 +113,25 @@ pub const MOVES: &[Rule] = &[
     Rule::Enough,
     Rule::EverySet,
     Rule::DropCovered,
+];
+
+/// Rules of renewals and expiry: their histories are of the profile in which clients keep changing TTLs.
+pub const RENEWALS: &[Rule] = &[
+    Rule::QuorumLook,
+    Rule::TimeFirst,
+    Rule::DeleteFirst,
+    Rule::LongestRenewal,
+    Rule::ReplaceRenewals,
+    Rule::RenewalFollows,
+    Rule::RenewalWaits,
+    Rule::ContextsApart,
+    Rule::RenewalHintStays,
+    Rule::RenewalClosed,
+    Rule::RenewalBases,
+    Rule::OwnCopyAgain,
+    Rule::SyncRenewals,
+    Rule::ListHidden,
+    Rule::HiddenIsUnseen,
 ];
 
 /// Rules that random histories hardly ever need: a third of the runs has to do.
@@ -147,6 +181,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
         let profile = match seed % 2 {
             _ if CLOSING.contains(&rule) => Profile::Closings,
             _ if MOVES.contains(&rule) => Profile::Ring,
+            _ if RENEWALS.contains(&rule) => Profile::Renewals,
             0 => Profile::Still,
             // Half of the runs have disks that go back in time.
             _ => Profile::Restores,

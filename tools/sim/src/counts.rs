@@ -53,6 +53,10 @@ counts! {
     replaced "acknowledged writes replaced",
     /// Acknowledged writes of values that expired.
     expired "values that expired",
+    /// Changes of a TTL that were acknowledged and wrote something.
+    renewals "TTLs renewed",
+    /// Values that a quorum read showed after an acknowledged renewal.
+    renewed_reads "deadlines held to a renewal",
     /// Frames that carried a hint to a fallback.
     hints_kept "hints kept",
     /// Frames that delivered a hint.

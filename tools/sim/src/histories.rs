@@ -51,6 +51,13 @@ fn histories_with_splits_keep_every_promise() {
 }
 
 #[test]
+fn histories_with_renewed_ttls_keep_every_promise() {
+    let counts = clean(8_000_000..8_000_300, profile(Profile::Renewals)).counts;
+    let done = [counts.renewals, counts.renewed_reads, counts.expired];
+    assert!(done.iter().all(|count| *count > 0), "vacuous: {done:?} were renewed, read, expired");
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

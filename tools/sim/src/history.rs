@@ -44,6 +44,20 @@ pub(crate) enum Kind {
     Delete,
     /// To read.
     Get,
+    /// To give the key's values this deadline, in milliseconds since 1970, or none.
+    Renew(Option<u64>),
+}
+
+/// A value as a read showed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Shown {
+    pub(crate) dot: Dot,
+    /// When it was written, by its coordinator's clock.
+    pub(crate) stamp: u64,
+    /// The deadline that it was written with.
+    pub(crate) own: Option<u64>,
+    /// The deadline that the read told.
+    pub(crate) deadline: Option<u64>,
 }
 
 /// What a write said it replaces, or a read must have seen.
@@ -98,6 +112,8 @@ pub(crate) struct Op {
     pub(crate) outcome: Outcome,
     /// The writes whose values a read showed.
     pub(crate) shown: Vec<OpId>,
+    /// The deadlines of those values.
+    pub(crate) deadlines: Vec<Shown>,
     /// How many replicas had it on their disks (writes) or answered (reads), as the response says.
     pub(crate) owners: u8,
     /// How many its level needed.
@@ -118,8 +134,12 @@ pub(crate) struct Op {
     pub(crate) excused: bool,
     /// For how many milliseconds its value lives.
     pub(crate) ttl_ms: Option<u64>,
-    /// From when on its value may have expired by some node's clock. Known at the end.
+    /// From when on a majority of replicas may find that its value has expired. Known at the end.
     pub(crate) expires_from: Option<Duration>,
+    /// From when on a replica that missed renewals may hide it. Known at the end.
+    pub(crate) hidden_from: Option<Duration>,
+    /// Whether a renewal may have taken its TTL away. Known at the end.
+    pub(crate) may_persist: bool,
 }
 
 impl Op {
@@ -150,6 +170,7 @@ impl Op {
             returned: None,
             outcome: Outcome::Pending,
             shown: Vec::new(),
+            deadlines: Vec::new(),
             owners: 0,
             needed: 0,
             source: Source::Owners,
@@ -161,12 +182,14 @@ impl Op {
             excused: false,
             ttl_ms: None,
             expires_from: None,
+            hidden_from: None,
+            may_persist: false,
         }
     }
 
-    /// Whether it is a write.
+    /// Whether it is a put or a delete.
     pub(crate) fn is_write(&self) -> bool {
-        self.kind != Kind::Get
+        matches!(self.kind, Kind::Put(_) | Kind::Delete)
     }
 
     /// Whether it asked for a quorum of replicas, or all, and so many answered.
@@ -230,6 +253,7 @@ impl History {
             (Kind::Get, Basis::Context) => "get with floor".to_owned(),
             (Kind::Get, _) => "get".to_owned(),
             (Kind::Put(_), basis) => format!("put {basis:?}"),
+            (Kind::Renew(deadline), _) => format!("renew until {deadline:?}"),
             (Kind::Delete, basis) => format!("delete {basis:?}"),
         };
         let dots: Vec<String> = op.dots.iter().map(Dot::to_string).collect();

@@ -33,6 +33,7 @@ mod network;
 mod node;
 mod nodes;
 pub mod register;
+mod renewals;
 mod rows;
 mod setup;
 mod trace;

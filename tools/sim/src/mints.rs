@@ -299,7 +299,7 @@ impl Watch {
                 ops.flat_map(|op| &op.attempts).any(|(noted, _)| *noted == dot)
             };
             for dot in minted.filter(|dot| self.op(slot, *dot).is_none()) {
-                if is_noted(history, dot) {
+                if is_noted(history, dot) || self.renewals.has(history, slot, dot) {
                     continue;
                 }
                 // The dot may belong to one of several deletes; only the reply tells which.

@@ -32,6 +32,8 @@ pub enum Profile {
     Lanes,
     /// Network splits and lost messages; no node fails.
     Splits,
+    /// The same, while clients write values that expire, and keep changing their TTLs.
+    Renewals,
     /// Crashes and power failures; the network works.
     Crashes,
     /// Disks wiped or restored from old copies, among other crashes.
@@ -213,6 +215,8 @@ pub(crate) struct Workload {
     pub(crate) floors: f64,
     /// How likely a put has a lifetime. Then the nodes' clocks differ, too.
     pub(crate) lifetimes: f64,
+    /// How likely an operation changes a key's TTL instead.
+    pub(crate) renewals: f64,
     /// The longest value.
     pub(crate) value_len: usize,
     /// How long a client waits, in milliseconds, from and to.
@@ -304,6 +308,7 @@ impl Mix {
             mix.add_restores(&mut Dice::new(seed, "restores among moves"));
         }
         mix.renews = mix.led || mix.moves.is_some() && mix.restores();
+        mix.workload.add_renewals(&mut Dice::new(seed, "renewals mix"), profile);
         let lopsided = &mut Dice::new(seed, "lopsided");
         if profile == Profile::Ring && lopsided.chance(0.5) {
             mix.hold_apart(lopsided);
@@ -365,7 +370,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
         let allowed = match profile {
             Profile::Mixed | Profile::Still | Profile::Lanes => older || some_more,
             Profile::Calm => false,
-            Profile::Splits => !fault.of_nodes(),
+            Profile::Splits | Profile::Renewals => !fault.of_nodes(),
             Profile::Crashes => !fault.of_network() && !fault.of_disks(),
             Profile::Restores => older || some_more,
             Profile::Closings => !fault.of_network() && (older || some_more),
@@ -396,7 +401,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
 fn draw_closing(seed: u64, profile: Profile) -> Option<Duration> {
     let dice = &mut Dice::new(seed, "closing mix");
     let likely = match profile {
-        Profile::Calm | Profile::Splits => 0.0,
+        Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led => 0.3,
         Profile::Restores => 0.7,
@@ -414,7 +419,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Ring | Profile::Led => true,
         Profile::Mixed => nodes > COPIES && Dice::new(seed, "moves or not").chance(MOVING),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
-        Profile::Crashes | Profile::Restores | Profile::Closings => false,
+        Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
 }
@@ -466,7 +471,7 @@ impl Weather {
             | Profile::Closings
             | Profile::Ring
             | Profile::Led => dice.chance(0.6),
-            Profile::Splits => dice.chance(0.5),
+            Profile::Splits | Profile::Renewals => dice.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };
         let slowest = dice.pick(&[1_000, 5_000, 50_000]);
@@ -485,6 +490,18 @@ impl Weather {
 }
 
 impl Workload {
+    /// Most runs in which values expire also renew them. The profile for that asks mostly for what is promised: strict
+    /// quorums.
+    fn add_renewals(&mut self, dice: &mut Dice, profile: Profile) {
+        if profile == Profile::Renewals {
+            (self.lifetimes, self.renewals, self.strict) = (0.8, dice.pick(&[0.3, 0.6]), 1.0);
+            self.levels = vec![Level::One, Level::Quorum, Level::Quorum];
+            (self.slots, self.ops) = (1, 2 * self.ops);
+        } else if self.lifetimes > 0.0 {
+            self.renewals = dice.pick(&[0.0, 0.15, 0.4, 0.4]);
+        }
+    }
+
     fn draw(dice: &mut Dice, floors: &mut Dice, profile: Profile) -> Workload {
         let mut kinds = [3.0, 3.0, 1.0, 1.0, 1.0, 0.1];
         for weight in &mut kinds {
@@ -511,6 +528,7 @@ impl Workload {
             retry: dice.pick(&[0.0, 0.0, 0.5]),
             floors: floors.pick(&[0.0, 0.0, 0.4, 1.0]),
             lifetimes: 0.0,
+            renewals: 0.0,
             value_len: dice.pick(&[0, 60, 400]),
             timeout_ms: match (profile, dice.pick(&[(200, 800), (1_000, 3_000), (5_000, 5_000)])) {
                 (Profile::Calm, _) => (10_000, 10_000),

@@ -19,6 +19,9 @@ use ringdove::storage::{
 
 use crate::happening::Happening;
 
+/// What an exact clock shows when a run begins, in milliseconds since 1970.
+pub(crate) const WALL_START_MS: i64 = 1_700_000_000_000;
+
 /// One node of the cluster.
 pub(crate) struct Node {
     /// Its number in the ring, or the one that it will get.
@@ -334,7 +337,7 @@ impl Node {
     /// The time as its process is told it.
     pub(crate) fn now(&self, at: Duration) -> Now {
         let since = self.process.as_ref().map_or(Duration::ZERO, |process| process.since);
-        let wall = 1_700_000_000_000 + at.as_millis() as i64 + self.wall_skew_ms;
+        let wall = WALL_START_MS + at.as_millis() as i64 + self.wall_skew_ms;
         Now { elapsed: at.saturating_sub(since), wall_ms: wall.max(0) as u64 }
     }
 }

@@ -15,6 +15,7 @@ use ringdove::wire::{Decline, Frame, Message, PeerMessage, Reason};
 use crate::checkers::Violation;
 use crate::counts::Counts;
 use crate::history::{History, OpId};
+use crate::renewals::Observed;
 
 /// The event that a dot names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub(crate) struct Watch {
     ops: BTreeMap<(Slot, Dot), OpId>,
     /// The contexts of overwrites that were minted long after their request.
     pub(crate) sights: Vec<Sight>,
+    /// The renewals that were minted.
+    pub(crate) renewals: Observed,
     /// The violations found so far.
     pub(crate) violations: Vec<Violation>,
 }

@@ -38,6 +38,6 @@ impl<D: Disk> Core<D> {
                 Ok(ReadResult::Later(_)) | Err(_) => true,
             },
         });
-        Entry::from_parts(values, entry.residual().clone())
+        Entry::from_parts(values, entry.residual().clone()).with_renewals(entry.renewals().clone())
     }
 }

@@ -43,6 +43,6 @@ pub(in crate::shard) enum Asker {
     Client(Origin),
     /// A member that forwarded a client's request.
     Member(MemberNumber, u64),
-    /// This shard itself, which deletes expired values under this request ID.
+    /// This shard itself, which looks for expired values or deletes them under this request ID.
     Shard(u64),
 }

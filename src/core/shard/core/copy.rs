@@ -114,7 +114,7 @@ impl<D: Disk> Core<D> {
         self.put_entry(slot, key, count, &[], &[], entry.map(|_, place| Body::Kept(place)));
     }
 
-    /// Drops the part of a key's residual context that the clock now covers. Returns whether there was one.
+    /// Drops what the clock now covers of a key's residual context and waiting renewals. Returns whether there was any.
     pub(in crate::shard) fn strip(&mut self, slot: Slot, key: &Key) -> bool {
         let before = self.copy_of(slot, key);
         let count = before.values().len();

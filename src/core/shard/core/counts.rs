@@ -1,5 +1,5 @@
 //! What the shard knows of its entries without walking them: which keys have siblings, and which have a
-//! residual context.
+//! residual context or a renewal that waits for its value. Both of these go when the clock grows.
 //!
 //! Invariant: it equals the result of a walk of the whole store. A walk fills it at the start, and every change after
 //! that updates it.
@@ -50,7 +50,7 @@ impl EntryCounts {
                 self.siblings.remove(&slot);
             }
         }
-        if !entry.residual().is_empty() {
+        if !entry.residual().is_empty() || entry.awaits_value() {
             self.residues.entry(slot).or_default().insert(key.clone());
         } else if let Some(keys) = self.residues.get_mut(&slot) {
             keys.remove(key);
@@ -95,7 +95,7 @@ impl EntryCounts {
         some
     }
 
-    /// The keys of a slot with a residual context.
+    /// The keys of a slot with a residual context, or with a renewal that waits.
     pub(in crate::shard) fn residues_of(&self, slot: Slot) -> Vec<Key> {
         self.residues.get(&slot).into_iter().flatten().cloned().collect()
     }

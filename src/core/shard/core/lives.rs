@@ -117,13 +117,16 @@ impl<D: Disk> Core<D> {
         log::info!("shard {}: actor ID {old} is retired; new writes use {new}", self.config.shard);
     }
 
-    /// The actors that a slot's clock and the residual contexts of its keys name.
+    /// The actors that a slot's clock, the residual contexts of its keys and their waiting renewals name.
     pub(in crate::shard) fn actors_in(&self, slot: Slot) -> BTreeSet<Actor> {
         let residues = self.counts.residues_of(slot);
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));
         let rows = |set: &DotSet| set.rows().map(|(actor, _)| actor).collect::<Vec<_>>();
         let mut actors: BTreeSet<Actor> = rows(self.store.clock(slot)).into_iter().collect();
-        actors.extend(entries.flat_map(|entry| rows(entry.residual())));
+        for entry in entries {
+            actors.extend(rows(entry.residual()));
+            actors.extend(entry.awaited().map(|dot| dot.actor));
+        }
         actors
     }
 }

@@ -7,7 +7,7 @@ use super::steps::Ready;
 use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Frame, Kind, Message};
+use crate::wire::{Failure, FailureCode, Frame, Kind, Message, Outcome};
 
 pub(in crate::shard) use super::asker::{Asker, Head};
 
@@ -49,7 +49,11 @@ impl<D: Disk> Core<D> {
                 let frame = Frame { slot, epoch: self.epoch(), request, token, message };
                 self.effects.push(Effect::Reply(origin, frame));
             }
-            Asker::Shard(id) => self.ready.push_back(Ready::Removed(id)),
+            Asker::Shard(id) => {
+                let is_met =
+                    matches!(message, Message::PutReply(reply) if reply.outcome == Outcome::Ok);
+                self.ready.push_back(Ready::Ended(id, is_met));
+            }
         }
     }
 

@@ -66,7 +66,8 @@ impl<D: Disk> Core<D> {
         }
         let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
         let bytes = key.as_bytes().len() as u64 + values.sum::<u64>();
-        let brings_values = !delta.values.is_empty();
+        // Renewals free nothing, so like values they leave the reserve to deletes.
+        let brings_values = !delta.values.is_empty() || !delta.renewals.is_empty();
         let full = self.full(bytes, brings_values).is_some();
         (full || brings_values && self.lacks_key_memory(key)).then_some(Decline::Full)
     }

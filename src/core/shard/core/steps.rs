@@ -2,14 +2,17 @@
 //!
 //! Invariant: a part that waits is not called from here. The shard gives each step to its part (`ready`).
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use super::asker::{Asker, Head};
 use super::loads::{Load, Values};
-use crate::causality::{Dot, DotSet, Entry};
+use crate::causality::{Dot, DotSet, Entry, Renewals, Seen};
 use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, Place};
-use crate::wire::{Failure, Get, Put, SyncPage};
+use crate::wire::{Failure, Get, Put, Renew, SyncPage};
 
 /// The step that follows once the values are loaded.
 #[derive(Debug)]
@@ -38,8 +41,6 @@ pub(in crate::shard) enum Then {
     Look(Looked),
     /// The coordinator of an overwrite is told which values it did not cover.
     Uncovered(Beside),
-    /// The expired values of a key are deleted, under this request ID.
-    Expired(u64, Key),
 }
 
 /// What happens when a batch is durable.
@@ -97,8 +98,35 @@ pub(in crate::shard) enum Ready {
     KeepsLess,
     /// A read has met expired values.
     Hidden(Hidden),
-    /// The delete with this request ID, which the shard itself asked for, has ended.
-    Removed(u64),
+    /// The request with this ID, which the shard itself made, has ended; and whether it met its level.
+    Ended(u64, bool),
+    /// The read before a renewal has ended.
+    Renew(Box<Renewing>),
+}
+
+/// A client's request to change a TTL.
+#[derive(Debug)]
+pub(in crate::shard) struct Requested {
+    /// Has the key, the write level and the timeout.
+    pub(in crate::shard) put: Put,
+    pub(in crate::shard) renew: Renew,
+    /// Covers the values that are meant, if not all are.
+    pub(in crate::shard) only: Option<DotSet>,
+}
+
+/// Such a request, with what its read found.
+#[derive(Debug)]
+pub(in crate::shard) struct Renewing {
+    pub(in crate::shard) asker: Asker,
+    pub(in crate::shard) requested: Requested,
+    /// The joined answers.
+    pub(in crate::shard) seen: Seen<()>,
+    /// When each of their values expires unless it is renewed.
+    pub(in crate::shard) deadlines: BTreeMap<Dot, Option<u64>>,
+    /// The node's clock before the replicas were asked.
+    pub(in crate::shard) began_ms: u64,
+    /// When the client stops waiting.
+    pub(in crate::shard) deadline: Duration,
 }
 
 /// Expired values that a read hides.
@@ -149,6 +177,7 @@ pub(in crate::shard) struct FromHints {
     pub(in crate::shard) token: Token,
     pub(in crate::shard) key: Key,
     pub(in crate::shard) context: DotSet,
+    pub(in crate::shard) renewals: Renewals,
 }
 
 /// Replicas that will be repaired once the values that they lack are loaded.

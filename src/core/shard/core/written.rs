@@ -2,12 +2,11 @@
 //!
 //! Invariant: a value keeps its dot, its operation and what its writer had seen, so its delta can be repeated exactly.
 
-use std::collections::BTreeSet;
-
 use super::Core;
-use crate::causality::{Dead, Delta, Dot, DotSet, Entry, Meta, Resolve, Value};
+use crate::causality::{Dead, Delta, Dot, DotSet, Entry, Resolve, Value};
 use crate::key::Key;
 use crate::ring::Token;
+use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{self, Message, PeerMessage, Store};
 
@@ -23,43 +22,39 @@ pub(in crate::shard) fn written_with(values: &[(Dot, Value)]) -> DotSet {
 }
 
 impl<D: Disk> Core<D> {
-    /// Whether a value has expired by this node's clock.
-    pub(in crate::shard) fn has_expired(&self, meta: &Meta) -> bool {
-        meta.expires_at().is_some_and(|at| at <= self.now.wall_ms)
-    }
-
-    /// The values that a read may show. Its context covers the others, too, so that the next write replaces them.
-    pub(in crate::shard) fn unexpired(&self, mut values: Vec<(Dot, Value)>) -> Vec<(Dot, Value)> {
-        values.retain(|(_, value)| !self.has_expired(&value.meta));
-        values
-    }
-
     /// Whether a value here has expired, as far as the log tells: without reading it.
-    pub(in crate::shard) fn is_known_expired(&self, token: Token, dot: Dot) -> bool {
+    fn is_known_expired(&self, token: Token, dot: Dot) -> bool {
         self.store.expires(token, dot).is_some_and(|at| at <= self.now.wall_ms)
     }
 
-    /// Whether any value here has expired and is still there. Otherwise lists need not look at lifetimes.
+    /// Whether any value here has expired and is still there. Otherwise lists need not look at TTLs.
     pub(in crate::shard) fn keeps_expired(&self) -> bool {
         self.store.expiring(None).next().is_some_and(|(at, ..)| at <= self.now.wall_ms)
     }
 
-    /// A key's entry as lists may show it. The slot's clock still has the dots of the values that are left out, so they
-    /// count as deleted, also where another replica lists them.
-    pub(in crate::shard) fn listable<V: Copy>(&self, token: Token, entry: Entry<V>) -> Entry<V> {
+    /// The dots of an entry's values that have expired here.
+    pub(in crate::shard) fn expired_in<V>(&self, token: Token, entry: &Entry<V>) -> Vec<Dot> {
         if !self.keeps_expired() {
-            return entry;
+            return Vec::new();
         }
-        let live = entry.values().iter().filter(|(dot, _)| !self.is_known_expired(token, *dot));
-        Entry::from_parts(live.copied().collect(), entry.residual().clone())
+        entry.dots().filter(|dot| self.is_known_expired(token, *dot)).collect()
     }
 }
 
-/// Two dots of one operation are two attempts at one write: only the first is shown.
-pub(in crate::shard) fn one_per_operation(mut values: Vec<(Dot, Value)>) -> Vec<(Dot, Value)> {
-    let mut shown = BTreeSet::new();
-    values.retain(|(_, value)| value.meta.operation == 0 || shown.insert(value.meta.operation));
-    values
+/// Takes the values that a read hides out of its context, as long as they are not deleted. They may have been renewed on
+/// other replicas, and a write must not replace a live value that its client was not shown.
+pub(in crate::shard) fn without_hidden(
+    context: DotSet,
+    hidden: &[Dot],
+    shown: &[(Dot, Value)],
+) -> DotSet {
+    if hidden.is_empty() || !holds(Rule::HiddenIsUnseen) {
+        return context;
+    }
+    // This drops the retired actors, too, so the values shown are named again.
+    let mut context = context.minus(&hidden.iter().copied().collect());
+    context.union(&written_with(shown));
+    context
 }
 
 /// The key and the delta in a frame with a [`Store`] that this node wrote.

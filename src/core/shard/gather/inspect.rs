@@ -109,8 +109,9 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
             continue;
         }
         if keeps_expired {
-            let entry = core.listable(Token::of(key), core.copy_of(slot, key));
-            siblings = u16::try_from(entry.values().len()).unwrap_or(u16::MAX);
+            let entry = core.copy_of(slot, key);
+            let unexpired = entry.values().len() - core.expired_in(Token::of(key), &entry).len();
+            siblings = u16::try_from(unexpired).unwrap_or(u16::MAX);
         }
         if siblings < 2 {
             continue;

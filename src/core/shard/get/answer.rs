@@ -1,12 +1,13 @@
 //! What a read answers: the joined values, as far as their bytes are here, or why there are none.
 //!
-//! Invariant: the context covers exactly the values shown and what they had replaced.
+//! Invariant: the context covers exactly the values shown, those that the read deleted, and what they had replaced.
 
-use super::GetRequest;
-use crate::causality::{Dot, Seen, Value};
+use super::{GetRequest, Purpose};
+use crate::causality::{Dot, Seen, Value, as_shown};
 use crate::ring::MemberNumber;
 use crate::shard::core::Core;
-use crate::shard::core::written::{one_per_operation, written_with};
+use crate::shard::core::steps::{Ready, Renewing};
+use crate::shard::core::written::{without_hidden, written_with};
 use crate::storage::Disk;
 use crate::storage::Place;
 use crate::wire::{FailureCode, GetReply, Message, Source};
@@ -27,7 +28,8 @@ pub(super) enum Showable {
 pub(super) fn showable<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<()>) -> Showable {
     let own = |dot: &Dot| get.own.value(*dot).filter(|_| !get.unreadable.contains(dot));
     let (mut room, mut shown, mut wanted) = (core.config.frame_values_max, vec![], vec![]);
-    for (index, dot) in joined.dots().enumerate() {
+    let dots = get.wanted(core, joined);
+    for (index, dot) in dots.iter().copied().enumerate() {
         let size = match (get.values.get(&dot), own(&dot)) {
             (Some(value), _) => value.bytes.len() as u64,
             (None, Some(place)) => {
@@ -50,13 +52,14 @@ pub(super) fn showable<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<
         shown.push(dot);
     }
     if wanted.is_empty() {
-        let omitted = joined.values.len() - shown.len();
+        let omitted = dots.len() - shown.len();
         Showable::Dots(shown, omitted)
     } else {
         Showable::Load(wanted)
     }
 }
 
+/// Ends the read for its purpose.
 pub(super) fn reply_get<D: Disk>(
     core: &mut Core<D>,
     get: &mut GetRequest,
@@ -65,12 +68,27 @@ pub(super) fn reply_get<D: Disk>(
     source: Source,
 ) {
     let Some(asker) = get.asker.take() else { return };
+    match std::mem::replace(&mut get.purpose, Purpose::Show) {
+        Purpose::Show => {}
+        Purpose::Remove(id) => return core.ready.push_back(Ready::Ended(id, true)),
+        Purpose::Renew(requested) => {
+            let deadlines = joined.dots().map(|dot| (dot, get.own_deadline(core, dot))).collect();
+            let (seen, began_ms, deadline) = (joined.clone(), get.began_ms, get.deadline);
+            let renewing =
+                Renewing { asker, requested: *requested, seen, deadlines, began_ms, deadline };
+            return core.ready.push_back(Ready::Renew(Box::new(renewing)));
+        }
+    }
     core.pace.read(core.now.elapsed.saturating_sub(get.began));
-    let values: Vec<(Dot, Value)> =
+    let mut values: Vec<(Dot, Value)> =
         dots.iter().filter_map(|dot| Some((*dot, get.values.get(dot)?.clone()))).collect();
     let context = if omitted == 0 { joined.context.clone() } else { written_with(&values) };
+    let hidden = values.extract_if(.., |(dot, _)| get.hides(core, joined, *dot));
+    let hidden: Vec<Dot> =
+        hidden.map(|(dot, _)| dot).filter(|dot| !get.hiding.has_deleted(*dot)).collect();
+    let context = without_hidden(context, &hidden, &values);
     let reply = GetReply {
-        values: one_per_operation(core.unexpired(values)),
+        values: as_shown(values, &joined.renewals),
         omitted: u16::try_from(omitted).unwrap_or(u16::MAX),
         context: core.seal(&get.key, &context),
         answered: u8::try_from(get.counted()).unwrap_or(u8::MAX),

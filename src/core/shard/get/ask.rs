@@ -1,6 +1,6 @@
 //! Whom a read asks: the own copy, then as many other replicas as it takes.
 //!
-//! Invariant: each replica is told which values are here already, and sends no others.
+//! Invariant: each replica is told which values and renewals are here already, and sends no others.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,8 @@ pub(super) fn fetch_from<D: Disk>(
 ) {
     let readable = get.own.dots().filter(|dot| !get.unreadable.contains(dot));
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
-    let (have, synced) = (have.into_iter().collect(), get.wants_synced());
+    let have = have.into_iter().chain(get.own.renewals().dots()).collect();
+    let synced = get.wants_synced();
     let fetch = Fetch { key: get.key.clone(), have, synced };
     core.send(owner, Head::key(get.token, id), PeerMessage::Fetch(fetch));
     core.silent.asked(owner, core.now.elapsed);

@@ -3,6 +3,7 @@
 //! Invariant: clock and entry are of one moment, and bytes go only for values that the requesting member lacks. Not
 //! here: how that member uses the answer.
 
+use crate::causality::Dot;
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::core::loads::Values;
@@ -28,6 +29,8 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
         return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
     }
     let entry = core.copy_of(head.slot, &fetch.key);
+    let renewals = entry.renewals().only(|dot| !fetch.have.contains(&dot));
+    let entry = entry.with_renewals(renewals);
     let clock = core.store.clock(head.slot).clone();
     let mut room = core.config.frame_values_max;
     let mut wanted = Vec::new();
@@ -47,7 +50,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     core.load(wanted, Then::Fetched(fetching));
 }
 
-/// Answers a member that has the same value, or none, if nothing about that is unusual. Otherwise returns `false`, and
+/// Answers a member that has the same value and its renewal, or no value, if nothing about that is unusual. Otherwise returns `false`, and
 /// nothing has changed.
 pub(in crate::shard) fn fetch_usual<D: Disk>(
     core: &mut Core<D>,
@@ -60,7 +63,11 @@ pub(in crate::shard) fn fetch_usual<D: Disk>(
         && core.loads.len() < core.config.loads_max
         && !core.recovers();
     let found = core.store.find(slot, token, fetch.key);
-    let same = found.is_some_and(|found| found.value.map(|(dot, _)| dot) == fetch.have);
+    let same = found.is_some_and(|found| {
+        let is_known = |dot: Dot| Some(dot) == fetch.renewal;
+        found.value.map(|(dot, _)| dot) == fetch.have
+            && (!found.renewed || core.store.renewals(slot, &found).dots().all(is_known))
+    });
     if !fits || !same {
         return false;
     }

@@ -3,15 +3,15 @@
 //! Invariant: the answer says that it comes from one node only, and its context covers what is shown and no more.
 //! Not here: reads that replicas answer (`get`), and how hints are kept (`hints`).
 
-use crate::causality::{Dot, Value};
+use crate::causality::{Dot, Value, as_shown};
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Asker;
 use crate::shard::core::steps::{FromHints, Then};
-use crate::shard::core::written::{one_per_operation, written_with};
-use crate::shard::hints::Hints;
+use crate::shard::core::written::{without_hidden, written_with};
+use crate::shard::hints::{Hinted, Hints};
 use crate::storage::Disk;
 use crate::wire::{FailureCode, Get, GetReply, Message, Source};
 
@@ -30,9 +30,10 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
                        a read changes nothing; try another node";
         return core.refuse(asker, token, FailureCode::NotYet, message);
     }
-    let from_hints = FromHints { asker, token, key: get.key, context: hinted.context };
+    let Hinted { values, context, renewals } = hinted;
+    let from_hints = FromHints { asker, token, key: get.key, context, renewals };
     core.metrics.gets += 1;
-    core.load(hinted.values, Then::FromHints(from_hints));
+    core.load(values, Then::FromHints(from_hints));
 }
 
 pub(in crate::shard) fn reply_from_hints<D: Disk>(
@@ -41,7 +42,7 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
     values: Values,
     whole: bool,
 ) {
-    let FromHints { asker, token, key, context } = read;
+    let FromHints { asker, token, key, context, renewals } = read;
     if !whole {
         let message = "a hint for the key cannot be read from this node's disk";
         return core.refuse(asker, token, FailureCode::Damaged, message);
@@ -53,11 +54,17 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
         room = room.saturating_sub(value.bytes.len() as u64);
         fits
     });
-    let values: Vec<(Dot, Value)> = fits.map(|(_, value)| value).collect();
+    let mut values: Vec<(Dot, Value)> = fits.map(|(_, value)| value).collect();
     let omitted = total - values.len();
     let context = if omitted == 0 { context } else { written_with(&values) };
+    let deadline = |dot: Dot, value: &Value| renewals.deadline(dot, value.meta.expires_at());
+    let has_expired = |at: u64| at <= core.now.wall_ms;
+    let hidden =
+        values.extract_if(.., |(dot, value)| deadline(*dot, value).is_some_and(has_expired));
+    let hidden: Vec<Dot> = hidden.map(|(dot, _)| dot).collect();
+    let context = without_hidden(context, &hidden, &values);
     let reply = GetReply {
-        values: one_per_operation(core.unexpired(values)),
+        values: as_shown(values, &renewals),
         omitted: u16::try_from(omitted).unwrap_or(u16::MAX),
         context: core.seal(&key, &context),
         answered: 0,

@@ -1,67 +1,176 @@
 //! Reads that meet an expired value: they do not show it, and have it deleted before they answer.
 //!
-//! Clocks differ. If a read only left the value out, another one could show it a moment later, at a node whose clock is
-//! behind. Once a quorum has the delete, no read at quorum shows it.
+//! ```text
+//! a value has expired ── a majority answered ──▶ delete at quorum ──▶ answer without it
+//!        │ fewer did
+//!        ▼
+//! ask more replicas ── no majority in time ──▶ answer without it, and delete nothing
+//! ```
 //!
-//! Invariant: a read waits for the delete at most as long as for a late replica, then it answers without. Not here: the
-//! delete (`expiry`).
+//! A minority may have missed a renewal, so only a majority can tell that a value has expired. It is judged by the time
+//! before they were asked: a renewal that was acknowledged in time is then among their answers.
+//!
+//! Clocks differ, and renewals may be in flight. If a read only left the value out, another one could show it a moment
+//! later. Once a majority has the delete, no read at quorum shows it.
+//!
+//! Invariant: a read at quorum that hides a value is answered only when a majority has its delete. A read at a lower level
+//! waits at most as long as for a late replica. Not here: the delete (`expiry`).
 
 use std::time::Duration;
 
-use super::{GetRequest, Gets};
-use crate::causality::{Dot, Value};
+use super::ask::ask_another;
+use super::{GetRequest, Gets, Purpose};
+use crate::causality::{Dot, DotSet, Seen, Value};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::steps::{Hidden, Ready};
 use crate::shard::core::written::written_with;
 use crate::storage::Disk;
+use crate::wire::Level;
 
 /// How far a read is with the expired values that it met.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hiding {
-    /// It has met none.
-    Nothing,
-    /// They are being deleted. It waits for that until then.
-    Until(Duration),
-    /// It waits no longer.
+#[derive(Debug, Default)]
+pub(super) struct Hiding {
+    /// The values that it had deleted. A renewal in a late answer does not bring them back.
+    deleted: Vec<Dot>,
+    delete: Delete,
+}
+
+/// The state of the last delete.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Delete {
+    /// There was none, or a majority has it.
+    #[default]
     Done,
+    InFlight,
+    /// Too few replicas confirmed it.
+    Failed,
+}
+
+/// What the expired values mean for a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It may be answered without them.
+    Answer,
+    /// It waits for more replicas, or for the delete, until then at most.
+    Wait(Duration),
+    /// It cannot be answered at its level.
+    Fail,
+}
+
+impl Hiding {
+    /// Whether the read has this value deleted, and that has not failed.
+    pub(super) fn has_deleted(&self, dot: Dot) -> bool {
+        self.deleted.contains(&dot) && self.delete != Delete::Failed
+    }
+
+    /// The request has a new ID, so the end of a delete in flight will not reach it.
+    pub(super) fn forget_delete(&mut self) {
+        self.delete = Delete::Done;
+    }
 }
 
 impl GetRequest {
-    /// Until when the read waits for a delete.
-    pub(super) fn hides_until(&self, now: Duration) -> Option<Duration> {
-        match self.hiding {
-            Hiding::Until(end) if now < end => Some(end),
-            Hiding::Until(_) | Hiding::Nothing | Hiding::Done => None,
+    /// When a value expires unless it is renewed: as its bytes say, or else as the index does.
+    pub(super) fn own_deadline<D: Disk>(&self, core: &Core<D>, dot: Dot) -> Option<u64> {
+        match self.values.get(&dot) {
+            Some(value) => value.meta.expires_at(),
+            None => core.store.expires(self.token, dot),
         }
     }
 
-    /// Has expired values deleted, the first time that the read is about to hide some. Returns whether it must wait.
-    pub(super) fn deletes_expired<D: Disk>(
+    /// Whether the read hides a value.
+    pub(super) fn hides<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>, dot: Dot) -> bool {
+        let now_ms = if holds(Rule::TimeFirst) { self.began_ms } else { core.now.wall_ms };
+        let deadline = joined.renewals.deadline(dot, self.own_deadline(core, dot));
+        deadline.is_some_and(|at| at <= now_ms) || self.hiding.deleted.contains(&dot)
+    }
+
+    /// The values whose bytes the read needs. One that shows no values needs few.
+    pub(super) fn wanted<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> Vec<Dot> {
+        if matches!(self.purpose, Purpose::Show) {
+            return joined.dots().collect();
+        }
+        let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
+        let is_wanted = |dot: &Dot| match self.hides(core, joined, *dot) {
+            // To delete some values and not others takes the contexts that they were written with.
+            true => !hides_all,
+            // The index of a log of the first release does not know that a value expires.
+            false => !joined.renewals.renews(*dot) && self.own_deadline(core, *dot).is_none(),
+        };
+        joined.dots().filter(is_wanted).collect()
+    }
+
+    /// Takes the next step about expired values. The bytes of `loaded` are here.
+    pub(super) fn judge_expired<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        dots: &[Dot],
-    ) -> bool {
-        let values = dots.iter().filter_map(|dot| Some((*dot, self.values.get(dot)?)));
-        let expired = values.filter(|(_, value)| core.has_expired(&value.meta));
-        let expired: Vec<(Dot, Value)> = expired.map(|(dot, value)| (dot, value.clone())).collect();
-        if expired.is_empty() || self.hiding != Hiding::Nothing || !holds(Rule::HiddenIsGone) {
-            return false;
+        joined: &Seen<()>,
+        loaded: &[Dot],
+    ) -> Verdict {
+        let is_new =
+            |dot: &Dot| self.hides(core, joined, *dot) && !self.hiding.deleted.contains(dot);
+        let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
+        let of_key = hides_all && !matches!(self.purpose, Purpose::Show);
+        let expired: Vec<Dot> = match of_key {
+            true => joined.dots().filter(is_new).collect(),
+            false => loaded.iter().copied().filter(is_new).collect(),
+        };
+        if expired.is_empty() && self.hiding.delete == Delete::Done {
+            return Verdict::Answer;
         }
-        let context = written_with(&expired);
+        let replicas = core.view.as_ref().map_or(0, |view| view.ring.row(self.slot()).len());
+        let majority = Level::Quorum.needed(replicas);
+        let (until, otherwise) = match self.needed >= majority {
+            true => (self.deadline, Verdict::Fail),
+            false => ((self.began + self.patience).min(self.deadline), Verdict::Answer),
+        };
+        let wait = if core.now.elapsed < until { Verdict::Wait(until) } else { otherwise };
+        match self.hiding.delete {
+            Delete::InFlight => return wait,
+            Delete::Failed => return otherwise,
+            Delete::Done => {}
+        }
+        if self.counted() < majority && holds(Rule::QuorumLook) {
+            for _ in self.counted() + self.asked.len()..majority {
+                ask_another(core, id, self);
+            }
+            return if self.asked.is_empty() { otherwise } else { wait };
+        }
+        if matches!(self.purpose, Purpose::Show) && !holds(Rule::HiddenIsGone) {
+            return Verdict::Answer;
+        }
+        let context = if of_key || !holds(Rule::OthersStay) {
+            // A client that reads these copies and deletes what it sees would send the same context.
+            joined.context.clone()
+        } else {
+            self.written_with(&expired)
+        };
         core.ready.push_back(Ready::Hidden(Hidden { read: id, key: self.key.clone(), context }));
-        let end = core.now.elapsed + self.patience;
-        self.hiding = Hiding::Until(end.min(self.deadline));
-        self.hides_until(core.now.elapsed).is_some()
+        self.hiding.deleted.extend(expired);
+        self.hiding.delete = Delete::InFlight;
+        wait
+    }
+
+    /// The context that covers these values and what they had replaced.
+    fn written_with(&self, dots: &[Dot]) -> DotSet {
+        let value = |dot: &Dot| Some((*dot, self.values.get(dot)?.clone()));
+        written_with(&dots.iter().filter_map(value).collect::<Vec<(Dot, Value)>>())
     }
 }
 
 impl Gets {
-    /// The expired values of a read are deleted, or cannot be.
-    pub(in crate::shard) fn hidden<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
+    /// The delete of a read's expired values has ended.
+    pub(in crate::shard) fn hidden<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        is_stored: bool,
+    ) {
         let Some(mut get) = self.waiting.take(id) else { return };
-        get.hiding = Hiding::Done;
+        let is_done = is_stored || !holds(Rule::DeleteFirst);
+        get.hiding.delete = if is_done { Delete::Done } else { Delete::Failed };
         self.advance(core, id, get);
     }
 }

@@ -25,7 +25,7 @@ use super::core::Core;
 use super::core::loads::Values;
 use super::core::reply::Asker;
 use super::core::seats::readers;
-use super::core::steps::Then;
+use super::core::steps::{Requested, Then};
 use super::core::waiting::Waiting;
 use super::core::window::Window;
 use super::quorum::{needed_of, out_of_reach};
@@ -39,18 +39,30 @@ use crate::wire::{FailureCode, Fetched, Get, Level, Source};
 
 use answer::{Showable, fail_get, reply_get, showable};
 use ask::{ask_another, fetch_from, look_again, look_here, wanted_ahead};
-use hide::Hiding;
+use hide::{Hiding, Verdict};
 use rows::{ask_elsewhere, may_settle};
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
 pub(super) use fetch::{fetch_usual, on_fetch, send_fetched};
 
+/// What a read is for. Each has expired values deleted first.
+#[derive(Debug)]
+pub(super) enum Purpose {
+    /// A client is shown the values.
+    Show,
+    /// Nothing more: the removal of expired values asked for it, under this ID.
+    Remove(u64),
+    /// The values get a new deadline.
+    Renew(Box<Requested>),
+}
+
 /// A read that this shard coordinates.
 #[derive(Debug)]
 pub(super) struct GetRequest {
     /// `None` once answered.
     asker: Option<Asker>,
+    purpose: Purpose,
     token: Token,
     key: Key,
     level: Level,
@@ -67,6 +79,8 @@ pub(super) struct GetRequest {
     deadline: Duration,
     /// When the read arrived.
     began: Duration,
+    /// The node's clock then. Values are judged by it.
+    began_ms: u64,
     patience: Duration,
     /// How long until a replica that was asked is late and the next one is asked. Doubles up to the patience.
     late: Duration,
@@ -172,6 +186,7 @@ impl Gets {
         token: Token,
         get: Get,
         floor: DotSet,
+        purpose: Purpose,
     ) {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let (slot, me) = (token.slot(), view.me);
@@ -198,8 +213,10 @@ impl Gets {
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.patience_divisor;
         let late = self.late(core, patience);
+        core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
             asker: Some(asker),
+            purpose,
             token,
             key: get.key,
             level: get.level,
@@ -211,6 +228,7 @@ impl Gets {
             each: get.level == Level::All,
             deadline: core.now.elapsed + timeout,
             began: core.now.elapsed,
+            began_ms: core.now.wall_ms,
             patience,
             late,
             own: Entry::default(),
@@ -221,9 +239,8 @@ impl Gets {
             recovering: BTreeSet::new(),
             values: Values::new(),
             loading: false,
-            hiding: Hiding::Nothing,
+            hiding: Hiding::default(),
         };
-        core.metrics.gets += 1;
         let id = core.ids.draw();
         look_here(core, &mut request);
         for _ in request.counted()..needed {
@@ -257,7 +274,10 @@ impl Gets {
             core.silent.found_behind(from, core.now.elapsed);
         }
         let recovering = recovering || !core.vouches(get.slot(), from, get.level, get.needed);
-        get.answers.insert(from, Seen::of(&entry.clone().map(|_, _| ()), &clock));
+        let mut seen = Seen::of(&entry.clone().map(|_, _| ()), &clock);
+        // It left out the renewals that are here. Its clock tells which of them it need not be sent.
+        seen.renewals.join(&get.own.renewals().only(|dot| clock.contains(dot)));
+        get.answers.insert(from, seen);
         get.note(from, recovering);
         if recovering && may_settle(core, &get) {
             self.ask_again_soon(core, id, &mut get, from);
@@ -365,10 +385,6 @@ impl Gets {
         if get.loading {
             return self.waiting.restore(id, get);
         }
-        if let Some(end) = get.hides_until(core.now.elapsed) {
-            self.waiting.rearm(id, end);
-            return self.waiting.restore(id, get);
-        }
         // Whichever event comes last, the floor is compared with the own copy as it is now.
         if get.asker.is_some() && !get.floor.is_empty() && core.now.elapsed >= get.deadline {
             look_here(core, &mut get);
@@ -380,10 +396,21 @@ impl Gets {
             }
             match showable(core, &get, &joined) {
                 Showable::Dots(dots, omitted) => {
-                    if get.deletes_expired(core, id, &dots) {
-                        return self.advance(core, id, get);
+                    match get.judge_expired(core, id, &joined, &dots) {
+                        Verdict::Answer => {
+                            reply_get(core, &mut get, &joined, (&dots, omitted), source)
+                        }
+                        Verdict::Wait(until) => {
+                            // Until then a late replica is still replaced by another one.
+                            let late = (!get.asked.is_empty()).then(|| core.now.elapsed + get.late);
+                            self.waiting.rearm(id, late.map_or(until, |late| late.min(until)));
+                            return self.waiting.restore(id, get);
+                        }
+                        Verdict::Fail => {
+                            let message = "the value has expired, but too few replicas confirmed its delete; try again, or use a lower level";
+                            fail_get(core, &mut get, FailureCode::LevelNotMet, message.to_owned());
+                        }
                     }
-                    reply_get(core, &mut get, &joined, (&dots, omitted), source);
                 }
                 // The timeout has run out: values that are still on the disk come too late.
                 Showable::Load(_) if core.now.elapsed >= get.deadline => {

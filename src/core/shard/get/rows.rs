@@ -28,6 +28,7 @@ impl Gets {
         }
         let id = self.waiting.renew(id, core.ids.draw());
         get.forget_answers();
+        get.hiding.forget_delete();
         (get.since, get.row) = (partition.since, readers(partition));
         get.needed = get.level.needed(partition.row.len());
         look_here(core, &mut get);

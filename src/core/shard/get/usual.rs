@@ -1,5 +1,6 @@
 //! The usual read, coordinated without a message or a copy of the entry: one other replica is asked at most, and both
-//! copies have the same value, or none.
+//! copies have the same value, or none. A renewed value counts as the same if the other replica knows of no other renewal
+//! than the one that is here.
 //!
 //! Invariant: it does exactly what the read would do as a [`GetRequest`], and it becomes one as soon as anything unusual
 //! happens to it: the replica has another value, is late or declines, or there is a new view. Not here: any rule about
@@ -9,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::hide::Hiding;
-use super::{GetRequest, Gets};
-use crate::causality::{Bases, Dot, DotSet, Entry, Resolve, Seen, put_token};
+use super::{GetRequest, Gets, Purpose};
+use crate::causality::{Bases, Dot, DotSet, Entry, Renewal, Resolve, Seen, put_token};
 use crate::fields::{Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
@@ -41,14 +42,18 @@ pub(in crate::shard) struct Usual {
 }
 
 /// A read, and this node's answer to it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Read {
     asker: Asker,
     token: Token,
     began: Duration,
+    /// The node's clock then.
+    began_ms: u64,
     /// How many replicas answered, as many as were needed.
     answered: u8,
     value: Option<(Dot, Place)>,
+    /// The only renewal of that value.
+    renewal: Option<Box<(Dot, Renewal)>>,
 }
 
 impl Usual {
@@ -87,6 +92,11 @@ impl Gets {
         }
         let others = others.heard_first(&core.silent, core.now.elapsed);
         let Some(found) = core.store.find(slot, token, get.key) else { return false };
+        let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
+            None => None,
+            Some([renewal]) => Some(Box::new(renewal.clone())),
+            Some(_) => return false,
+        };
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(get.key);
         if !core.store.clock(slot).put_without_gaps(&mut bytes) {
@@ -94,7 +104,8 @@ impl Gets {
             return false;
         }
         let (began, answered, value) = (core.now.elapsed, needed as u8, found.value);
-        let read = Read { asker, token, began, answered, value };
+        let read =
+            Read { asker, token, began, began_ms: core.now.wall_ms, answered, value, renewal };
         if needed == 2 {
             self.ask(core, read, get, others, bytes);
             return true;
@@ -124,10 +135,11 @@ impl Gets {
     ) {
         let (id, token, key) = (core.ids.draw(), read.token, get.key);
         let have = read.value.map(|(dot, _)| dot);
+        let renewal = read.renewal.as_ref().map(|renewal| renewal.0);
         let (slot, epoch) = (token.slot(), others.since);
         let header = Header { slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
         let frame = core.posts.write(header, |out| {
-            UsualFetch { key, have }.put(out);
+            UsualFetch { key, have, renewal }.put(out);
             Some(())
         });
         let first = others.members()[0];
@@ -139,9 +151,9 @@ impl Gets {
         while let Some(first) = self.usual.crowded(id) {
             self.make_general(core, first);
         }
-        let (level, key) = (get.level, key.len() as u32);
+        let (level, key, wake) = (get.level, key.len() as u32, read.began + late);
         let usual = Usual { read, level, timeout, others, late, bytes, key };
-        self.usual.insert(id, read.began + late, key, usual);
+        self.usual.insert(id, wake, key, usual);
     }
 
     /// The other replica answers a usual read. `false` if it has another value, or there is no such read.
@@ -153,7 +165,9 @@ impl Gets {
         fetched: &UsualFetched<'_>,
     ) -> bool {
         let Some(get) = self.usual.get_mut(id) else { return false };
-        let same = fetched.value == get.read.value.map(|(dot, _)| dot);
+        // A replica that lacks the renewal is repaired, which the slow path does.
+        let same = fetched.value == get.read.value.map(|(dot, _)| dot)
+            && get.read.renewal.as_ref().is_none_or(|renewal| fetched.clock.names(renewal.0));
         if !same || get.others.members().first() != Some(&from) {
             return false;
         }
@@ -178,21 +192,24 @@ impl Gets {
     /// Goes on with a usual read as with any other. Nothing happens if there is no such read.
     pub(in crate::shard) fn make_general<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((get, wake)) = self.usual.remove(id) else { return };
-        let (me, Read { asker, token, began, value, .. }) = (core.me(), get.read);
+        let (me, Read { asker, token, began, began_ms, answered, value, renewal }) =
+            (core.me(), get.read);
         let (key, clock) = get.bytes.split_at(get.key as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
         let mut clock = DotSet::decode(&mut Reader::new(clock)).expect("it was written as a set");
         clock.resolve(core.store.dead()).expect("the list of retired actors only grows");
         let own = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
+        let own = own.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
         let (asked, others) = get.others.members().split_at(1);
         let row = core.view.as_ref().map(|view| view.ring.row(token.slot()).to_vec());
         let bytes = key.as_bytes().len() as u64;
         let request = GetRequest {
             asker: Some(asker),
+            purpose: Purpose::Show,
             token,
             key,
             level: get.level,
-            needed: get.read.answered.into(),
+            needed: answered.into(),
             since: get.others.since,
             row: row.unwrap_or_default(),
             elsewhere: BTreeSet::new(),
@@ -200,6 +217,7 @@ impl Gets {
             each: get.level == Level::All,
             deadline: began + get.timeout,
             began,
+            began_ms,
             patience: get.timeout / core.config.patience_divisor,
             late: get.late,
             answers: BTreeMap::from([(me, Seen::of(&own.clone().map(|_, _| ()), &clock))]),
@@ -210,7 +228,7 @@ impl Gets {
             recovering: BTreeSet::new(),
             values: Values::new(),
             loading: false,
-            hiding: Hiding::Nothing,
+            hiding: Hiding::default(),
         };
         self.waiting.insert(id, wake, bytes, request);
     }
@@ -236,7 +254,11 @@ fn answer<D: Disk>(
         let Some((dot, place)) = read.value else { return whole.then_some(()) };
         out.put_u64_le(dot.actor.bits());
         out.put_u64_le(dot.counter);
-        (whole && core.store.copy_value(place, core.now.wall_ms, out)).then_some(())
+        let is_copied = match &read.renewal {
+            None => core.store.copy_value(place, read.began_ms, out),
+            Some(renewal) => core.store.copy_renewed(place, renewal.1.deadline, read.began_ms, out),
+        };
+        (whole && is_copied).then_some(())
     });
     core.scratch = context;
     let Some(frame) = frame else { return false };

@@ -281,11 +281,11 @@ fn actors(head: &HintHead) -> BTreeSet<Actor> {
 /// How many bytes a hint would count for.
 pub(super) fn hint_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
     let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
-    HINT_OVERHEAD + key.as_bytes().len() as u64 + values.sum::<u64>()
+    HINT_OVERHEAD + key.as_bytes().len() as u64 + values.sum::<u64>() + delta.renewals.bytes()
 }
 
 fn size_of(head: &HintHead) -> u64 {
     let values = head.delta.values.iter().map(|(_, place)| u64::from(place.len));
-    let replaced = REPLACED_BYTES * head.delta.replaced.len() as u64;
-    HINT_OVERHEAD + head.key.as_bytes().len() as u64 + values.sum::<u64>() + replaced
+    let others = REPLACED_BYTES * head.delta.replaced.len() as u64 + head.delta.renewals.bytes();
+    HINT_OVERHEAD + head.key.as_bytes().len() as u64 + values.sum::<u64>() + others
 }

@@ -14,7 +14,7 @@ use super::core::Core;
 use super::core::loads::Values;
 use super::core::reply::Head;
 use super::core::steps::{Due, Ready, Then};
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
@@ -46,6 +46,7 @@ pub(super) struct Hinted {
     pub(super) values: Vec<(Dot, Place)>,
     /// The context for a client that is shown these values.
     pub(super) context: DotSet,
+    pub(super) renewals: Renewals,
 }
 
 impl Hints {
@@ -134,7 +135,7 @@ impl Hints {
         if self.keeps_already(core, owed_to, key, &delta) {
             return;
         }
-        let (older, replaced) = self.seen_by(core, owed_to, key, &delta.context);
+        let (older, replaced) = self.seen_by(core, owed_to, key, &delta);
         if holds(Rule::TellReplaced) {
             delta.replaced.extend(replaced);
         }
@@ -170,7 +171,7 @@ impl Hints {
         core: &Core<D>,
         owed_to: MemberNumber,
         key: &Key,
-        context: &DotSet,
+        new: &Delta<Value>,
     ) -> (Vec<HintId>, Vec<Dot>) {
         let (mut older, mut dots) = (Vec::new(), Vec::new());
         for id in self.of_key(key).rev().take(SUPERSEDED_LOOK) {
@@ -179,7 +180,12 @@ impl Hints {
             else {
                 continue;
             };
-            let all_seen = delta.dots().all(|dot| context.contains(dot));
+            // The context of a put may cover a renewal of a value that the put does not replace.
+            let all_seen = if delta.renewals.is_empty() || !holds(Rule::RenewalHintStays) {
+                delta.dots().all(|dot| new.context.contains(dot))
+            } else {
+                delta.renewals.all().iter().all(|(dot, older)| new.renewals.replaces(*dot, older))
+            };
             let theirs = delta.dots().filter(|dot| core.is_me(MemberNumber(dot.actor.member())));
             let theirs = Vec::from_iter(theirs.chain(delta.replaced.iter().copied()));
             let fit = dots.len() + theirs.len() <= REPLACED_MOST;
@@ -245,7 +251,7 @@ impl Hints {
             head.delta.dots().for_each(|dot| context.insert(dot));
             entry.apply(&mut clock, head.delta);
         }
-        Hinted { values: entry.values().to_vec(), context }
+        Hinted { values: entry.values().to_vec(), context, renewals: entry.renewals().clone() }
     }
 
     /// Sends hints to every member that is up, up to the limit for each.
@@ -319,9 +325,9 @@ impl Hints {
             return self.deliver_to(core, to);
         }
         let HintHead { slot, key, delta, .. } = head;
-        let Delta { values: places, deleted, replaced, context } = delta;
+        let Delta { values: places, deleted, replaced, renewals, context } = delta;
         let values = places.into_iter().filter_map(|(dot, _)| Some((dot, values.remove(&dot)?)));
-        let delta = Delta { values: values.collect(), deleted, replaced, context };
+        let delta = Delta { values: values.collect(), deleted, replaced, renewals, context };
         let token = Token::of(&key);
         assert_eq!(token.slot(), slot, "a hint's slot is its key's");
         if core.is_me(delivery.to) {

@@ -8,15 +8,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{PageDraft, ReplicaList};
-use crate::causality::{Dot, Entry};
+use crate::causality::{Dot, Entry, Renewals};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
+use crate::shard::config::ShardConfig;
 use crate::wire::{KeyLine, KeyPage, Level, ListedSlot};
 
 impl PageDraft {
     /// The page as far as all parts reach, and the members that are missing in it.
-    pub(super) fn page(&self, shard: u16, shards: u16) -> (KeyPage, BTreeSet<MemberNumber>) {
+    pub(super) fn page(
+        &self,
+        config: &ShardConfig,
+        now_ms: u64,
+    ) -> (KeyPage, BTreeSet<MemberNumber>) {
         let ends = self.parts.iter().map(|part| part.listed.through);
         let through = ends.fold(self.through, Token::min);
         let mut copies: BTreeMap<Slot, Vec<&ListedSlot>> = BTreeMap::new();
@@ -25,12 +30,12 @@ impl PageDraft {
             copies.entry(copy.slot).or_default().push(copy);
         }
         let mut keys = Vec::new();
-        copies.values().for_each(|copies| add_live(copies, through, &mut keys));
+        copies.values().for_each(|copies| add_live(copies, through, now_ms, &mut keys));
         let mut parts: BTreeMap<MemberNumber, Vec<&ReplicaList>> = BTreeMap::new();
         self.parts.iter().for_each(|part| parts.entry(part.member).or_default().push(part));
         let slots = (self.asked.from.slot().number()..=through.slot().number())
             .filter_map(Slot::new)
-            .filter(|slot| slot.shard(shards) == shard);
+            .filter(|slot| slot.shard(config.shards) == config.shard);
         let missing = slots.flat_map(|slot| missing(self.ring.row(slot), slot, &parts)).collect();
         (KeyPage { keys, next: KeyPage::cursor_after(through), missing: Vec::new() }, missing)
     }
@@ -61,7 +66,8 @@ impl ReplicaList {
 }
 
 /// Adds the keys of a slot that have a live value, in the order of the ring.
-fn add_live(copies: &[&ListedSlot], through: Token, lines: &mut Vec<KeyLine>) {
+fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<KeyLine>) {
+    let expired: BTreeSet<Dot> = copies.iter().flat_map(|copy| &copy.expired).copied().collect();
     let mut keys: BTreeMap<(Token, &Key), Vec<Option<&Entry<()>>>> = BTreeMap::new();
     for (at, copy) in copies.iter().enumerate() {
         for (key, entry) in &copy.keys {
@@ -70,7 +76,15 @@ fn add_live(copies: &[&ListedSlot], through: Token, lines: &mut Vec<KeyLine>) {
         }
     }
     for ((token, key), entries) in keys {
-        let values = live(copies, &entries);
+        let live = live(copies, &entries);
+        let mut renewals = Renewals::NONE;
+        entries.iter().flatten().for_each(|entry| renewals.join(entry.renewals()));
+        renewals.prune(|_| true, |_| false);
+        let is_unexpired = |dot: &&Dot| match renewals.renews(**dot) {
+            true => renewals.deadline(**dot, None).is_none_or(|at| at > now_ms),
+            false => !expired.contains(dot),
+        };
+        let values = live.iter().filter(is_unexpired).count();
         if token <= through && values > 0 {
             let siblings = u16::try_from(values).unwrap_or(u16::MAX);
             lines.push(KeyLine {
@@ -82,20 +96,20 @@ fn add_live(copies: &[&ListedSlot], through: Token, lines: &mut Vec<KeyLine>) {
     }
 }
 
-/// How many values of a key are live, given each replica's copy of the slot and of the key.
-fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> usize {
+/// The values of a key that are live, given each replica's copy of the slot and of the key.
+fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> Vec<Dot> {
     let has = |at: usize, dot: Dot| entries[at].is_some_and(|entry| entry.value(dot).is_some());
     let knows = |at: usize, dot: Dot| {
         let entry = entries[at];
         copies[at].clock.contains(dot) || entry.is_some_and(|it| it.residual().contains(dot))
     };
     let gone = |at: usize, dot: Dot| !has(at, dot) && knows(at, dot) && holds(Rule::JoinCovers);
-    let (mut live, all) = (0, 0..copies.len());
+    let (mut live, all) = (Vec::new(), 0..copies.len());
     for (at, entry) in entries.iter().enumerate() {
         let dots = entry.iter().flat_map(|entry| entry.dots());
         // A value counts where it is listed first.
         let first = dots.filter(|dot| !(0..at).any(|before| has(before, *dot)));
-        live += first.filter(|dot| !all.clone().any(|other| gone(other, *dot))).count();
+        live.extend(first.filter(|dot| !all.clone().any(|other| gone(other, *dot))));
     }
     live
 }
@@ -128,6 +142,7 @@ mod tests {
                 slot: Token::of(&key).slot(),
                 counts: true,
                 clock,
+                expired: Vec::new(),
                 keys: if entry.is_empty() { vec![] } else { vec![(key.clone(), entry)] },
             }
         };
@@ -146,7 +161,7 @@ mod tests {
             };
             let read = join(&replicas.iter().map(seen).collect::<Vec<_>>()).values.len();
             let mut lines = Vec::new();
-            add_live(&replicas.iter().collect::<Vec<_>>(), Token(u64::MAX), &mut lines);
+            add_live(&replicas.iter().collect::<Vec<_>>(), Token(u64::MAX), 0, &mut lines);
             prop_assert_eq!(lines.first().map_or(0, |line| line.siblings), read as u16);
         }
     }

@@ -6,8 +6,8 @@
 //! page ◀─ (other shards' pages: merge) ◀─ join ◀───────────────────┘
 //! ```
 //!
-//! No value is read. The dots of a key and the clock beside them tell what a read would find. A replica leaves out the dots of
-//! values that have expired, so they count as deleted.
+//! No value is read. The dots of a key and the clock beside them tell what a read would find. Each replica also sends the
+//! key's renewals, and names the values that have expired by its clock.
 //!
 //! Invariant: a page has every key that a read of a quorum is sure to find, or it names the members without which there is
 //! no quorum. Members are asked under one ring. While a replica is down, all other members are asked, too: they may keep
@@ -200,7 +200,7 @@ impl Lists {
             let PageDraft { origin, asked, deadline, .. } = draft;
             return self.begin(core, hints, origin, asked, deadline);
         }
-        let (page, missing) = draft.page(core.config.shard, core.config.shards);
+        let (page, missing) = draft.page(&core.config, core.now.wall_ms);
         if core.now.elapsed < draft.deadline && !missing.is_empty() {
             self.waiting.rearm(id, draft.deadline);
             return self.waiting.restore(id, draft);
@@ -212,7 +212,7 @@ impl Lists {
         if !draft.waiting.is_empty() {
             return self.waiting.restore(id, draft);
         }
-        let (page, missing) = draft.page(core.config.shard, core.config.shards);
+        let (page, missing) = draft.page(&core.config, core.now.wall_ms);
         if draft.other_ring && !missing.is_empty() && core.now.elapsed < draft.deadline {
             let soon = core.now.elapsed + core.config.row_retry;
             self.waiting.rearm(id, soon.min(draft.deadline));

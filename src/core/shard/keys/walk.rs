@@ -5,8 +5,9 @@
 
 use std::ops::ControlFlow;
 
-use crate::causality::DotSet;
-use crate::ring::{MemberNumber, Slot, Token, View};
+use crate::causality::{DotSet, Entry};
+use crate::ring::{Feature, MemberNumber, Slot, Token, View};
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
 use crate::shard::core::seats::reads_from;
@@ -57,9 +58,9 @@ pub(super) fn listed<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: 
         let clock = if is_replica { core.store.clock(slot).clone() } else { DotSet::EMPTY };
         let counts = !is_replica || !core.recovering(slot);
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.rows().count()));
-        let mut of_slot = ListedSlot { slot, counts, clock, keys: Vec::new() };
+        let mut of_slot = ListedSlot { slot, counts, clock, expired: Vec::new(), keys: Vec::new() };
         let ended = match is_replica {
-            true => add_keys(core, list, &mut budget, first, &mut of_slot),
+            true => add_keys(core, view, list, &mut budget, first, &mut of_slot),
             false => add_hinted(core, hints, list, &mut budget, first, &mut of_slot),
         };
         if !of_slot.clock.is_empty() || !of_slot.keys.is_empty() || !counts {
@@ -75,6 +76,7 @@ pub(super) fn listed<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: 
 /// Adds the wanted keys of a slot. Returns the last token that was listed if the budget ends before the next one.
 fn add_keys<D: Disk>(
     core: &Core<D>,
+    view: &View,
     list: &List,
     budget: &mut Budget,
     first: Token,
@@ -91,9 +93,19 @@ fn add_keys<D: Disk>(
         if !list.wanted.has(&bytes) {
             continue;
         }
-        let entry = core.listable(key.token, key.dots());
+        let mut entry = key.dots();
+        let expired = core.expired_in(key.token, &entry);
+        budget.bytes = budget.bytes.saturating_sub(OVERHEAD * expired.len());
+        if view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
+            // Another replica may have a renewal that this one missed.
+            of_slot.expired.extend(expired);
+        } else if !expired.is_empty() {
+            // The slot's clock has the dots of the values that are left out, so they count as deleted.
+            let unexpired = entry.values().iter().filter(|(dot, _)| !expired.contains(dot));
+            entry = Entry::from_parts(unexpired.copied().collect(), entry.residual().clone());
+        }
         if !entry.is_empty() {
-            budget.spend(bytes.len());
+            budget.spend(bytes.len() + entry.renewals().bytes() as usize);
             of_slot.keys.push((key.key(), entry));
         }
     }
@@ -116,8 +128,8 @@ fn add_hinted<D: Disk>(
         budget.reach(token, last, first > list.from)?;
         last = Some(token);
         if list.wanted.has(key.as_bytes()) {
-            budget.spend(key.as_bytes().len());
             let (entry, clock) = hints.entry_of(core, &key);
+            budget.spend(key.as_bytes().len() + entry.renewals().bytes() as usize);
             of_slot.clock.union(&clock);
             of_slot.keys.push((key, entry));
         }

@@ -39,7 +39,7 @@ use super::core::window::Window;
 use super::core::written::is_second;
 use super::hints::Hints;
 use super::quorum::Acks;
-use crate::causality::{Delta, Dot, DotSet, Meta, Value, seal_context};
+use crate::causality::{Delta, Dot, DotSet, Meta, Renewal, Value, seal_context};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
@@ -165,6 +165,27 @@ impl Puts {
         let earlier = earlier.filter(taken);
         match plan_put(core, hints, &put, earlier) {
             Ok(plan) => self.carry_out(core, hints, asker, put, plan),
+            Err(failure) => core.refuse(asker, token, failure.code, failure.message),
+        }
+    }
+
+    /// Writes renewals, each under a dot of its own. `put` is a blind delete that has their key, level and timeout.
+    pub(super) fn renew<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &mut Hints,
+        asker: Asker,
+        put: Put,
+        renewals: Vec<Renewal>,
+    ) {
+        let token = Token::of(&put.key);
+        let room = core.check_disk(put.key.as_bytes().len() as u64, true);
+        match room.and_then(|()| plan_put(core, hints, &put, None)) {
+            Ok(plan) => {
+                let minted = renewals.into_iter().map(|renewal| (core.mint(token.slot()), renewal));
+                let earlier = Some(Delta::renew(minted.collect()));
+                self.carry_out(core, hints, asker, put, Plan { earlier, ..plan });
+            }
             Err(failure) => core.refuse(asker, token, failure.code, failure.message),
         }
     }

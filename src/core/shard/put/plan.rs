@@ -20,7 +20,7 @@ pub(super) struct Plan {
     pub(super) needed: usize,
     /// The dots that it replaces.
     pub(super) seen: DotSet,
-    /// The write of an earlier attempt.
+    /// The delta, if it has its dots already: that of an earlier attempt, or renewals.
     pub(super) earlier: Option<Delta<Value>>,
 }
 

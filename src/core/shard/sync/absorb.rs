@@ -105,7 +105,8 @@ fn absorb_entry<D: Disk>(
         // It was left out because it is here, unless it has been replaced since.
         None => before.value(*dot).map(|place| (*dot, Body::Kept(*place))),
     });
-    let delta = Delta { values: values.collect(), deleted: None, replaced: Vec::new(), context };
+    let delta =
+        Delta { values: values.collect(), context, ..Delta::renew(theirs.renewals().clone()) };
     let count = before.values().len();
     let mut clock = core.store.clock(slot).clone();
     let mut entry = before.clone().map(|_, place| Body::Kept(place));
@@ -122,10 +123,12 @@ fn absorb_entry<D: Disk>(
     let changed = !applied.dots.is_empty()
         || !applied.added.is_empty()
         || !applied.dropped.is_empty()
+        || applied.renewals_changed
         || !deletes.is_empty()
         || residual != *before.residual();
     if changed {
-        let entry = Entry::from_parts(entry.values().to_vec(), residual);
+        let renewals = entry.renewals().clone();
+        let entry = Entry::from_parts(entry.values().to_vec(), residual).with_renewals(renewals);
         let dots: Vec<Dot> = applied.dots.into_iter().chain(deletes.iter().copied()).collect();
         core.put_entry(slot, key, count, &dots, &deletes, entry);
     }
@@ -143,11 +146,12 @@ fn room_for<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> u64 {
     let mut own: BTreeMap<Key, u64> = BTreeMap::new();
     for ((_, key), entry) in core.store.walk(slot, None) {
         let size = dots(entry.residual()) + DOT_BYTES * 2 * entry.values().len() as u64;
-        own.insert(key, size);
+        own.insert(key, size + 2 * entry.renewals().bytes());
     }
     for (key, entry) in &page.entries {
         let brought: u64 = entry.values().iter().map(|(_, v)| DOT_BYTES * 2 + value(v)).sum();
-        *own.entry(key.clone()).or_default() += brought + dots(entry.residual());
+        *own.entry(key.clone()).or_default() +=
+            brought + dots(entry.residual()) + 2 * entry.renewals().bytes();
     }
     let entries = own.iter().map(|(key, size)| ENTRY_OVERHEAD + key.as_bytes().len() as u64 + size);
     let deletes = page.deletes.len() as u64 * 2 * DOT_BYTES;

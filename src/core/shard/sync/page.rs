@@ -172,7 +172,10 @@ fn stretch<D: Disk>(
     for (key, entry, deleted) in unheard(core, slot, after, theirs) {
         let lacking = entry.values().iter().filter(|(dot, _)| !theirs.contains(*dot));
         let lacking: Vec<(Dot, Place)> = lacking.copied().collect();
-        if !full && lacking.is_empty() && deleted.is_empty() && entry.residual().is_empty() {
+        let lacks_renewal =
+            entry.renewals().dots().any(|dot| !theirs.contains(dot)) && holds(Rule::SyncRenewals);
+        let is_known = lacking.is_empty() && deleted.is_empty() && !lacks_renewal;
+        if !full && is_known && entry.residual().is_empty() {
             continue;
         }
         let bytes: u64 = lacking.iter().map(|(_, place)| u64::from(place.len)).sum();
@@ -180,7 +183,8 @@ fn stretch<D: Disk>(
             (more, too_large) = (true, Some((key, core.first_frames(lacking))));
             break;
         }
-        let dots = DOT_BYTES * (entry.values().len() + deleted.len()) as u64;
+        let dots =
+            DOT_BYTES * (entry.values().len() + deleted.len()) as u64 + entry.renewals().bytes();
         let keys = key.as_bytes().len() * (1 + deleted.len());
         let size = ENTRY_OVERHEAD + keys as u64 + dots + set_bytes(entry.residual()) + bytes;
         if used + size > core.config.page_bytes && !entries.is_empty() {

@@ -35,7 +35,7 @@ fn ends_as_told(name: &str) -> bool {
 }
 
 /// The script that guards each rule kept in this folder.
-const GUARDED: [(Rule, &str); 71] = [
+const GUARDED: [(Rule, &str); 86] = [
     (Rule::PutContext, "a_put_returns_only_what_its_writer_saw"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -106,6 +106,21 @@ const GUARDED: [(Rule, &str); 71] = [
     (Rule::EverySet, "a_newcomer_pulls_from_every_set_of_owners"),
     (Rule::HiddenIsGone, "a_read_deletes_what_it_hides"),
     (Rule::OthersStay, "a_value_beside_an_expired_one_stays"),
+    (Rule::RenewalFollows, "a_renewal_does_not_undo_a_delete_or_a_put"),
+    (Rule::RenewalWaits, "a_renewal_waits_for_its_value"),
+    (Rule::LongestRenewal, "the_longest_of_concurrent_renewals_counts"),
+    (Rule::ContextsApart, "a_put_leaves_the_renewal_of_another_value"),
+    (Rule::RenewalHintStays, "a_put_does_not_supersede_the_hint_of_a_renewal"),
+    (Rule::RenewalClosed, "a_renewal_that_was_replaced_does_not_count_again"),
+    (Rule::RenewalBases, "a_renewal_replaces_none_that_it_was_not_shown"),
+    (Rule::OwnCopyAgain, "renewals_through_one_node_are_ordered"),
+    (Rule::SyncRenewals, "anti_entropy_brings_renewals"),
+    (Rule::QuorumLook, "a_replica_that_missed_a_renewal_deletes_nothing"),
+    (Rule::HiddenIsUnseen, "a_value_that_is_hidden_in_a_split_comes_back"),
+    (Rule::TimeFirst, "a_value_is_judged_by_the_time_before_the_replicas_were_asked"),
+    (Rule::DeleteFirst, "a_quorum_read_fails_if_it_cannot_delete_what_it_hides"),
+    (Rule::ListHidden, "a_list_has_a_key_that_one_replica_hides"),
+    (Rule::ReplaceRenewals, "the_longest_of_concurrent_renewals_counts"),
     (Rule::DropCovered, "an_old_copy_stays_until_all_owners_have_it"),
 ];
 

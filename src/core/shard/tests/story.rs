@@ -3,6 +3,7 @@
 //! ```text
 //! cluster [nodes=5] [owners=1,2,3] [shards=1,…] [sync] [scrub] [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]   delete n1 k …
+//! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]     without a TTL it persists
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
 //! cut n1 n2 · mend · hold n1 n2 | kind=Page · deliver · drop · release    one-way loss, or waiting
 //! break n1 n2 · double · later n1                     a lane breaks; messages come twice, reads late
@@ -37,7 +38,9 @@ use crate::causality::Actor;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::storage::{DiskCall, Options, Store};
-use crate::wire::{Answer, Basis, Frame, Get, Level, Message, Put, Question, with_ttl};
+use crate::wire::{
+    Answer, Basis, Conditions, Frame, Get, Level, Message, Put, Question, Renew, with_ttl,
+};
 
 #[derive(Default)]
 pub(super) struct Story {
@@ -129,12 +132,35 @@ impl Story {
     }
 
     fn put(&mut self, args: &Args, value: Option<Bytes>) -> Result<(), Box<dyn Error>> {
+        let put = self.put_of(args, value)?;
+        let put = match args.number("ttl")? {
+            Some(ms) => with_ttl(put, ms),
+            None => put,
+        };
+        self.request(args, Token::of(&put.key), Message::Put(put))
+    }
+
+    fn renew(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {
+        let now_ms = self.cluster().now(args.node(0)?).wall_ms;
+        let read = args.named.get("read").map_or(args.level(), |level| Ok(level.parse()?))?;
+        let mut renew = Renew::new(args.number("ttl")?.map(|ms| now_ms + ms), read);
+        let [without_ttl, with_ttl, later, earlier] =
+            ["nx", "xx", "gt", "lt"].map(|it| args.has(it));
+        renew.conditions = Conditions { without_ttl, with_ttl, later, earlier };
+        if let Some(name) = args.named.get("only") {
+            renew.only = self.contexts.get(name).ok_or("no such context")?.clone();
+        }
+        let put = renew.into_put(self.put_of(args, None)?);
+        self.request(args, Token::of(&put.key), Message::Put(put))
+    }
+
+    fn put_of(&self, args: &Args, value: Option<Bytes>) -> Result<Put, Box<dyn Error>> {
         let basis = match args.named.get("seen") {
             Some(name) => Basis::Context(self.contexts.get(name).ok_or("no such context")?.clone()),
             None if args.has("overwrite") => Basis::Overwrite,
             None => Basis::Blind,
         };
-        let put = Put {
+        Ok(Put {
             key: args.key(1)?,
             value,
             basis,
@@ -145,12 +171,7 @@ impl Story {
             writer: "ann".into(),
             timeout_ms: 3_000,
             forwarded: false,
-        };
-        let put = match args.number("ttl")? {
-            Some(ms) => with_ttl(put, ms),
-            None => put,
-        };
-        self.request(args, Token::of(&put.key), Message::Put(put))
+        })
     }
 
     fn request(
@@ -198,7 +219,8 @@ impl Story {
             if entry.is_empty() && clock.is_empty() {
                 continue;
             }
-            let dots: Vec<String> = entry.dots().map(trace::dot).collect();
+            let dots = entry.dots().map(trace::dot).chain(trace::renewals(entry.renewals()));
+            let dots: Vec<String> = dots.collect();
             let residual = if entry.residual().is_empty() {
                 String::new()
             } else {
@@ -408,6 +430,7 @@ impl goldenscript::Runner for Story {
                 self.put(&args, Some(value.into()))?;
             }
             "delete" => self.put(&args, None)?,
+            "renew" => self.renew(&args)?,
             "get" => {
                 let (key, level) = (args.key(1)?, args.level()?);
                 let floor = match args.named.get("floor") {

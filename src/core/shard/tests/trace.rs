@@ -2,11 +2,13 @@
 
 use std::fmt::Display;
 
-use crate::causality::{Delta, Dot, DotSet, Value};
+use crate::causality::{Delta, Dot, DotSet, Renewals, Value};
 use crate::ring::MemberNumber;
 use crate::ring::steps::Report;
 use crate::shard::Effect;
-use crate::wire::{Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Reason, Source};
+use crate::wire::{
+    Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Reason, Renew, Source,
+};
 
 /// `n1:2`: the second write of node 1; `n1'3:2` in its third process.
 pub(super) fn dot(dot: Dot) -> String {
@@ -40,11 +42,20 @@ fn text(value: &Value) -> String {
     }
 }
 
+/// `n1:1 renews n2:1 until 5000`, for each.
+pub(super) fn renewals(renewals: &Renewals) -> impl Iterator<Item = String> {
+    renewals.all().iter().map(|(at, renewal)| {
+        let until = renewal.deadline.map_or("for ever".to_owned(), |at| format!("until {at}"));
+        format!("({} renews {} {until})", dot(*at), dot(renewal.value))
+    })
+}
+
 fn delta(delta: &Delta<Value>) -> String {
     let mut parts: Vec<String> =
         delta.values.iter().map(|(at, value)| format!("{}={}", dot(*at), text(value))).collect();
     parts.extend(delta.deleted.map(|at| format!("{} deletes", dot(at))));
     parts.extend(delta.replaced.iter().map(|at| format!("{} replaced", dot(*at))));
+    parts.extend(renewals(&delta.renewals));
     format!("{} having seen {}", list(parts), set(&delta.context))
 }
 
@@ -61,7 +72,11 @@ pub(super) fn message(from: u16, to: u16, frame: &Frame, lost: bool) -> String {
 pub(super) fn said(message: &Message) -> String {
     match message {
         Message::Put(put) => {
-            let kind = if put.value.is_some() { "Put" } else { "Put (delete)" };
+            let kind = match &put.value {
+                Some(_) => "Put",
+                None if Renew::of(put).is_some() => "Put (renew)",
+                None => "Put (delete)",
+            };
             format!("{kind} {} level={}", put.key, put.level)
         }
         Message::Get(get) => format!("Get {} level={}", get.key, get.level),
@@ -104,6 +119,7 @@ fn said_to_member(message: &PeerMessage) -> String {
                 Some(value) => format!("{}={}", dot(*at), text(value)),
                 None => dot(*at),
             });
+            let values = values.chain(renewals(fetched.entry.renewals()));
             format!("Fetched {} clock={}", list(values), set(&fetched.clock))
         }
         PeerMessage::Summary(summary) => {
@@ -136,7 +152,7 @@ fn said_to_member(message: &PeerMessage) -> String {
                     Some(value) => format!("{}={}", dot(*at), text(value)),
                     None => dot(*at),
                 });
-                format!("{key}{}", list(values))
+                format!("{key}{}", list(values.chain(renewals(entry.renewals()))))
             });
             let upto = page.upto.as_ref().map_or("the end".to_owned(), |key| key.to_string());
             let (entries, clock) = (list(entries), set(&page.clock));
@@ -183,7 +199,10 @@ fn put_reply(reply: &PutReply) -> String {
 }
 
 fn get_reply(reply: &GetReply) -> String {
-    let values = reply.values.iter().map(|(at, value)| format!("{}={}", dot(*at), text(value)));
+    let values = reply.values.iter().map(|(at, value)| {
+        let until = value.meta.expires_at().map(|at| format!(" until {at}"));
+        format!("{}={}{}", dot(*at), text(value), until.unwrap_or_default())
+    });
     let source = match reply.source {
         Source::Owners => "",
         Source::Hints => " from hints",

@@ -11,7 +11,7 @@ use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::shard::usual::GENERAL_ONLY;
-use crate::wire::{Basis, Frame, Get, Level, Message, Put};
+use crate::wire::{Basis, Frame, Get, Level, Message, Put, Renew};
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is added.
 const STEPS: [&str; 10] = [
@@ -53,7 +53,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
             let operation = rng.random_range(0..300);
             let ttl_ms = [None, None, None, Some(0), Some(1), Some(900), Some(60_000)];
             let writer = lifetime::join("ann", ttl_ms[rng.random_range(0..7)]).into_owned();
-            Message::Put(Put {
+            let put = Put {
                 key,
                 value,
                 basis,
@@ -64,7 +64,15 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 writer,
                 timeout_ms,
                 forwarded,
-            })
+            };
+            // In half of the histories, so that the others keep most of their reads on the fast path.
+            if seed % 4 < 2 && rng.random_bool(0.4) {
+                let ttl_ms = [None, Some(1), Some(900), Some(60_000)][rng.random_range(0..4)];
+                let deadline = ttl_ms.map(|ms| cluster.now(node).wall_ms + ms);
+                Message::Put(Renew::new(deadline, level).into_put(put))
+            } else {
+                Message::Put(put)
+            }
         };
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
         cluster.client(node, frame);

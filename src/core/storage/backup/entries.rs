@@ -56,5 +56,5 @@ fn load(
         };
         values.push((*dot, value));
     }
-    Ok(Entry::from_parts(values, entry.residual().clone()))
+    Ok(Entry::from_parts(values, entry.residual().clone()).with_renewals(entry.renewals().clone()))
 }

@@ -37,6 +37,9 @@ impl Index {
         if now.is_none() && deletes.is_empty() {
             self.worth.waste(recorded, worth::head(key.len()));
         }
+        if let Some(Held::Other(other)) = &now {
+            self.memory += other.renewal_memory();
+        }
         self.hold(slot, token, key, dots, now);
     }
 
@@ -112,6 +115,9 @@ impl Index {
         let grown = slot.keys.needs() as u64;
         self.memory = self.memory + grown - memory;
         self.key_count = self.key_count + keys_now - keys_before;
+        if let Some(Held::Other(other)) = &before {
+            self.memory -= other.renewal_memory();
+        }
         if let Some(before) = before.filter(|_| !self.expiries.is_empty()) {
             before.each_dot(|dot| self.expiries.remove(token, dot));
         }
@@ -174,7 +180,7 @@ const HINT_DONE: u64 = 8;
 /// About how many bytes the record of a hint has.
 fn hint_bytes(head: &HintHead) -> u64 {
     let values = head.delta.values.iter().map(|(_, place)| worth::value(*place));
-    worth::head(head.key.as_bytes().len()) + values.sum::<u64>()
+    worth::head(head.key.as_bytes().len()) + values.sum::<u64>() + head.delta.renewals.bytes()
 }
 
 /// About how many bytes a record with a set of dots has.

@@ -3,10 +3,10 @@
 //! Not here: the order of the keys (`ordered`), and the log's bytes in sum (`worth`).
 
 use super::worth::{self, Worth};
-use crate::causality::{Dot, DotSet, Entry};
+use crate::causality::{Dot, DotSet, Entry, Renewals};
 use crate::storage::{Going, Place};
 
-/// A key's entry in 32 bytes if it has one value and no residual, as most have.
+/// A key's entry in 32 bytes if it has one value, no renewal and no residual, as most have.
 pub(in crate::storage) enum Held {
     One(Dot, Place),
     Other(Box<Other>),
@@ -21,9 +21,37 @@ pub(in crate::storage) struct Other {
 
 const _: () = assert!(size_of::<Held>() == 32);
 
+/// The memory of a renewed entry besides its renewals: its box, its list of values, and the allocator's headers.
+const RENEWED_BYTES: u64 = 192;
+
+impl Other {
+    /// Its value, if that and its renewals are all that it has.
+    #[cold]
+    pub(in crate::storage) fn renewed_value(&self) -> Option<(Dot, Place)> {
+        let is_plain = self.entry.residual().is_empty() && !self.entry.awaits_value();
+        match self.entry.values() {
+            [value] if is_plain => Some(*value),
+            _ => None,
+        }
+    }
+
+    pub(in crate::storage) fn renewals(&self) -> &Renewals {
+        self.entry.renewals()
+    }
+
+    /// The memory that it takes because of its renewals. Most keys of a session store have one, so this counts.
+    pub(in crate::storage) fn renewal_memory(&self) -> u64 {
+        if self.renewals().is_empty() { 0 } else { RENEWED_BYTES + self.renewals().memory() }
+    }
+}
+
 impl Held {
     pub(in crate::storage) fn new(entry: Entry<Place>, recorded: u32) -> Self {
         match entry.values() {
+            // The copy has no spare capacity, which would be several times the size of one renewal.
+            _ if !entry.renewals().is_empty() => {
+                Held::Other(Box::new(Other { entry: entry.clone(), recorded }))
+            }
             [(dot, place)] if entry.residual().is_empty() => Held::One(*dot, *place),
             _ => Held::Other(Box::new(Other { entry, recorded })),
         }
@@ -116,8 +144,10 @@ pub(in crate::storage) fn weigh(
         return worth.drop(before.segment, short + worth::value(*before));
     }
     let kept = |other: Option<&Held>, place: Place| other.is_some_and(|held| held.has(place));
-    let head =
-        |held: &Held| if matches!(held, Held::One(..)) { short } else { worth::head(key.len()) };
+    let head = |held: &Held| match held {
+        Held::One(..) => short,
+        Held::Other(other) => worth::head(key.len()) + other.renewals().bytes(),
+    };
     if let Some(now) = now {
         worth.add(head(now));
         now.each(|place| worth.add(if kept(before, place) { 0 } else { worth::value(place) }));

@@ -176,6 +176,9 @@ impl Index {
         for (token, key, held) in before.keys.walk(None) {
             weigh(&mut self.worth, &key.to_bytes(), Some(held), None);
             held.each_dot(|dot| self.expiries.remove(token, dot));
+            if let Held::Other(other) = held {
+                self.memory -= other.renewal_memory();
+            }
         }
         before.deletes.values().for_each(|one| self.worth.drop(one.recorded, one.bytes()));
         self.touched.remove(&slot);

@@ -7,7 +7,7 @@
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 
-use crate::causality::{Actor, Dot, DotSet};
+use crate::causality::{Actor, Dot, DotSet, Renewal, Renewals};
 use crate::fields::Malformed;
 use crate::key::Key;
 use crate::storage::Place;
@@ -150,6 +150,7 @@ fn print_record(out: &mut impl Write, record: Record, bytes: &[u8]) -> io::Resul
                 write!(out, " residual {}", entry.residual())?;
             }
             writeln!(out)?;
+            print_renewals(out, entry.renewals())?;
             print_values(out, entry.values(), bytes)
         }
         Record::Clock { slot, clock } => writeln!(out, "  clock slot {slot} {clock}"),
@@ -167,6 +168,7 @@ fn print_record(out: &mut impl Write, record: Record, bytes: &[u8]) -> io::Resul
                 write!(out, " replaced {}", dots.join(" "))?;
             }
             writeln!(out)?;
+            print_renewals(out, &delta.renewals)?;
             print_values(out, &delta.values, bytes)
         }
         Record::HintDone { id } => writeln!(out, "  hint done {}", id.0),
@@ -179,6 +181,14 @@ fn print_record(out: &mut impl Write, record: Record, bytes: &[u8]) -> io::Resul
         Record::Refused { actor } => writeln!(out, "  refused {actor}"),
         Record::StartOver { slot } => writeln!(out, "  start over slot {slot}"),
     }
+}
+
+fn print_renewals(out: &mut impl Write, renewals: &Renewals) -> io::Result<()> {
+    for (dot, Renewal { value, began, deadline, context }) in renewals.all() {
+        let until = deadline.map_or("for ever".to_owned(), |at| format!("until {at}"));
+        writeln!(out, "    {dot} renews {value} from {began} {until} context {context}")?;
+    }
+    Ok(())
 }
 
 fn print_values(out: &mut impl Write, values: &[(Dot, Stored)], bytes: &[u8]) -> io::Result<()> {

@@ -325,9 +325,16 @@ fn write<D: Disk>(
             // The records of the clock may be lost, too. But a value replaced everything that its writer had seen.
             values.iter().for_each(|(_, value)| residual.union(&value.meta.context));
         }
-        let dots: Vec<_> = values.iter().map(|(dot, _)| *dot).collect();
+        let renewals = piece.entry.renewals().clone();
+        let dots: Vec<_> = values.iter().map(|(dot, _)| *dot).chain(renewals.dots()).collect();
         let values = values.into_iter().map(|(dot, value)| (dot, Body::New(value))).collect();
-        store.stage_entry(slot, &key, &dots, &[], Entry::from_parts(values, residual));
+        store.stage_entry(
+            slot,
+            &key,
+            &dots,
+            &[],
+            Entry::from_parts(values, residual).with_renewals(renewals),
+        );
         if count % ENTRIES_PER_BATCH == 0 {
             store.make_durable()?;
         }

@@ -37,7 +37,7 @@ impl Indexed<'_> {
 }
 
 impl<D: Disk> Store<D> {
-    /// The entries of a slot that have several values or a residual context.
+    /// The entries of a slot that have several values, renewals or a residual context.
     pub fn unusual_entries(&self, slot: Slot) -> impl Iterator<Item = (Key, Entry<Place>)> + '_ {
         let unusual = self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, Held::Other(_)));
         unusual.map(|it| (it.key(), it.held.entry()))

@@ -18,8 +18,8 @@ impl<D: Disk> Store<D> {
         self.staging.keep_together(&self.segments, bytes);
     }
 
-    /// Replaces the key's entry, and adds `dots` to the slot's clock, in one record. An entry without values and
-    /// residual removes the key. Those of the dots that are `deletes` go into the delete log, until a mark covers them.
+    /// Replaces the key's entry, and adds `dots` to the slot's clock, in one record. An empty entry
+    /// removes the key. Those of the dots that are `deletes` go into the delete log, until a mark covers them.
     pub fn stage_entry(
         &mut self,
         slot: Slot,
@@ -47,14 +47,15 @@ impl<D: Disk> Store<D> {
         self.index.expire(token, expiries);
     }
 
-    /// The values of an entry that expire, and when.
+    /// The values of an entry that expire, and when. The index need not remember the own deadline of a renewed value,
+    /// because a live value never loses its last renewal.
     fn expiries_of(&self, token: Token, entry: &Entry<Body>) -> Vec<(Dot, u64)> {
         let at = |(dot, body): &(Dot, Body)| {
             let at = match body {
                 Body::New(value) => value.meta.expires_at(),
                 Body::Kept(_) | Body::Moved(_) => self.expires(token, *dot),
             };
-            at.map(|at| (*dot, at))
+            entry.renewals().deadline(*dot, at).map(|at| (*dot, at))
         };
         entry.values().iter().filter_map(at).collect()
     }

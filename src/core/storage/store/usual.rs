@@ -3,7 +3,7 @@
 //! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here: whether a write is usual,
 //! apart from the state of its key.
 
-use crate::causality::{Dot, UsualValue, is_live};
+use crate::causality::{Dot, Renewals, UsualValue, is_live, show_deadline};
 use crate::ring::{Slot, Token};
 use crate::storage::index::held::Held;
 use crate::storage::index::ordered::Spot;
@@ -21,6 +21,8 @@ pub struct Found {
     spot: Spot,
     /// Its value.
     pub value: Option<(Dot, Place)>,
+    /// Whether that has renewals.
+    pub renewed: bool,
 }
 
 impl<D: Disk> Store<D> {
@@ -49,12 +51,22 @@ impl<D: Disk> Store<D> {
     pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<Found> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
-        let value = match keys.at(spot) {
-            Some(Held::One(dot, place)) => Some((*dot, *place)),
-            Some(Held::Other(_)) => return None,
-            None => None,
+        let (value, renewed) = match keys.at(spot) {
+            Some(Held::One(dot, place)) => (Some((*dot, *place)), false),
+            Some(Held::Other(other)) => (Some(other.renewed_value()?), true),
+            None => (None, false),
         };
-        Some(Found { spot, value })
+        Some(Found { spot, value, renewed })
+    }
+
+    /// The renewals of a key that was found in this slot.
+    #[cold]
+    pub fn renewals(&self, slot: Slot, found: &Found) -> &Renewals {
+        static NONE: Renewals = Renewals::NONE;
+        match self.index.keys(slot).and_then(|keys| keys.at(found.spot)) {
+            Some(Held::Other(other)) => other.renewals(),
+            Some(Held::One(..)) | None => &NONE,
+        }
     }
 
     /// Replaces the value of a key, and adds its dot to the slot's clock.
@@ -85,6 +97,28 @@ impl<D: Disk> Store<D> {
     /// [`Store::read`] tells why.
     pub fn copy_value(&mut self, place: Place, now_ms: u64, out: &mut Vec<u8>) -> bool {
         let start = out.len();
+        self.copy_stored(place, out) && is_live(&out[start..], now_ms)
+    }
+
+    /// The same for a value whose renewals give it this deadline. The copy tells that deadline instead of its own.
+    #[cold]
+    pub fn copy_renewed(
+        &mut self,
+        place: Place,
+        deadline: Option<u64>,
+        now_ms: u64,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let start = out.len();
+        deadline.is_none_or(|at| at > now_ms)
+            && self.copy_stored(place, out)
+            && show_deadline(out, start, deadline).is_ok()
+    }
+
+    /// Appends the value at a place to `out`, if it can be had at once and matches its checksum.
+    #[inline(always)]
+    fn copy_stored(&mut self, place: Place, out: &mut Vec<u8>) -> bool {
+        let start = out.len();
         let bytes = self.staging.bytes_at(place).or_else(|| self.staging.tail.bytes_at(place));
         if let Some(bytes) = bytes {
             out.extend_from_slice(bytes);
@@ -96,8 +130,7 @@ impl<D: Disk> Store<D> {
                 return false;
             }
         }
-        let bytes = &out[start..];
-        if !record::is_intact(bytes) || !is_live(&bytes[record::VALUE_CRC_BYTES..], now_ms) {
+        if !record::is_intact(&out[start..]) {
             return false;
         }
         out.drain(start..start + record::VALUE_CRC_BYTES);

@@ -10,11 +10,14 @@ use crate::wire::{Listed, ListedSlot};
 const SLOT_BYTES: usize = 2 + 1 + 2 + 1;
 /// The least bytes of a key and its entry: a key's run, an empty set, no values.
 const KEY_BYTES: usize = 4 + 2 + 1;
+const COUNTS: u8 = 1;
+const HAS_EXPIRED: u8 = 2;
 
 /// | field | form |
 /// |---|---|
 /// | through | u64 |
-/// | slots | count, then per slot: slot u16, counts flag, clock set, keys |
+/// | slots | count, then per slot: slot u16, flags u8, (flag 2) dots of expired values, clock set, keys |
+/// | flags | 1: the replica counts; 2: it names expired values, since protocol 7 |
 /// | keys | count, then per key: key, entry without values |
 impl Body for Listed {
     fn put(&self, out: &mut Vec<u8>) {
@@ -22,7 +25,11 @@ impl Body for Listed {
         out.put_varint(self.slots.len() as u64);
         for slot in &self.slots {
             out.put_u16_le(slot.slot.number());
-            out.put_flag(slot.counts);
+            let has_expired = !slot.expired.is_empty();
+            out.put_byte(u8::from(slot.counts) * COUNTS + u8::from(has_expired) * HAS_EXPIRED);
+            if has_expired {
+                out.put_dots(&slot.expired);
+            }
             slot.clock.encode(out);
             out.put_varint(slot.keys.len() as u64);
             for (key, entry) in &slot.keys {
@@ -41,8 +48,13 @@ impl Body for Listed {
 }
 
 fn slot(fields: &mut Fields<'_>) -> Result<ListedSlot, Malformed> {
-    let (slot, counts, clock) = (fields.slot()?, fields.flag()?, fields.set()?);
+    let (slot, flags) = (fields.slot()?, fields.reader.byte()?);
+    let expired = if flags & HAS_EXPIRED != 0 { fields.dots()? } else { Vec::new() };
+    if flags > COUNTS + HAS_EXPIRED || expired.is_empty() == (flags & HAS_EXPIRED != 0) {
+        return Err(Malformed("invalid flags of a listed slot"));
+    }
+    let (counts, clock) = (flags & COUNTS != 0, fields.set()?);
     let count = fields.reader.count(KEY_BYTES)?;
     let keys = (0..count).map(|_| Ok((fields.key()?, fields.entry()?)));
-    Ok(ListedSlot { slot, counts, clock, keys: keys.collect::<Result<_, Malformed>>()? })
+    Ok(ListedSlot { slot, counts, clock, expired, keys: keys.collect::<Result<_, Malformed>>()? })
 }

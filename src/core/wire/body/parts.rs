@@ -11,13 +11,14 @@
 //! | value or none | flag, then the value where it is 1 |
 //! | glimpse | value with its first bytes only, then how many it has u64 |
 //! | values | count, then per value: dot; value, value or none, glimpse, or nothing |
-//! | delta | context set, u8 of flags, (bit 0) dot of the delete, (bit 1) count and dots of older writes that it replaced, values |
-//! | entry | residual set, values by ascending dot |
+//! | delta | context set, u8 of flags, (bit 0) dot of the delete, (bit 1) count and dots of older writes that it replaced, (bit 2) renewals, values |
+//! | renewals | [`Renewals::encode`]; since protocol 7 |
+//! | entry | if it has renewals: the bytes `80 00`, with which no set begins, and the renewals; then the residual set, and values by ascending dot |
 
 use bytes::Bytes;
 
 use super::Fields;
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::fields::{Malformed, WriteFields};
 use crate::key::Key;
 use crate::ring::Slot;
@@ -28,6 +29,10 @@ const DOT_BYTES: usize = 16;
 /// Flags of a delta's optional parts.
 const DELETED: u8 = 1;
 const REPLACED: u8 = 2;
+const RENEWALS: u8 = 4;
+/// The first bytes of an entry with renewals. A set begins with a varint in its shortest form, which this is not, so other
+/// entries have the same bytes as in earlier protocols.
+const RENEWED_ENTRY: [u8; 2] = [0x80, 0];
 
 /// The data for a dot: a value, a part of it, or a note that the receiver has it.
 pub(super) trait Held: Sized {
@@ -117,14 +122,7 @@ impl WriteParts for Vec<u8> {
     }
 
     fn put_level(&mut self, level: Level) {
-        let (form, count) = match level {
-            Level::One => (0, 0),
-            Level::Quorum => (1, 0),
-            Level::All => (2, 0),
-            Level::Count(count) => (3, count),
-        };
-        self.put_byte(form);
-        self.put_byte(count);
+        self.extend(level.to_bytes());
     }
 
     fn put_key(&mut self, key: &Key) {
@@ -156,17 +154,29 @@ impl WriteParts for Vec<u8> {
     fn put_delta<V: Held>(&mut self, delta: &Delta<V>) {
         delta.context.encode(self);
         let (deleted, replaced) = (delta.deleted.is_some(), !delta.replaced.is_empty());
-        self.put_byte(u8::from(deleted) * DELETED + u8::from(replaced) * REPLACED);
+        let renews = !delta.renewals.is_empty();
+        self.put_byte(
+            u8::from(deleted) * DELETED
+                + u8::from(replaced) * REPLACED
+                + u8::from(renews) * RENEWALS,
+        );
         if let Some(dot) = delta.deleted {
             self.put_dot(dot);
         }
         if replaced {
             self.put_dots(&delta.replaced);
         }
+        if renews {
+            delta.renewals.encode(self);
+        }
         self.put_values(&delta.values);
     }
 
     fn put_entry<V: Held>(&mut self, entry: &Entry<V>) {
+        if !entry.renewals().is_empty() {
+            self.extend_from_slice(&RENEWED_ENTRY);
+            entry.renewals().encode(self);
+        }
         entry.residual().encode(self);
         self.put_values(entry.values());
     }
@@ -182,13 +192,8 @@ impl Fields<'_> {
     }
 
     pub(super) fn level(&mut self) -> Result<Level, Malformed> {
-        match (self.reader.byte()?, self.reader.byte()?) {
-            (0, 0) => Ok(Level::One),
-            (1, 0) => Ok(Level::Quorum),
-            (2, 0) => Ok(Level::All),
-            (3, count) if count > 0 => Ok(Level::Count(count)),
-            _ => Err(Malformed("an invalid level")),
-        }
+        Level::from_bytes([self.reader.byte()?, self.reader.byte()?])
+            .ok_or(Malformed("an invalid level"))
     }
 
     /// A run, in memory of its own.
@@ -244,20 +249,30 @@ impl Fields<'_> {
     pub(super) fn delta<V: Held>(&mut self) -> Result<Delta<V>, Malformed> {
         let context = self.set()?;
         let flags = self.reader.byte()?;
-        if flags > DELETED + REPLACED {
+        if flags > DELETED + REPLACED + RENEWALS {
             return Err(Malformed("a delta with unknown flags"));
         }
         let deleted = if flags & DELETED != 0 { Some(self.dot()?) } else { None };
         let replaced = if flags & REPLACED != 0 { self.dots()? } else { Vec::new() };
+        let renewals = self.renewals(flags & RENEWALS != 0)?;
         let values = self.values()?;
-        Ok(Delta { values, deleted, replaced, context })
+        Ok(Delta { values, deleted, replaced, renewals, context })
+    }
+
+    fn renewals(&mut self, are_there: bool) -> Result<Renewals, Malformed> {
+        if are_there { Renewals::decode(&mut self.reader) } else { Ok(Renewals::NONE) }
     }
 
     pub(super) fn entry<V: Held>(&mut self) -> Result<Entry<V>, Malformed> {
+        let is_renewed = self.reader.rest().starts_with(&RENEWED_ENTRY);
+        if is_renewed {
+            self.reader.take(RENEWED_ENTRY.len())?;
+        }
+        let renewals = self.renewals(is_renewed)?;
         let residual = self.set()?;
         let values: Vec<(Dot, V)> = self.values()?;
         if values.is_sorted_by(|(a, _), (b, _)| a < b) {
-            Ok(Entry::from_parts(values, residual))
+            Ok(Entry::from_parts(values, residual).with_renewals(renewals))
         } else {
             Err(Malformed("an entry's values are out of order"))
         }

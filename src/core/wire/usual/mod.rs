@@ -70,6 +70,8 @@ pub struct UsualFetch<'a> {
     pub key: &'a [u8],
     /// The value that the coordinator has.
     pub have: Option<Dot>,
+    /// The renewal of that value that the coordinator has.
+    pub renewal: Option<Dot>,
 }
 
 /// A copy with no value that the coordinator lacks.
@@ -144,13 +146,7 @@ impl<'a> Usual<'a> {
 
 #[inline]
 fn level(reader: &mut Reader<'_>) -> Option<Level> {
-    match (reader.byte().ok()?, reader.byte().ok()?) {
-        (0, 0) => Some(Level::One),
-        (1, 0) => Some(Level::Quorum),
-        (2, 0) => Some(Level::All),
-        (3, count) if count > 0 => Some(Level::Count(count)),
-        _ => None,
-    }
+    Level::from_bytes([reader.byte().ok()?, reader.byte().ok()?])
 }
 
 #[inline]
@@ -230,21 +226,23 @@ impl<'a> UsualFetch<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let key = key(reader.run().ok()?)?;
-        let have = match reader.byte().ok()? {
-            0 => None,
-            1 => Some(dot(&mut reader)?),
+        let (have, renewal) = match reader.byte().ok()? {
+            0 => (None, None),
+            1 => (Some(dot(&mut reader)?), None),
+            2 => (Some(dot(&mut reader)?), Some(dot(&mut reader)?)),
             _ => return None,
         };
         // Whether it must be on the disk before the answer.
-        (reader.rest() == [0]).then_some(UsualFetch { key, have })
+        (reader.rest() == [0]).then_some(UsualFetch { key, have, renewal })
     }
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetch`](super::Fetch).
     #[inline]
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_run(self.key);
-        out.put_byte(u8::from(self.have.is_some()));
+        out.put_byte(u8::from(self.have.is_some()) + u8::from(self.renewal.is_some()));
         self.have.into_iter().for_each(|dot| put_dot(out, dot));
+        self.renewal.into_iter().for_each(|dot| put_dot(out, dot));
         out.put_byte(0);
     }
 }

@@ -40,6 +40,12 @@ fn frames() -> Vec<Vec<u8>> {
         PeerMessage::Store(store).into(),
         PeerMessage::Stored.into(),
         PeerMessage::Fetch(Fetch { key: key.clone(), have: vec![dot], synced: false }).into(),
+        PeerMessage::Fetch(Fetch {
+            key: key.clone(),
+            have: vec![dot, Dot::new(dot.actor, 4)],
+            synced: false,
+        })
+        .into(),
         PeerMessage::Fetched(Fetched { recovering: false, clock, entry }).into(),
     ];
     let token = Token::of(&key);
@@ -71,7 +77,7 @@ fn usual_frames_are_read_where_they_lie() {
                 assert_eq!(store.delta.dots().collect::<Vec<_>>(), [usual.dot]);
             }
             (Usual::Fetch(usual), Message::Peer(PeerMessage::Fetch(fetch))) => {
-                assert_eq!(fetch.have, Vec::from_iter(usual.have));
+                assert_eq!(fetch.have, Vec::from_iter(usual.have.into_iter().chain(usual.renewal)));
             }
             (Usual::Fetched(usual), Message::Peer(PeerMessage::Fetched(fetched))) => {
                 assert_eq!(fetched.entry.dots().collect::<Vec<_>>(), Vec::from_iter(usual.value));

@@ -1,6 +1,6 @@
 //! Once everything is healed, replicas end equal, no other node keeps anything, and every node reads the same.
 //!
-//! Checks: equal clocks and equal live dots at all replicas of a slot; no clock and no hint left anywhere else; final
+//! Checks: equal clocks and equal live values and renewals at all replicas of a slot; no clock and no hint left anywhere else; final
 //! reads at all replicas, from every node, that show exactly what the replicas hold.
 //! Does not check: residual contexts, which may differ for dots that were lost with their writer.
 
@@ -51,7 +51,9 @@ pub(crate) fn unequal(history: &History, dumps: &[Dump]) -> Vec<Violation> {
         let mut owners = dumps.iter().filter(|dump| dump.owns.contains(&place.slot));
         let Some(first) = owners.next() else { continue };
         for other in owners {
-            let (a, b) = (first.entries.get(&key), other.entries.get(&key));
+            let held =
+                |dump: &Dump| (dump.entries.get(&key).cloned(), dump.renewals.get(&key).cloned());
+            let (a, b) = (held(first), held(other));
             if a != b {
                 let (name, at, and) = (&place.name, first.node + 1, other.node + 1);
                 let what = format!("{name}: {a:?} at n{at}, {b:?} at n{and}");

@@ -1,4 +1,4 @@
-//! In the end no value is there that had a lifetime.
+//! In the end no value is there that had a TTL, unless a renewal took that away.
 //!
 //! Checks: the disks of all replicas, once every clock is past every such value. Reads during the faults are checked as
 //! they are answered (`requests`). Does not check: a read at a node whose clock is behind, which may still show it.
@@ -13,7 +13,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
     let expires = |op: &&crate::history::Op| op.ttl_ms.is_some() && op.outcome == Outcome::Ok;
     counts.expired += history.ops.iter().filter(expires).count() as u64;
     let present = evidence.present.iter().flatten().map(|op| history.op(*op));
-    let left = present.filter(|op| op.ttl_ms.is_some());
+    let left = present.filter(|op| op.ttl_ms.is_some() && !op.may_persist);
     left.map(|op| Violation::new("expired", format!("{} is still there", history.describe(op.id))))
         .collect()
 }

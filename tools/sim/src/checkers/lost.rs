@@ -22,6 +22,11 @@ pub(super) fn may_leave(op: &Op, by: Duration) -> bool {
     took_place(op) && op.invoked <= by || op.expires_from.is_some_and(|from| from <= by)
 }
 
+/// The same for what a read may leave out. Below a quorum it may not know of a renewal.
+pub(super) fn may_be_missed(op: &Op, read: &Op, by: Duration) -> bool {
+    may_leave(op, by) || !read.is_quorum() && op.hidden_from.is_some_and(|from| from <= by)
+}
+
 /// Lost writes.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
@@ -57,10 +62,12 @@ pub(super) mod tests {
     use super::*;
     use crate::checkers::{Dump, Graph, judge};
     use crate::history::{Basis, History, KeyPlace};
+    use crate::renewals::Observed;
 
     /// A history written by hand, on one key.
     pub(in crate::checkers) struct Story {
         pub(in crate::checkers) history: History,
+        pub(in crate::checkers) renewals: Observed,
         dump: Dump,
         actors: BTreeSet<Actor>,
         dead: Dead,
@@ -95,7 +102,7 @@ pub(super) mod tests {
             let place = KeyPlace { name: "k".into(), token, slot: token.slot(), key };
             let history = History { keys: vec![place], ops: Vec::new() };
             let (dump, actors) = (Dump::default(), BTreeSet::new());
-            Story { history, dump, actors, dead: Dead::NONE }
+            Story { history, renewals: Observed::default(), dump, actors, dead: Dead::NONE }
         }
 
         /// The ring lists this actor ID as retired.
@@ -139,6 +146,8 @@ pub(super) mod tests {
                 graphs: vec![Graph::of(&self.history, 0)],
                 silent_restores: &[],
                 final_reads: &[],
+                renewals: &self.renewals,
+                disks_kept: true,
                 row: Some(3),
             };
             judge(&evidence, &mut Counts::default()).iter().map(|found| found.checker).collect()

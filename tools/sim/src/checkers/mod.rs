@@ -12,6 +12,7 @@
 //! | [`regular`] | a read whose quorum overlaps a write's shows that write, or what replaced it |
 //! | [`session`] | a read with a floor shows what the floor covers, or what replaced it |
 //! | [`expired`] | a value with a lifetime is gone in the end, and no read shows it after that by its coordinator's clock |
+//! | [`deadlines`] | a read shows a value with the deadline that its renewals give it |
 //! | [`residue`] | a deleted key leaves nothing, and no live record names it |
 //! | `watch` | a dot names one event |
 //! | `idle` | equal copies are cleaned up, and then the cluster goes quiet |
@@ -23,6 +24,7 @@
 
 mod antichain;
 mod convergence;
+mod deadlines;
 mod effect;
 mod expired;
 mod graph;
@@ -47,6 +49,7 @@ pub(crate) use phantom::origin_of;
 
 use crate::counts::Counts;
 use crate::history::{History, OpId};
+use crate::renewals::Observed;
 
 /// A broken promise.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +84,9 @@ pub(crate) struct Dump {
     pub(crate) clocks: BTreeMap<Slot, DotSet>,
     /// The live dots of each key that has any, by its place in the history.
     pub(crate) entries: BTreeMap<usize, Vec<Dot>>,
-    /// The residual context of each key that has one.
+    /// The dots of the renewals of those values.
+    pub(crate) renewals: BTreeMap<usize, Vec<Dot>>,
+    /// The residual context of each key that has one, and the values that its renewals wait for.
     pub(crate) residuals: BTreeMap<usize, DotSet>,
     /// Hints not delivered yet.
     pub(crate) hints: usize,
@@ -119,6 +124,10 @@ pub(crate) struct Evidence<'a> {
     pub(crate) actors: BTreeSet<Actor>,
     /// The actor IDs retired by then.
     pub(crate) dead: &'a Dead,
+    /// The renewals that were minted.
+    pub(crate) renewals: &'a Observed,
+    /// Whether no disk lost synced data.
+    pub(crate) disks_kept: bool,
     /// How many replicas a slot has, if that never changes.
     pub(crate) row: Option<usize>,
 }
@@ -136,5 +145,6 @@ pub(crate) fn judge(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
     found.extend(session::check(evidence, counts));
     found.extend(residue::check(evidence, counts));
     found.extend(expired::check(evidence, counts));
+    found.extend(deadlines::check(evidence, counts));
     found
 }

@@ -11,7 +11,7 @@
 
 use ringdove::wire::Source;
 
-use super::lost::may_leave;
+use super::lost::may_be_missed;
 use super::{Evidence, Silent, Violation};
 use crate::counts::Counts;
 use crate::history::{Kind, Op, Outcome, list};
@@ -27,7 +27,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         }
         let graph = &evidence.graphs[read.key];
         let writes = || graph.writes().iter().map(|op| history.op(*op));
-        let deletes = writes().filter(|op| may_leave(op, returned));
+        let deletes = writes().filter(|op| may_be_missed(op, read, returned));
         let known = graph.closure(read.shown.iter().copied().chain(deletes.map(|op| op.id)));
         let promised = |op: &&Op| op.outcome == Outcome::Ok && !op.excused;
         for write in writes().filter(promised) {

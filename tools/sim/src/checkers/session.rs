@@ -10,7 +10,7 @@
 //! Does not check: sessions without floors, nor writes that were lost with their last disk or never acknowledged, once
 //! their actor ID is retired: then no replica misses them any more, and every replica meets a floor that covers them.
 
-use super::lost::may_leave;
+use super::lost::may_be_missed;
 use super::{Evidence, Violation};
 use crate::counts::Counts;
 use crate::history::{Basis, Kind, Op, OpId, Outcome, list};
@@ -28,7 +28,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         }
         let graph = &evidence.graphs[read.key];
         let writes = graph.writes().iter().map(|op| history.op(*op));
-        let deletes = writes.filter(|op| may_leave(op, returned));
+        let deletes = writes.filter(|op| may_be_missed(op, read, returned));
         let known = graph.closure(read.shown.iter().copied().chain(deletes.map(|op| op.id)));
         counts.floors_met += read.seen.len() as u64;
         let closed = |op: &Op| op.dots.iter().all(|dot| evidence.dead.contains(dot.actor));

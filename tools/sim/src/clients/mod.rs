@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ringdove::causality::{DotSet, open_context};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, Ring};
-use ringdove::wire::{self, Frame, Get, Level, Message, Put, with_ttl};
+use ringdove::wire::{self, Frame, Get, Level, Message, Put, Renew, with_ttl};
 
 use crate::dice::Dice;
 use crate::history::{Basis, History, Kind, Op, OpId, Outcome};
@@ -81,6 +81,8 @@ pub(crate) struct Clients {
 const TOKENS_KEPT: usize = 4;
 /// How long values live that expire, in milliseconds, from and to.
 const TTL_MS: (u64, u64) = (100, 10_000);
+/// How likely a renewal takes the TTL away.
+const PERSISTS: f64 = 0.1;
 /// How often a write is tried again.
 const TRIES_MAX: u32 = 4;
 
@@ -215,6 +217,12 @@ impl Clients {
         let kind = self.dice.weighted(&self.workload.kinds);
         let token = self.choose_token(session, key);
         let op = Op::read(history.next_id(), session, key, node, level, now);
+        if self.workload.renewals > 0.0 && self.ttl_dice.chance(self.workload.renewals) {
+            let persists = self.ttl_dice.chance(PERSISTS);
+            let deadline = nodes[node].now(now).wall_ms + self.ttl_dice.range(TTL_MS.0, TTL_MS.1);
+            let strict = self.ttl_dice.chance(self.workload.strict);
+            return Some(Op { kind: Kind::Renew((!persists).then_some(deadline)), strict, ..op });
+        }
         let (basis, sent, seen) = match (kind, token) {
             (1 | 4, Some(token)) => {
                 (Basis::Context, wire::Basis::Context(token.bytes), token.shown)
@@ -283,6 +291,21 @@ impl Clients {
                     Some(ms) => with_ttl(put, ms),
                     None => put,
                 })
+            }
+            (Kind::Renew(deadline), _) => {
+                let put = Put {
+                    key: place.key.clone(),
+                    value: None,
+                    basis: wire::Basis::Blind,
+                    level: op.level,
+                    strict: op.strict,
+                    operation: 0,
+                    again: false,
+                    writer: String::new(),
+                    timeout_ms: timeout as u32,
+                    forwarded: false,
+                };
+                Message::Put(Renew::new(*deadline, op.level).into_put(put))
             }
             _ => Message::Get(Get {
                 key: place.key.clone(),

@@ -14,7 +14,7 @@ use crate::checkers::origin_of;
 use crate::clients::{Clients, Token, Waiting};
 use crate::cluster::Cluster;
 use crate::happening::Happening;
-use crate::history::{Basis, Kind, Op, OpId, Outcome};
+use crate::history::{Basis, Kind, Op, OpId, Outcome, Shown};
 
 impl Clients {
     /// Lets a client issue its next operation.
@@ -118,6 +118,9 @@ impl Clients {
     pub(crate) fn hear(&mut self, cluster: &mut Cluster, op: OpId, request: u64, frame: Frame) {
         let Some(waiting) = self.waiting.remove(&request) else { return };
         match frame.message {
+            Message::PutReply(reply) if !cluster.history.op(op).is_write() => {
+                self.hear_renewal(cluster, op, &reply)
+            }
             Message::PutReply(reply) => self.hear_put(cluster, op, &reply),
             Message::GetReply(reply) => {
                 unexpired(cluster, &waiting, &reply);
@@ -177,17 +180,40 @@ impl Clients {
         }
     }
 
+    fn hear_renewal(&mut self, cluster: &mut Cluster, id: OpId, reply: &PutReply) {
+        if let Some(dot) = reply.dot {
+            cluster.watch.renewals.answered(cluster.history.op(id), dot);
+        }
+        if reply.outcome == wire::Outcome::Unknown {
+            return self.ended(cluster, id, Outcome::Unknown);
+        }
+        cluster.counts.renewals += u64::from(reply.dot.is_some());
+        let op = cluster.history.op_mut(id);
+        // A delete that only fallbacks confirmed still changed something.
+        (op.owners, op.needed, op.may_be_minted) =
+            (reply.owners, reply.needed, reply.dot.is_some());
+        self.ended(cluster, id, Outcome::Ok);
+    }
+
     fn hear_get(&mut self, cluster: &mut Cluster, id: OpId, reply: &GetReply) {
         let (key, session) = (cluster.history.op(id).key, cluster.history.op(id).session);
         let slot = cluster.history.keys[key].slot;
         let mut shown = Vec::new();
         for (dot, value) in &reply.values {
             let place = cluster.history.keys[key].key.clone();
-            cluster.watch.value(&mut cluster.history, slot, &place, *dot, value);
+            // A read tells the deadline of a renewal in the place of the TTL that was written.
+            let mut written = value.clone();
             match origin_of(&cluster.history, key, value) {
-                Ok(op) => shown.push(op),
+                Ok(op) => {
+                    shown.push(op);
+                    written.meta.ttl_ms = cluster.history.op(op).ttl_ms;
+                }
                 Err(violation) => cluster.violations.push(violation),
             }
+            cluster.watch.value(&mut cluster.history, slot, &place, *dot, &written);
+            let (own, deadline) = (written.meta.expires_at(), value.meta.expires_at());
+            let told = Shown { dot: *dot, stamp: value.meta.stamp, own, deadline };
+            cluster.history.op_mut(id).deadlines.push(told);
         }
         shown.sort_unstable();
         if shown.windows(2).any(|two| two[0] == two[1]) {
@@ -215,12 +241,12 @@ impl Clients {
             op.outcome = outcome;
             op.returned = matches!(outcome, Outcome::Ok | Outcome::Failed).then_some(now);
         }
-        let (session, write) = (op.session, op.is_write());
+        let (session, write, is_read) = (op.session, op.is_write(), op.kind == Kind::Get);
         let counted = match (write, outcome) {
             (true, Outcome::Ok) => Some(&mut cluster.counts.ok_writes),
             (true, Outcome::Failed) => Some(&mut cluster.counts.failed_writes),
             (true, Outcome::Unknown) => Some(&mut cluster.counts.unknown_writes),
-            (false, Outcome::Ok) => Some(&mut cluster.counts.ok_reads),
+            (false, Outcome::Ok) if is_read => Some(&mut cluster.counts.ok_reads),
             (_, _) => None,
         };
         if let Some(count) = counted {

@@ -3,14 +3,16 @@
 //! Not here: the checkers (`checkers`).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ringdove::ring::Slot;
 use ringdove::storage::StoreError;
 
 use crate::checkers::{Dump, Evidence, Graph, Violation, judge};
 use crate::cluster::Cluster;
-use crate::history::OpId;
-use crate::node::Node;
+use crate::counts::Counts;
+use crate::history::{Kind, Op, OpId};
+use crate::node::{Node, WALL_START_MS};
 
 impl Cluster {
     /// What every running node holds of the run's keys.
@@ -32,14 +34,16 @@ impl Cluster {
                 }
             }
             for (index, key) in self.history.keys.iter().enumerate() {
-                let entry = store(key.slot).entry(key.slot, &key.key);
-                let dots: Vec<_> = entry.iter().flat_map(|entry| entry.dots()).collect();
-                if !dots.is_empty() {
-                    dump.entries.insert(index, dots);
+                let Some(entry) = store(key.slot).entry(key.slot, &key.key) else { continue };
+                if !entry.values().is_empty() {
+                    dump.entries.insert(index, entry.dots().collect());
+                    let renewals = entry.dots().flat_map(|value| entry.renewals().of(value));
+                    dump.renewals.insert(index, renewals.map(|(dot, _)| *dot).collect());
                 }
-                if let Some(left) = entry.map(|entry| entry.residual().clone())
-                    && !left.is_empty()
-                {
+                // A renewal that waits for its value is left over for the same reasons as a context.
+                let mut left = entry.residual().clone();
+                left.union(&entry.awaited().collect());
+                if !left.is_empty() {
                     dump.residuals.insert(index, left);
                 }
             }
@@ -92,10 +96,66 @@ impl Cluster {
             silent_restores: &self.silent_restores,
             actors: self.nodes.iter().flat_map(Node::actors).collect(),
             dead: &self.ring.dead,
+            renewals: &self.watch.renewals,
+            disks_kept: self.disks_kept(),
             row: self.mix.moves.is_none().then_some(copies),
         };
         let found = judge(&evidence, &mut self.counts);
         self.violations.extend(found);
+    }
+
+    /// Whether no disk lost synced data, so that every acknowledged renewal stayed on a majority of replicas.
+    fn disks_kept(&self) -> bool {
+        let Counts { restores, flips, clones, given_up, renewed, .. } = self.counts;
+        restores + flips + clones + given_up + renewed == 0
+    }
+
+    /// Notes from when on the values of writes may have expired by some node's clock.
+    fn note_expiries(&mut self) {
+        let times: Vec<_> = self.history.ops.iter().map(|op| self.expiry_of(op)).collect();
+        for (op, times) in self.history.ops.iter_mut().zip(times) {
+            (op.expires_from, op.hidden_from, op.may_persist) = times;
+        }
+    }
+
+    /// From when on a majority may find a put's value expired, from when on any replica may, and whether it may stay.
+    fn expiry_of(&self, op: &Op) -> (Option<Duration>, Option<Duration>, bool) {
+        if !op.is_put() {
+            return (None, None, false);
+        }
+        let (behind, ahead) = self.clocks_ms;
+        let reached = |deadline: u64| {
+            Duration::from_millis((deadline as i64 - WALL_START_MS - ahead).max(0) as u64)
+        };
+        let apart = Duration::from_millis((ahead - behind) as u64);
+        let own =
+            op.ttl_ms.map(|ttl| op.invoked + Duration::from_millis(ttl).saturating_sub(apart));
+        let observed = &self.watch.renewals;
+        let deletes = self.history.ops.iter().filter(|other| {
+            other.key == op.key
+                && observed.may_have_deleted(other)
+                && other.returned.is_none_or(|at| op.invoked <= at)
+        });
+        let deleted = deletes.filter_map(|other| match other.kind {
+            Kind::Renew(deadline) => deadline.map(reached),
+            Kind::Put(_) | Kind::Delete | Kind::Get => None,
+        });
+        let (mut expired, mut hidden, mut may_persist) =
+            (Vec::from_iter(deleted), Vec::from_iter(own), false);
+        expired.extend(own.filter(|_| op.dots.is_empty()));
+        for dot in &op.dots {
+            let renewals = observed.of_value(&self.history, op.key, *dot, self.disks_kept());
+            // A deadline does not count if a renewal that extends it was acknowledged before any clock reached it.
+            expired.extend(own.filter(|own| renewals.acknowledged(*own).next().is_none()));
+            for deadline in renewals.all.iter().filter_map(|minted| minted.deadline) {
+                hidden.push(reached(deadline));
+                expired
+                    .extend(Some(reached(deadline)).filter(|at| deadline >= renewals.floor(*at)));
+            }
+            may_persist |= renewals.all.iter().any(|minted| minted.deadline.is_none());
+        }
+        let expired = expired.into_iter().min();
+        (expired, hidden.into_iter().chain(expired).min(), may_persist)
     }
 
     /// Adds to a dump why the node's logs keep live records.

@@ -97,15 +97,6 @@ impl Cluster {
         self.nodes.iter_mut().for_each(|node| node.wall_skew_ms = ahead);
     }
 
-    /// Notes from when on the values of writes may have expired by some node's clock.
-    pub(crate) fn note_expiries(&mut self) {
-        let apart = Duration::from_millis((self.clocks_ms.1 - self.clocks_ms.0) as u64);
-        for op in &mut self.history.ops {
-            let ttl = op.ttl_ms.map(Duration::from_millis);
-            op.expires_from = ttl.map(|ttl| op.invoked + ttl.saturating_sub(apart));
-        }
-    }
-
     pub(crate) fn plan_in(&mut self, wait: Duration, happening: Happening) {
         self.agenda.plan(self.now + wait, happening);
     }

@@ -46,6 +46,7 @@ impl World {
             Kind::Put(bytes) => ("put", Some(String::from_utf8_lossy(bytes))),
             Kind::Delete => ("delete", None),
             Kind::Get => ("get", None),
+            Kind::Renew(_) => ("renew", None),
         };
         let basis = match (op.is_write(), op.basis) {
             (true, Basis::Blind) => Some("blind"),
@@ -64,7 +65,7 @@ impl World {
             Source::Hints => "hints",
             Source::Recovering => "recovering",
         };
-        let read = !op.is_write() && op.outcome == Outcome::Ok;
+        let read = op.kind == Kind::Get && op.outcome == Outcome::Ok;
         json!({
             "op": op.id.0,
             "session": session,
@@ -85,6 +86,7 @@ impl World {
             "dots": op.dots.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "excused": op.excused,
             "ttl_ms": op.ttl_ms,
+            "may_expire": op.hidden_from.is_some(),
         })
     }
 }
@@ -116,7 +118,7 @@ mod tests {
             of_key().filter(|op| op["session"].is_null()).flat_map(|op| numbers(&op["shown"]));
         let happened = |op: &&Value| op["outcome"] == "ok" || op["dots"] != serde_json::json!([]);
         let deletes = of_key().filter(|op| op["kind"] == "delete").filter(happened);
-        let expired = of_key().filter(|op| !op["ttl_ms"].is_null());
+        let expired = of_key().filter(|op| op["may_expire"] == true);
         let left = deletes.chain(expired).filter_map(|op| op["op"].as_u64());
         let mut open: Vec<u64> = shown.chain(left).collect();
         let mut known = BTreeSet::new();

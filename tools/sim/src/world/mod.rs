@@ -221,6 +221,15 @@ impl World {
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let mut effects = std::mem::take(&mut self.effects);
         process.shards[shard].shard.step(now, event, &mut effects);
+        if self.cluster.mix.workload.renewals > 0.0 {
+            let stepped = (&process.shards[shard].shard, &effects[..]);
+            let found = self.cluster.watch.renewals.after_step(
+                &self.cluster.history,
+                stepped,
+                self.cluster.now,
+            );
+            self.cluster.violations.extend(found);
+        }
         let doing = glimpse.as_ref().map(|(op, _)| *op);
         let (history, watch) = (&mut self.cluster.history, &mut self.cluster.watch);
         let it = &mut self.cluster.nodes[node];

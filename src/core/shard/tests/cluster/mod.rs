@@ -112,7 +112,7 @@ impl Cluster {
         let ring = Ring {
             partitions: (0..plan.partitions).map(partition).collect(),
             settings: Settings { copies: plan.row.len() as u8, ..Settings::default() },
-            ..ring_of((1..=plan.nodes).map(member))
+            ..ring_of((1..=plan.nodes).map(member)).with_all_features()
         };
         ring.check().expect("a ring");
         let mut cluster = Cluster {
@@ -186,7 +186,7 @@ impl Cluster {
         1..=self.plan.nodes
     }
 
-    fn now(&self, node: u16) -> Now {
+    pub(in crate::shard) fn now(&self, node: u16) -> Now {
         let behind = self.behind_ms.get(&node).copied().unwrap_or(0);
         let wall_ms = (1_000 + self.now.as_millis() as u64).saturating_sub(behind);
         Now { elapsed: self.now, wall_ms }

@@ -11,10 +11,10 @@
 //!
 //! | kind | fields, in order |
 //! |---|---|
-//! | 1 entry | slot u16 · token u64 · key run · extras varint · dots · [deletes] · [expiries] · residual dot set · values |
+//! | 1 entry | slot u16 · token u64 · key run · extras varint · dots · [deletes] · [expiries] · [renewals] · residual dot set · values |
 //! | 2 gone | slot u16 · token u64 · key run · extras varint · dots · [deletes] |
 //! | 3 clock | slot u16 · dot set, joined into the slot's clock |
-//! | 4 hint | id varint · owed to u16 · slot u16 · key run · extras varint · deleted (u8 0, or 1 and a dot) · a count of dots, always 0 · [replaced] · context dot set · values |
+//! | 4 hint | id varint · owed to u16 · slot u16 · key run · extras varint · deleted (u8 0, or 1 and a dot) · a count of dots, always 0 · [replaced] · [renewals] · context dot set · values |
 //! | 5 hint done | id varint |
 //! | 6 mark | slot u16 · dot set, joined into the slot's mark; deletes in it leave the delete log |
 //! | 7 recovering | u8 1: synced data are missing, the copy is catching up; u8 0: it has |
@@ -35,7 +35,8 @@
 //! *extras* are bits that tell which further fields follow, in the order of the bits. Bit 0: *deletes*, those of the
 //! record's dots that are deletes, as dots. Bit 1: *replaced*, dots of older hints that a hint replaces, as dots. Bit 2:
 //! *expiries*, a varint count and for each value, in their order, a varint: when it expires, in milliseconds since 1970,
-//! or 0 if it does not.
+//! or 0 if it does not; for a renewed value that is the deadline of its renewals. Bit 3: *renewals*, see
+//! [`Renewals::encode`](crate::causality::Renewals::encode).
 //!
 //! Invariant: only bytes written by [`Scribe`] decode. An unknown kind or extra is refused by name, never skipped:
 //! skipping it would lose data that a later release wrote. Not here: which records share a batch, and their effect on
@@ -80,6 +81,8 @@ const DELETES: u64 = 1;
 const REPLACED: u64 = 2;
 /// The extra field with the times at which an entry's values expire.
 const EXPIRIES: u64 = 4;
+/// The extra field with the renewals of an entry or a hint.
+const RENEWALS: u64 = 8;
 
 /// The place of a value's bytes, as a record gives it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +104,7 @@ impl Stored {
 /// A decoded record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::storage) enum Record {
-    /// Replaces the key's entry, and adds the dots to the clock. Without values and residual the key is gone. Of the
+    /// Replaces the key's entry, and adds the dots to the clock. Without values, renewals and residual the key is gone. Of the
     /// dots, `deletes` go into the delete log. `expiries` has the values that expire, and when.
     Entry {
         slot: Slot,

@@ -6,9 +6,10 @@
 use super::short::{ShortKey, Source, Usual, is_short};
 use super::{
     BadRecord, CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE,
-    MARK, RECOVERING, REFUSED, REPLACED, Record, START_OVER, Stored, THERE, VALUE_CRC_BYTES,
+    MARK, RECOVERING, REFUSED, RENEWALS, REPLACED, Record, START_OVER, Stored, THERE,
+    VALUE_CRC_BYTES,
 };
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::fields::{Malformed, Reader};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -210,7 +211,8 @@ impl<'a> Fields<'a> {
         let slot = self.slot()?;
         let token = Token(self.reader.u64_le()?);
         let key = self.key()?;
-        let extras = self.extras(if kind == ENTRY { DELETES | EXPIRIES } else { DELETES })?;
+        let extras =
+            self.extras(if kind == ENTRY { DELETES | EXPIRIES | RENEWALS } else { DELETES })?;
         let dots = self.dots()?;
         let deletes = if extras & DELETES != 0 { self.dots()? } else { Vec::new() };
         if deletes.iter().any(|dot| !dots.contains(dot)) {
@@ -218,8 +220,9 @@ impl<'a> Fields<'a> {
         }
         let times = if extras & EXPIRIES != 0 { self.times()? } else { Vec::new() };
         let entry = if kind == ENTRY {
+            let renewals = self.renewals(extras)?;
             let residual = DotSet::decode(&mut self.reader)?;
-            Entry::from_parts(self.values()?, residual)
+            Entry::from_parts(self.values()?, residual).with_renewals(renewals)
         } else {
             Entry::default()
         };
@@ -228,6 +231,10 @@ impl<'a> Fields<'a> {
         }
         let expiries = entry.dots().zip(times).filter(|(_, at)| *at > 0).collect();
         Ok(Record::Entry { slot, token, key, dots, deletes, expiries, entry })
+    }
+
+    fn renewals(&mut self, extras: u64) -> Result<Renewals, Malformed> {
+        if extras & RENEWALS == 0 { Ok(Renewals::NONE) } else { Renewals::decode(&mut self.reader) }
     }
 
     fn times(&mut self) -> Result<Vec<u64>, Malformed> {
@@ -240,7 +247,7 @@ impl<'a> Fields<'a> {
         let owed_to = self.reader.u16_le()?;
         let slot = self.slot()?;
         let key = self.key()?;
-        let extras = self.extras(REPLACED)?;
+        let extras = self.extras(REPLACED | RENEWALS)?;
         let deleted = match self.reader.byte()? {
             0 => None,
             1 => Some(self.dot()?),
@@ -250,8 +257,9 @@ impl<'a> Fields<'a> {
             return Err(Malformed("a hint that leaves out values").into());
         }
         let replaced = if extras & REPLACED != 0 { self.dots()? } else { Vec::new() };
+        let renewals = self.renewals(extras)?;
         let context = DotSet::decode(&mut self.reader)?;
-        let delta = Delta { values: self.values()?, deleted, replaced, context };
+        let delta = Delta { values: self.values()?, deleted, replaced, renewals, context };
         Ok(Record::Hint { id, owed_to, slot, key, delta })
     }
 

@@ -5,7 +5,7 @@
 use super::short::ShortKey;
 use super::{
     CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK,
-    RECOVERING, REFUSED, REPLACED, START_OVER, THERE, Usual, VALUE_CRC_BYTES,
+    RECOVERING, REFUSED, RENEWALS, REPLACED, START_OVER, THERE, Usual, VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, UsualValue, Value};
 use crate::fields::WriteFields;
@@ -68,8 +68,8 @@ impl<'a> Scribe<'a> {
     ) -> bool {
         let [(dot, body)] = entry.values() else { return false };
         let is_new = added == [*dot];
-        let is_usual =
-            (is_new || added.is_empty()) && deletes.is_empty() && entry.residual().is_empty();
+        let is_plain = entry.residual().is_empty() && entry.renewals().is_empty();
+        let is_usual = (is_new || added.is_empty()) && deletes.is_empty() && is_plain;
         let expires = expiries.first().map(|(_, at)| *at);
         let usual = Usual { slot, key: ShortKey::of(key.as_bytes()), is_new, dot: *dot, expires };
         let may_fit = |bytes: &[u8]| is_usual && bytes.len() <= u16::MAX.into();
@@ -97,13 +97,14 @@ impl<'a> Scribe<'a> {
         EntryDots { added, deletes, expiries }: EntryDots<'_>,
         entry: &Entry<Body>,
     ) {
-        let extra = |bit: u64, is_there: bool| if is_there { bit } else { 0 };
         self.begin(if entry.is_empty() { GONE } else { ENTRY });
         self.out.put_u16_le(slot.number());
         self.out.put_u64_le(token.0);
         self.out.put_run(key);
         self.out.put_varint(
-            extra(DELETES, !deletes.is_empty()) | extra(EXPIRIES, !expiries.is_empty()),
+            extra(DELETES, !deletes.is_empty())
+                | extra(EXPIRIES, !expiries.is_empty())
+                | extra(RENEWALS, !entry.renewals().is_empty()),
         );
         put_dots(self.out, added);
         if !deletes.is_empty() {
@@ -114,6 +115,9 @@ impl<'a> Scribe<'a> {
                 |dot: Dot| expiries.iter().find(|(one, _)| *one == dot).map_or(0, |(_, at)| *at);
             self.out.put_varint(entry.values().len() as u64);
             entry.dots().for_each(|dot| self.out.put_varint(at(dot)));
+        }
+        if !entry.renewals().is_empty() {
+            entry.renewals().encode(self.out);
         }
         if !entry.is_empty() {
             entry.residual().encode(self.out);
@@ -165,12 +169,18 @@ impl<'a> Scribe<'a> {
         self.out.put_u16_le(owed_to);
         self.out.put_u16_le(slot.number());
         self.out.put_run(key.as_bytes());
-        self.out.put_varint(if delta.replaced.is_empty() { 0 } else { REPLACED });
+        self.out.put_varint(
+            extra(REPLACED, !delta.replaced.is_empty())
+                | extra(RENEWALS, !delta.renewals.is_empty()),
+        );
         self.out.put_byte(u8::from(delta.deleted.is_some()));
         delta.deleted.iter().for_each(|dot| put_dot(self.out, *dot));
         put_dots(self.out, &[]);
         if !delta.replaced.is_empty() {
             put_dots(self.out, &delta.replaced);
+        }
+        if !delta.renewals.is_empty() {
+            delta.renewals.encode(self.out);
         }
         delta.context.encode(self.out);
         self.values(&delta.values);
@@ -258,6 +268,11 @@ pub(in crate::storage) fn put_value(out: &mut Vec<u8>, value: &Value) {
     value.encode(out);
     let crc = crc32c::crc32c(&out[at + VALUE_CRC_BYTES..]);
     patch_u32(out, at, crc);
+}
+
+/// The bit of an extra field, if the field is there.
+fn extra(bit: u64, is_there: bool) -> u64 {
+    if is_there { bit } else { 0 }
 }
 
 fn patch_u32(out: &mut [u8], at: usize, value: u32) {

@@ -161,8 +161,14 @@ impl<D: Disk> Store<D> {
         let older = old.iter().filter(|(_, place)| !self.is_new(*place)).map(|(dot, _)| *dot);
         let older: Vec<Dot> = older.collect();
         let before = self.staging.end();
-        let residual = entry.residual().clone();
-        self.stage_entry(slot, key, deletes, deletes, Entry::from_parts(values, residual));
+        let moved = Entry::from_parts(values, entry.residual().clone());
+        self.stage_entry(
+            slot,
+            key,
+            deletes,
+            deletes,
+            moved.with_renewals(entry.renewals().clone()),
+        );
         if !older.is_empty() {
             let entry = self.entry(slot, key).expect("it was written just now");
             let places: Vec<Place> =

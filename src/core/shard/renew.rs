@@ -1,0 +1,112 @@
+//! Coordinating a change of a key's TTL: read the dots and deadlines, then write a renewal for each unexpired value.
+//!
+//! ```text
+//! request ─▶ read (`get`) ─▶ join the own copy again, test the conditions, mint ─▶ write (`put`)
+//! ```
+//!
+//! Invariant: no value is written, so a renewal cannot revive or hide one. Not here: what a renewal means
+//! (`causality::renewal`), and the request's encoding (`wire::renew`).
+
+use bytes::Bytes;
+
+use super::Shard;
+use super::core::Core;
+use super::core::reply::Asker;
+use super::core::steps::{Renewing, Requested};
+use super::get::Purpose;
+use crate::causality::{Dot, DotSet, Renewal, Seen, later};
+use crate::ring::{Feature, Token};
+use crate::rules::{Rule, holds};
+use crate::storage::Disk;
+use crate::wire::{Basis, Failure, FailureCode, Get, Message, Outcome, Put, PutReply, Renew};
+
+/// The error when the replica set has changed during the read.
+const NOT_MINE: &str = "this node has no replica of the key any more, because data is rebalancing; the TTL is unchanged; try again";
+
+impl<D: Disk> Shard<D> {
+    /// Whether TTLs are changed by renewals. Until the ring is switched, some members would not know them.
+    pub fn has_renewals(&self) -> bool {
+        self.core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Renewals))
+    }
+
+    /// Begins with the read. This node is a replica of the key.
+    pub(super) fn begin_renewal(&mut self, asker: Asker, put: Put, renew: Renew) {
+        let token = Token::of(&put.key);
+        let (key, timeout_ms) = (put.key.clone(), put.timeout_ms);
+        let get =
+            Get { key, floor: renew.only.clone(), level: renew.read, timeout_ms, forwarded: false };
+        let only = match self.core.floor_of(&get) {
+            Ok(only) => (!renew.only.is_empty()).then_some(only),
+            Err(Failure { code, message }) => return self.core.refuse(asker, token, code, message),
+        };
+        let purpose = Purpose::Renew(Box::new(Requested { put, renew, only }));
+        self.gets.read_as_owner(&mut self.core, asker, token, get, DotSet::EMPTY, purpose);
+    }
+
+    /// The read has ended: writes the renewals, if the conditions hold.
+    pub(super) fn write_renewal(&mut self, renewing: Renewing) {
+        let Renewing { asker, requested, mut seen, deadlines, began_ms, deadline } = renewing;
+        let Requested { put, renew, only } = requested;
+        let (core, token) = (&mut self.core, Token::of(&put.key));
+        let slot = token.slot();
+        if !core.view.as_ref().is_some_and(|view| view.owns(slot)) {
+            return core.refuse(asker, token, FailureCode::NotReady, NOT_MINE);
+        }
+        // Another renewal may have been minted here during the read. This one must replace it, so that renewals through
+        // one node are ordered, and a value has at most one of each actor.
+        if holds(Rule::OwnCopyAgain) {
+            let own = core.copy_of(slot, &put.key).map(|_, _| ());
+            seen.join(&Seen::of(&own, core.store.clock(slot)));
+        }
+        let deadline_of = |dot: Dot| {
+            let own =
+                deadlines.get(&dot).copied().unwrap_or_else(|| core.store.expires(token, dot));
+            (dot, seen.renewals.deadline(dot, own))
+        };
+        let meant = seen.dots().filter(|dot| only.as_ref().is_none_or(|only| only.contains(*dot)));
+        let unexpired = meant.map(deadline_of).filter(|(_, at)| at.is_none_or(|at| at > began_ms));
+        let (values, ends): (Vec<Dot>, Vec<Option<u64>>) = unexpired.unzip();
+        let old = ends.into_iter().reduce(later);
+        if !old.is_some_and(|old| renew.conditions.hold(old, renew.deadline)) {
+            return core.reply(asker, token, unchanged(values.len()));
+        }
+        let left = deadline.saturating_sub(core.now.elapsed).as_millis();
+        let timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+        // Without an operation ID: a retry reads again, and is not compared with an earlier attempt.
+        let put = Put { basis: Basis::Blind, operation: 0, timeout_ms, ..put };
+        if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
+            let basis = Basis::Context(core.seal(&put.key, only.as_ref().unwrap_or(&seen.context)));
+            return self.puts.coordinate(core, &mut self.hints, asker, Put { basis, ..put });
+        }
+        let renewals = renewals_of(core, &seen, &values, renew.deadline);
+        self.puts.renew(core, &mut self.hints, asker, put, renewals);
+    }
+}
+
+/// The renewals that give these values a new deadline.
+fn renewals_of<D: Disk>(
+    core: &Core<D>,
+    seen: &Seen<()>,
+    values: &[Dot],
+    deadline: Option<u64>,
+) -> Vec<Renewal> {
+    // A residual context may cover renewals that no answer showed. Replacing those could shorten a TTL unknowingly.
+    let known = if holds(Rule::RenewalBases) { &seen.bases } else { &seen.context };
+    values
+        .iter()
+        .map(|value| seen.renewals.next(*value, deadline, known, core.now.wall_ms))
+        .collect()
+}
+
+/// The answer when nothing was written: the key has no value, or a condition does not hold.
+fn unchanged(values: usize) -> Message {
+    Message::PutReply(PutReply {
+        outcome: Outcome::Ok,
+        dot: None,
+        context: Bytes::new(),
+        owners: 0,
+        fallbacks: 0,
+        needed: 0,
+        siblings: u16::try_from(values).unwrap_or(u16::MAX),
+    })
+}

@@ -1,0 +1,109 @@
+//! Changing a TTL beside other commands, through different nodes: it never revives, copies or hides a value.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+
+use ringdove::server::{Node, NodeConfig, NodeOptions};
+use ringdove::wire::Level;
+
+use super::{Redis, Reply};
+use crate::{Cluster, eventually, free_addr, get, values};
+
+/// Runs a command while a client at each of these nodes keeps renewing a key, and until each has renewed it once more.
+fn beside_renewals(nodes: &[SocketAddr], key: &str, command: impl FnOnce()) {
+    let (done, (began, all_began)) = (&AtomicBool::new(false), mpsc::channel());
+    std::thread::scope(|scope| {
+        for addr in nodes {
+            let began = began.clone();
+            scope.spawn(move || {
+                let mut redis = Redis::to(*addr);
+                for round in 0..100_000 {
+                    let is_last = done.load(Ordering::SeqCst);
+                    let reply = redis.ask(&format!("EXPIRE {key} 1000"));
+                    assert!(matches!(reply, Reply::Number(0 | 1)), "{reply:?}");
+                    if round == 0 {
+                        began.send(()).unwrap();
+                    }
+                    if is_last {
+                        return;
+                    }
+                }
+            });
+        }
+        drop(began);
+        all_began.iter().take(nodes.len()).for_each(drop);
+        command();
+        done.store(true, Ordering::SeqCst);
+    });
+}
+
+#[test]
+fn a_renewal_undoes_no_delete_and_no_set() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for round in 0..10 {
+        let key = format!("session:{round}");
+        assert_eq!(redis.ask(&format!("SET {key} ann EX 1000")).text(), "OK");
+        beside_renewals(&cluster.addrs, &key, || {
+            assert_eq!(redis.ask(&format!("SET {key} bob EX 1000")).text(), "OK");
+        });
+        assert_eq!(values(&get(&cluster.client(1), &key, Level::All).unwrap()), ["bob"]);
+        beside_renewals(&cluster.addrs, &key, || {
+            assert_eq!(redis.ask(&format!("DEL {key}")), Reply::Number(1));
+        });
+        assert_eq!(values(&get(&cluster.client(2), &key, Level::All).unwrap()), [""; 0]);
+    }
+}
+
+#[test]
+fn every_front_tells_the_renewed_deadline_also_after_a_split() {
+    const DEADLINE: u64 = 4_000_000_000_000;
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    assert_eq!(
+        redis.ask("RD.SET session ann LEVEL all EX 1000").field("owners"),
+        &Reply::Number(3)
+    );
+    cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
+    assert_eq!(redis.ask(&format!("PEXPIREAT session {DEADLINE}")), Reply::Number(1));
+    cluster.links.heal();
+    cluster.wait_until_whole();
+    let deadline = Reply::Number(DEADLINE as i64);
+    assert_eq!(Redis::to(cluster.addrs[2]).ask("PEXPIRETIME session"), deadline);
+    for level in [Level::Quorum, Level::All] {
+        let got = get(&cluster.client(2), "session", level).unwrap();
+        assert_eq!(
+            Vec::from_iter(got.values.iter().map(|(_, it)| it.meta.expires_at())),
+            [Some(DEADLINE)]
+        );
+    }
+    assert_eq!(redis.ask("GETEX session PERSIST").text(), "ann");
+    assert_eq!(redis.ask("SET session bob KEEPTTL").text(), "OK");
+    assert_eq!(redis.ask("TTL session"), Reply::Number(-1));
+}
+
+#[test]
+fn before_the_switch_rewriting_does_not_multiply_a_value() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, pages) = (directory.path().join("data"), Some(directory.path().to_owned()));
+    let mut options = NodeOptions::default();
+    options.hold_protocol = true;
+    let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
+    let node = Node::start_with(config, options).unwrap();
+    eventually("the node serves", || node.is_serving().then_some(()).ok_or_else(String::new));
+    let mut redis = Redis::to(node.addr());
+    let dots = |redis: &mut Redis| {
+        let got = redis.ask("RD.GET session");
+        Vec::from_iter(got.field("values").items().iter().map(|value| value.field("dot").text()))
+    };
+    for value in ["ann", "ann", "bob", "ann"] {
+        redis.ask(&format!("RD.SET session {value} BLIND"));
+    }
+    let before = dots(&mut redis);
+    assert_eq!(redis.ask("EXPIRE session 1000"), Reply::Number(1));
+    let after = dots(&mut redis);
+    assert_eq!((before.len(), after.len()), (4, 2));
+    assert!(after.iter().all(|dot| !before.contains(dot)), "nothing may be renewed yet");
+    assert!(matches!(redis.ask("TTL session"), Reply::Number(900..=1000)));
+}

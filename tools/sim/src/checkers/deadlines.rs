@@ -1,0 +1,93 @@
+//! A read shows a value with the deadline that its renewals give it.
+//!
+//! Checks: the deadline is the value's own or that of one of its renewals. At quorum it is not one that an acknowledged
+//! renewal had replaced, and not earlier than such a renewal and all later ones allow.
+//! Not here: that no value is deleted before its deadline, which is part of `lost` and `regular`.
+
+use super::{Evidence, Violation};
+use crate::counts::Counts;
+use crate::history::{Op, Shown};
+use crate::renewals::rank;
+
+/// Wrong deadlines.
+pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
+    let history = evidence.history;
+    let mut found = Vec::new();
+    for read in &history.ops {
+        for shown in &read.deadlines {
+            if let Some(why) = wrong(evidence, counts, read, shown) {
+                let (line, Shown { dot, deadline, .. }) = (history.describe(read.id), shown);
+                found.push(Violation::new(
+                    "deadline",
+                    format!("{line} shows {dot} until {deadline:?}: {why}"),
+                ));
+            }
+        }
+    }
+    found
+}
+
+fn wrong(
+    evidence: &Evidence<'_>,
+    counts: &mut Counts,
+    read: &Op,
+    shown: &Shown,
+) -> Option<&'static str> {
+    let renewals =
+        evidence.renewals.of_value(evidence.history, read.key, shown.dot, evidence.disks_kept);
+    // A deadline is told as a TTL from the value's stamp on, so never as one before that.
+    let is_shown = |deadline: Option<u64>| deadline.map(|at| at.max(shown.stamp)) == shown.deadline;
+    let mut alike =
+        (0..renewals.all.len()).filter(|at| is_shown(renewals.all[*at].deadline)).peekable();
+    if alike.peek().is_none() && !is_shown(shown.own) {
+        return Some("neither the value nor a renewal of it has that deadline");
+    }
+    if !read.is_quorum() || renewals.acknowledged(read.invoked).next().is_none() {
+        return None;
+    }
+    counts.renewed_reads += 1;
+    if rank(shown.deadline) < renewals.floor(read.invoked) {
+        Some("an acknowledged renewal had extended it")
+    } else if alike.all(|at| renewals.is_replaced(at, read.invoked)) {
+        Some("an acknowledged renewal had replaced that deadline")
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::checkers::lost::tests::{Story, op, put, read};
+    use crate::history::{Kind, Op, OpId, Shown};
+    use crate::renewals::Minted;
+
+    fn renew(story: &mut Story, value: OpId, deadline: u64, owners: u8) {
+        let id = story.push(Op { owners, ..op(Kind::Renew(Some(deadline)), &[]) });
+        let (dot, value) = (story.history.op(id).dots[0], story.history.op(value).dots[0]);
+        // Each through another node, so that only acknowledgements order them.
+        let dot = ringdove::causality::Dot::new(ringdove::causality::Actor::new(2, dot.counter), 1);
+        let minted =
+            Minted { dot, value, deadline: Some(deadline), at: Duration::ZERO, op: Some(id) };
+        story.renewals.0.entry(0).or_default().push(minted);
+    }
+
+    /// Whether a quorum read may show this deadline after these renewals, each acknowledged by so many replicas.
+    fn may_show(renewals: &[(u64, u8)], deadline: Option<u64>) -> bool {
+        let mut story = Story::new();
+        let value = story.push(put(&[]));
+        renewals.iter().for_each(|(deadline, owners)| renew(&mut story, value, *deadline, *owners));
+        let shown = Shown { dot: story.history.op(value).dots[0], stamp: 0, own: None, deadline };
+        story.push(Op { deadlines: vec![shown], ..read(&[value]) });
+        story.objections(&[value]).is_empty()
+    }
+
+    #[test]
+    fn an_acknowledged_renewal_counts_unless_a_later_one_may() {
+        assert!(may_show(&[], None) && !may_show(&[], Some(5)));
+        assert!(may_show(&[(5, 1)], None) && !may_show(&[(5, 2)], None));
+        assert!(may_show(&[(9, 2), (5, 2)], Some(5)) && !may_show(&[(9, 2), (5, 2)], Some(9)));
+        assert!(may_show(&[(9, 1), (5, 2)], Some(9)) && !may_show(&[(5, 1), (9, 2)], Some(5)));
+    }
+}

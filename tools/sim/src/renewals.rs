@@ -1,0 +1,178 @@
+//! The renewals of a run as observed from outside, and what they promise about the deadline of a value.
+//!
+//! The contexts of renewals are not read, because a broken rule could falsify them together with the data. Who may have
+//! seen whom follows from the order in which renewals were minted, and who must have from what clients were told.
+//!
+//! Checks: a replica has at most one renewal of a value by each actor. Not here: the verdict on reads
+//! (`checkers::deadlines`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ringdove::causality::{Dot, Renewals};
+use ringdove::ring::Slot;
+use ringdove::shard::{Effect, Shard};
+use ringdove::storage::MemoryDisk;
+use ringdove::wire::{Frame, Message, PeerMessage};
+
+use crate::checkers::Violation;
+use crate::history::{History, Kind, Op, OpId, Outcome};
+
+/// A renewal that some node minted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Minted {
+    pub(crate) dot: Dot,
+    /// The dot of its value.
+    pub(crate) value: Dot,
+    pub(crate) deadline: Option<u64>,
+    /// When it was minted.
+    pub(crate) at: Duration,
+    /// The operation, if its client was told the dot.
+    pub(crate) op: Option<OpId>,
+}
+
+/// All renewals of a run, by the place of their key in the history, and then in the order in which they were minted.
+#[derive(Debug, Default)]
+pub(crate) struct Observed(pub(crate) BTreeMap<usize, Vec<Minted>>);
+
+impl Observed {
+    /// Notes the renewals that a shard holds after a step, and those that it sends.
+    pub(crate) fn after_step(
+        &mut self,
+        history: &History,
+        (shard, effects): (&Shard<MemoryDisk>, &[Effect]),
+        now: Duration,
+    ) -> Option<Violation> {
+        for effect in effects {
+            let Effect::Send(_, Frame { message: Message::Peer(PeerMessage::Store(store)), .. }) =
+                effect
+            else {
+                continue;
+            };
+            if let Some(key) = history.keys.iter().position(|place| place.key == store.key) {
+                self.note(key, &store.delta.renewals, now);
+            }
+        }
+        let mut violation = None;
+        for (key, place) in history.keys.iter().enumerate() {
+            let Some(entry) = shard.store().entry(place.slot, &place.key) else { continue };
+            self.note(key, entry.renewals(), now);
+            let all = entry.renewals().all();
+            let twice = all.iter().find(|(dot, renewal)| {
+                entry
+                    .renewals()
+                    .of(renewal.value)
+                    .any(|(other, _)| other.actor == dot.actor && other > dot)
+            });
+            if let Some((dot, _)) = twice {
+                let what =
+                    format!("{} has renewal {dot} beside a later one of its actor", place.name);
+                violation = Some(Violation::new("renewals grow", what));
+            }
+        }
+        violation
+    }
+
+    fn note(&mut self, key: usize, renewals: &Renewals, at: Duration) {
+        for (dot, renewal) in renewals.all() {
+            let known = self.0.entry(key).or_default();
+            if known.iter().rev().all(|minted| minted.dot != *dot) {
+                let (value, deadline) = (renewal.value, renewal.deadline);
+                known.push(Minted { dot: *dot, value, deadline, at, op: None });
+            }
+        }
+    }
+
+    /// Whether a dot is that of a renewal.
+    pub(crate) fn has(&self, history: &History, slot: Slot, dot: Dot) -> bool {
+        let of_slot = self.0.iter().filter(|(key, _)| history.keys[**key].slot == slot);
+        of_slot.flat_map(|(_, all)| all).any(|minted| minted.dot == dot)
+    }
+
+    /// A client is told the dot of its first renewal. Those of the key's other values follow it, by ascending value.
+    pub(crate) fn answered(&mut self, op: &Op, first: Dot) {
+        let all = self.0.entry(op.key).or_default();
+        let mut before: Option<Minted> = None;
+        for minted in all.iter_mut().skip_while(|minted| minted.dot != first) {
+            let follows = |before: Minted| {
+                minted.dot == Dot::new(first.actor, before.dot.counter + 1)
+                    && (minted.at, minted.deadline) == (before.at, before.deadline)
+                    && minted.value > before.value
+            };
+            if !before.is_none_or(follows) {
+                return;
+            }
+            minted.op = Some(op.id);
+            before = Some(*minted);
+        }
+    }
+
+    /// The renewals of one value.
+    pub(crate) fn of_value<'a>(
+        &self,
+        history: &'a History,
+        key: usize,
+        value: Dot,
+        trusted: bool,
+    ) -> OfValue<'a> {
+        let all = self.0.get(&key).into_iter().flatten();
+        OfValue {
+            history,
+            all: all.filter(|minted| minted.value == value).copied().collect(),
+            trusted,
+        }
+    }
+
+    /// Whether an operation may have deleted its key's values, because its deadline was past when it was carried out.
+    pub(crate) fn may_have_deleted(&self, op: &Op) -> bool {
+        let Kind::Renew(deadline @ Some(_)) = op.kind else { return false };
+        let was_minted = self.0.get(&op.key).into_iter().flatten().any(|minted| {
+            minted.op == Some(op.id) || minted.op.is_none() && minted.deadline == deadline
+        });
+        let changed_nothing =
+            op.outcome == Outcome::Failed || op.outcome == Outcome::Ok && !op.may_be_minted;
+        !was_minted && !changed_nothing
+    }
+}
+
+/// The renewals of one value, in the order in which they were minted.
+pub(crate) struct OfValue<'a> {
+    history: &'a History,
+    pub(crate) all: Vec<Minted>,
+    /// Whether acknowledgements still count: no disk lost synced data in this run.
+    trusted: bool,
+}
+
+/// A deadline as a number that compares: none is the latest.
+pub(crate) fn rank(deadline: Option<u64>) -> u64 {
+    deadline.unwrap_or(u64::MAX)
+}
+
+impl OfValue<'_> {
+    /// The places of the renewals that a majority of replicas had acknowledged before a time.
+    pub(crate) fn acknowledged(&self, before: Duration) -> impl Iterator<Item = usize> + '_ {
+        let is_done = move |op: &Op| {
+            op.outcome == Outcome::Ok && op.is_quorum() && op.returned.is_some_and(|at| at < before)
+        };
+        let counts =
+            move |at: &usize| self.all[*at].op.is_some_and(|op| is_done(self.history.op(op)));
+        (0..self.all.len()).filter(counts).filter(|_| self.trusted)
+    }
+
+    /// The earliest deadline that a majority may find after this time. Each acknowledged renewal is among its answers,
+    /// or else one that was minted later.
+    pub(crate) fn floor(&self, time: Duration) -> u64 {
+        let floor = |at: usize| self.all[at..].iter().map(|minted| rank(minted.deadline)).min();
+        self.acknowledged(time).filter_map(floor).max().unwrap_or(0)
+    }
+
+    /// Whether every majority after this time finds a renewal that has replaced the one at this place.
+    pub(crate) fn is_replaced(&self, place: usize, time: Duration) -> bool {
+        let older = self.all[place];
+        self.acknowledged(time).filter(|at| *at > place).any(|at| {
+            let newer = self.all[at];
+            let invoked = newer.op.map(|op| self.history.op(op).invoked).unwrap_or_default();
+            newer.dot.actor == older.dot.actor || self.acknowledged(invoked).any(|at| at == place)
+        })
+    }
+}
