@@ -15,6 +15,7 @@ use super::show::{
 };
 use super::trouble::Trouble;
 use super::words::count;
+use crate::security::number_text;
 use crate::server::{self, Coverage};
 use crate::shell;
 use crate::storage::{BackupError, Checked, DirectoryError, MANIFEST, StoreError, lacks_room};
@@ -77,11 +78,22 @@ pub(crate) fn restore(args: &RestoreArgs, screen: &mut Screen) -> Result<Exit, T
         tell(&checked, &backup, screen);
         return Err(damaged(&checked, &backup, Some(&data)));
     };
+    let revoked = still_revoked(&data)?;
     match screen.format {
-        Format::Table => screen.print(restored_text(&checked, &data, written)),
-        Format::Json => screen.print(restored_json(&checked, &data, written)),
+        Format::Table => screen.print(restored_text(&checked, &data, written, &revoked)),
+        Format::Json => screen.print(restored_json(&checked, &data, written, &revoked)),
     }
     Ok(Exit::Ok)
+}
+
+/// The numbers of the tokens that are revoked in a directory that has just been restored.
+fn still_revoked(data: &Path) -> Result<Vec<String>, Trouble> {
+    let numbers = server::revoked_tokens(data).map_err(|why| {
+        let state = "the backup was restored, but the result cannot be read back";
+        let next = format!("check it:\nringdove verify {}", shell::path(data));
+        Trouble::new(Exit::Error, why.to_string(), state, next)
+    })?;
+    Ok(numbers.into_iter().map(number_text).collect())
 }
 
 /// Puts a backup into a new data directory, as a separate cluster.
@@ -91,7 +103,8 @@ fn detach(backup: &Path, data: &Path, screen: &mut Screen) -> Result<Exit, Troub
     let Some((written, Coverage { share, catching_up, .. })) = restored else {
         return Err(unusable(&checked, backup, Doing::Restore, screen));
     };
-    let detached = Detached { checked: &checked, data, written, share, catching_up };
+    let revoked = &still_revoked(data)?;
+    let detached = Detached { checked: &checked, data, written, revoked, share, catching_up };
     screen.print(match screen.format {
         Format::Table => detached.text(),
         Format::Json => detached.json(),

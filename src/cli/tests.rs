@@ -442,14 +442,14 @@ fn golden_backups() {
         backed_up_text(&done, data),
         checked_text(&whole, dir),
         checked_text(&damaged, data),
-        restored_text(&whole, data, 41 << 20),
+        restored_text(&whole, data, 41 << 20, &["5391696a".to_owned()]),
     ];
     golden("backups.txt", &text.join("\n"));
     let json = [
         backed_up_json(&done, data),
         checked_json(&whole, dir),
         checked_json(&damaged, data),
-        restored_json(&whole, data, 41 << 20),
+        restored_json(&whole, data, 41 << 20, &["5391696a".to_owned()]),
     ];
     golden("backups.json", &json.concat());
 }

@@ -67,9 +67,11 @@ impl HostCertificate {
         };
         let Some(own) = chain.iter().position(|(certificate, _)| check(certificate).is_ok()) else {
             return Err(match check(&chain[0].0) {
-                Err(rustls::Error::InvalidCertificate(why)) => Unusable::new(
-                    format!("the certificate in {chain_name} cannot be used for TLS: {why}"),
-                    "make one of X.509 version 3, with the host's name as subjectAltName",
+                Err(rustls::Error::InvalidCertificate(_)) => Unusable::new(
+                    format!(
+                        "the certificate in {chain_name} is of X.509 version 1, or has an extension that TLS clients refuse"
+                    ),
+                    "make one of version 3, with the host's name as subjectAltName",
                 ),
                 _ => Unusable::new(
                     format!(

@@ -108,7 +108,8 @@ impl Permissions {
             Mount::ReadOnly | Mount::ReadOnlyMemory => {
                 return format!(
                     "its file system is read-only, so give it mode 0400 and the owner {user} where \
-                     it is mounted from (in Docker Swarm: `mode` and `uid` of the secret)"
+                     it is mounted from (in Kubernetes, `defaultMode: 0440` and \
+                     `fsGroup: {user_group}` do the same; in Docker Swarm, set `mode` and `uid`)"
                 );
             }
             Mount::Writable => {}

@@ -32,6 +32,7 @@ pub use data::backup::{
 pub use data::config::{DEFAULT_PORT, Limits, NodeConfig, StartError};
 pub use data::described::describe_note;
 pub use data::options::NodeOptions;
+pub use data::revoked::revoked_tokens;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "cli")]
 pub(crate) use measures::descriptors::raise_limit as raise_open_files_limit;

@@ -166,15 +166,35 @@ pub(crate) fn checked_json(checked: &Checked, dir: &Path) -> String {
     })
 }
 
-/// A restored backup.
-pub(crate) fn restored_text(checked: &Checked, data: &Path, written: u64) -> String {
+/// Says which revocations a restore undoes, and which it keeps. A backup does not tell whether its
+/// cluster has a secret.
+fn revocations_text(checked: &Checked, revoked: &[String], when: &str) -> String {
+    let made = checked.manifest.as_ref().map(|manifest| time(manifest.origin.time));
+    let kept = match revoked {
+        [] => "The backup lists no token as revoked.".to_owned(),
+        _ => format!("Still revoked: {}.", revoked.join(", ")),
+    };
+    format!(
+        "If the cluster has a secret: tokens revoked after {} are valid again {when}. Revoke them again. {kept}\n",
+        made.as_deref().unwrap_or("the backup")
+    )
+}
+
+/// A restored backup. `revoked` has the numbers of the tokens that it lists as revoked.
+pub(crate) fn restored_text(
+    checked: &Checked,
+    data: &Path,
+    written: u64,
+    revoked: &[String],
+) -> String {
     let origin = checked.manifest.as_ref().map(|manifest| &manifest.origin);
     let node = origin.map_or("the node", called);
     format!(
-        "{node} restored in {}: {}, {}\nStart the node as usual: it rejoins its cluster with a new node ID.\n",
+        "{node} restored in {}: {}, {}\nStart the node as usual: it rejoins its cluster with a new node ID.\n{}",
         data.display(),
         count(checked.keys, "key", "keys"),
-        size(written)
+        size(written),
+        revocations_text(checked, revoked, "unless this node rejoins members that kept their data")
     )
 }
 
@@ -185,22 +205,30 @@ struct Restored<'a> {
     backup_of: Option<Source<'a>>,
     keys: u64,
     written_bytes: u64,
+    /// Tokens that were revoked after the time of the backup are not among these.
+    revoked_tokens: &'a [String],
 }
 
 impl<'a> Restored<'a> {
-    fn of(checked: &'a Checked, data: &Path, written: u64) -> Self {
+    fn of(checked: &'a Checked, data: &Path, written: u64, revoked: &'a [String]) -> Self {
         Restored {
             data: data.display().to_string(),
             backup_of: checked.manifest.as_ref().map(|manifest| Source::of(&manifest.origin)),
             keys: checked.keys,
             written_bytes: written,
+            revoked_tokens: revoked,
         }
     }
 }
 
 /// A restored backup, for programs.
-pub(crate) fn restored_json(checked: &Checked, data: &Path, written: u64) -> String {
-    json_line(&Restored::of(checked, data, written))
+pub(crate) fn restored_json(
+    checked: &Checked,
+    data: &Path,
+    written: u64,
+    revoked: &[String],
+) -> String {
+    json_line(&Restored::of(checked, data, written, revoked))
 }
 
 /// Says which keys of its cluster a backup may lack. Empty if its node was a full replica of all keys.
@@ -226,6 +254,8 @@ pub(crate) struct Detached<'a> {
     pub data: &'a Path,
     /// The number of bytes written.
     pub written: u64,
+    /// The numbers of the tokens that the backup lists as revoked.
+    pub revoked: &'a [String],
     /// The share of the old cluster's key space that the backup holds, from 0 to 1.
     pub share: f64,
     /// Whether the node was catching up when the backup was made.
@@ -244,11 +274,12 @@ impl Detached<'_> {
         let node = origin.map_or("the node", called);
         format!(
             "backup of {node} restored in {}: {}, {}\nIt is a separate cluster of one, and never joins the cluster of \
-             {node}.\n{}next:  {}\n",
+             {node}.\n{}{}next:  {}\n",
             self.data.display(),
             count(self.checked.keys, "key", "keys"),
             size(self.written),
             coverage_text(self.share, self.catching_up),
+            revocations_text(self.checked, self.revoked, "in this copy"),
             self.start_command()
         )
     }
@@ -265,7 +296,7 @@ impl Detached<'_> {
             next: String,
         }
         json_line(&Fields {
-            restored: Restored::of(self.checked, self.data, self.written),
+            restored: Restored::of(self.checked, self.data, self.written, self.revoked),
             detached: true,
             partial: self.share < 1.0 || self.catching_up,
             share_of_keys: self.share,

@@ -106,7 +106,11 @@ impl<T: Clone> Watched<T> {
             "The node keeps the {kept} that it had and tries again every few seconds, but a restart \
              would fail."
         );
-        let notice = Notice::new(code, Severity::Bad, format!("{}.", failure.fact));
+        let notice = Notice::new(
+            code,
+            Severity::Bad,
+            format!("Reloading the {kept} failed: {}.", failure.fact),
+        );
         Some(notice.effect(effect).remedy(failure.remedy_sentence()))
     }
 }

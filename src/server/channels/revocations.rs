@@ -54,7 +54,7 @@ impl Revocations {
     /// The notice for [`Update::MaybeUndone`].
     pub(super) fn undone(&self) -> Notice {
         let fact = "The cluster continues from a backup or a forced epoch, so tokens that were revoked \
-                    after that ring was saved are valid again.";
+                    after that ring was saved may be valid again.";
         Notice::new(UNDONE, Severity::Note, fact).effect(still_revoked(&self.numbers)).remedy(
             "Revoke any others again with `ringdove token revoke`. This note ends with the next \
              revocation or restart.",
@@ -73,7 +73,7 @@ impl Revocations {
 }
 
 /// A sentence that names the tokens which stay revoked.
-pub(crate) fn still_revoked(numbers: &[u32]) -> String {
+fn still_revoked(numbers: &[u32]) -> String {
     let listed: Vec<String> = numbers.iter().take(LISTED_MAX).copied().map(number_text).collect();
     match numbers.len() {
         0 => "No token is listed as revoked.".to_owned(),

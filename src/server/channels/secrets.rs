@@ -178,7 +178,10 @@ impl NodeSecrets {
         let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
         match revoked.follow(ring) {
             Update::Same => return,
-            Update::MaybeUndone if has_secret => self.notices.set(revoked.undone()),
+            Update::MaybeUndone if has_secret => {
+                log_notice(&revoked.undone());
+                self.notices.set(revoked.undone());
+            }
             Update::Changed | Update::MaybeUndone => self.notices.clear(UNDONE, ""),
         }
         drop(revoked);
@@ -270,15 +273,14 @@ impl NodeSecrets {
             self.notices.replace(code, notices.iter().filter(|it| it.code == code).cloned());
         }
         let mut logged = lock(&self.logged);
-        for notice in notices.iter().filter(|notice| !logged.contains(notice)) {
-            let parts = [&*notice.fact, &notice.effect, &notice.remedy];
-            log::warn!(
-                "{}",
-                Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join(" ")
-            );
-        }
+        notices.iter().filter(|notice| !logged.contains(notice)).for_each(log_notice);
         *logged = notices;
     }
+}
+
+fn log_notice(notice: &Notice) {
+    let parts = [&*notice.fact, &notice.effect, &notice.remedy];
+    log::warn!("{}", Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join(" "));
 }
 
 /// Reads the files until they are as before, or two readings in a row agree.

@@ -13,4 +13,5 @@ pub(super) mod maker;
 mod new_directory;
 pub(super) mod node_note;
 pub(super) mod options;
+pub(super) mod revoked;
 pub(super) mod syncer;

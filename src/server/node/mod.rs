@@ -113,6 +113,11 @@ impl Node {
             shards: directory.shards,
         };
         let mut prepared = open_shards(&config, &directory)?;
+        let is_restored = config.restored || directory.is_restored();
+        // A restored node that was alone replaces its ring at once, and that change must be noticed.
+        if let Some(ring) = state.ring.as_ref().filter(|_| is_restored) {
+            secrets.follow_ring(ring);
+        }
         let found = (&directory, page.as_ref());
         handle_lost_data(&config, advertise, found, &mut state, &mut prepared)?;
         let id = state.id;
@@ -122,7 +127,7 @@ impl Node {
         if let Some(ring) = state.ring.as_ref().or(former.and_then(|it| it.ring.as_ref())) {
             secrets.follow_ring(ring);
         }
-        if config.restored || directory.is_restored() || former.is_some_and(|it| !it.sure) {
+        if is_restored || former.is_some_and(|it| !it.sure) {
             secrets.warn_of_restore();
         }
         let mut control = Control::new(control, state, rand::rng().random())?;

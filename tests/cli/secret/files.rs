@@ -170,3 +170,35 @@ fn as_root_the_advice_of_a_refusal_lets_another_user_read_the_secret() {
     read_as(0).with(0);
     read_as(NOBODY).with(0);
 }
+
+#[test]
+fn a_restore_says_which_revocations_it_may_have_undone() {
+    let home = directory();
+    let (home, secret) = (home.path(), ["--secret-file", "secret"]);
+    into_file(&["secret", "new"], &home.join("secret"));
+    let ask = |peer: &Peer, args: &[&str]| {
+        run_in(home, &[args, &secret, &["--endpoint", &peer.addr]].concat()).with(0).out
+    };
+    let node = start_in(home, &secret);
+    ask(&node, &["token", "revoke", "0000000a"]);
+    run_in(home, &["backup", "backup", "--data", "n"]).with(0);
+    ask(&node, &["token", "revoke", "0000000b"]);
+    assert_eq!(node.stop(), 0);
+    std::fs::remove_dir_all(home.join("n")).expect("removed");
+
+    let json = run_in(home, &["restore", "backup", "--data", "m", "-o", "json"]).with(0).json();
+    assert_eq!(json["revoked_tokens"], serde_json::json!(["0000000a"]));
+    let told = run_in(home, &["restore", "backup", "--data", "n"]).with(0).out;
+    assert!(
+        told.contains("revoked after 20") && told.contains("Still revoked: 0000000a."),
+        "{told}"
+    );
+    let node = start_in(home, &secret);
+    wait_for_log(home, "revoke them again with `ringdove token revoke`. Still revoked: 0000000a.");
+    assert!(ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone"));
+    ask(&node, &["token", "revoke", "0000000b"]);
+    let end = Instant::now() + PATIENCE;
+    while ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone") {
+        assert!(Instant::now() < end, "the note stays");
+    }
+}
