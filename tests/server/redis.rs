@@ -1,5 +1,6 @@
 //! The Redis front of real nodes, as programs for Redis meet it.
 
+mod differential;
 mod pipelines;
 mod renewals;
 

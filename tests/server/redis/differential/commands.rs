@@ -1,0 +1,200 @@
+//! The random commands of the differential test. Each command that a node supports needs a row.
+//!
+//! Invariant: no reply depends on how fast the test runs. A deadline is either past, or at least a
+//! day away from now and from every other deadline.
+
+use std::collections::BTreeSet;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+/// A command's name and arguments.
+pub type Command = Vec<Vec<u8>>;
+
+/// How often a command is chosen, and its form.
+///
+/// `a|b` is one of the two, `a,b` is both, and `a?` may be left out. A word with `$` is made up by
+/// [`Generator::placeholder`].
+const ROWS: &[(u32, &str)] = &[
+    (12, "GET $key"),
+    (8, "SET $key $value"),
+    (14, "SET $key $value GET? $expiry|$expiry|KEEPTTL GET?"),
+    (3, "SET $key $value $expiry|KEEPTTL|PERSIST|GET $expiry|KEEPTTL|EX,$seconds"),
+    (4, "MGET $keys"),
+    (5, "MSET $pairs"),
+    (3, "SETEX $key $seconds $value"),
+    (3, "PSETEX $key $millis $value"),
+    (3, "GETSET $key $value"),
+    (2, "GETDEL $key"),
+    (5, "GETEX $key $expiry|$expiry|PERSIST?"),
+    (1, "GETEX $key $expiry|PERSIST|KEEPTTL|GET $expiry|PERSIST"),
+    (3, "DEL|UNLINK $keys"),
+    (4, "EXISTS|TOUCH $keys"),
+    (3, "STRLEN|TYPE $key"),
+    (4, "EXPIRE $key $seconds $conditions"),
+    (4, "PEXPIRE $key $millis $conditions"),
+    (4, "EXPIREAT $key $second $conditions"),
+    (4, "PEXPIREAT $key $milli $conditions"),
+    (3, "PERSIST $key"),
+    (14, "TTL|PTTL|EXPIRETIME|PEXPIRETIME $key"),
+    (
+        3,
+        "SCAN 0|0|0|x MATCH,$pattern? TYPE,string|TYPE,list? COUNT,10000|COUNT,99999999999|COUNT,0",
+    ),
+    (3, "KEYS $pattern"),
+    (1, "DBSIZE"),
+    (2, "RD.GET $key"),
+    (2, "RD.SET $key $value $expiry?"),
+    (1, "RD.DEL $key"),
+    (1, "RD.SIBLINGS"),
+    (1, "RD.LEVEL READ|WRITE quorum|all"),
+    (1, "RD.BUCKET default?"),
+    (2, "PING|ECHO $value?"),
+    (2, "HELLO 2|3|3|4|x SETNAME,$name|AUTH,default,word|AUTH,ann,word?"),
+    (1, "AUTH default|ann? word"),
+    (3, "CLIENT ID|INFO|GETNAME|GETNAME|SETNAME,$name|NO-EVICT,on|NO-EVICT,x|nothing"),
+    (1, "COMMAND COUNT|INFO,nothing|INFO,get|nothing"),
+    (1, "CONFIG GET,databases|GET,timeout|GET,nothing|nothing"),
+    (1, "INFO server|nothing"),
+    (1, "SELECT 0|1|-1|x"),
+    (1, "TIME"),
+    (1, "RESET"),
+    (1, "EXEC|DISCARD|NOTHING,$value,$key"),
+];
+
+/// Numbers that are wrong or past, whatever their unit.
+const ODD_TIMES: [&str; 11] = [
+    "0",
+    "-1",
+    "-9223372036854775808",
+    "9223372036854775808",
+    "",
+    "x",
+    "+5",
+    "05",
+    "-0",
+    "1.5",
+    "5 ",
+];
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Makes the commands of one seed.
+pub struct Generator {
+    pub rng: StdRng,
+    /// The days on which a deadline lies.
+    days: BTreeSet<i64>,
+    /// A whole second near the start of the test, in milliseconds since 1970.
+    start_ms: i64,
+}
+
+impl Generator {
+    pub fn new(seed: u64) -> Self {
+        let start_ms =
+            SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64 * 1000;
+        Generator { rng: StdRng::seed_from_u64(seed), days: BTreeSet::new(), start_ms }
+    }
+
+    /// The next command. Some have an argument too few or too many, or are in small letters.
+    pub fn command(&mut self) -> Command {
+        let (_, form) = ROWS.choose_weighted(&mut self.rng, |(weight, _)| *weight).unwrap();
+        let mut command = self.expand(form);
+        // Redis cannot tell what is wrong with a command that it lacks.
+        let may_be_wrong = !form.starts_with("RD.") && !form.starts_with("EXEC");
+        match self.rng.random_range(0..30) {
+            0 if may_be_wrong && command.len() > 1 => drop(command.pop()),
+            1 if may_be_wrong => command.push(b"surplus".to_vec()),
+            2..6 => command.iter_mut().for_each(|word| word.make_ascii_lowercase()),
+            _ => {}
+        }
+        command
+    }
+
+    fn expand(&mut self, form: &str) -> Command {
+        let mut command = Command::new();
+        for part in form.split(' ') {
+            if part.ends_with('?') && self.rng.random() {
+                continue;
+            }
+            let choices: Vec<_> = part.trim_end_matches('?').split('|').collect();
+            for word in self.pick(&choices).split(',') {
+                match word.strip_prefix('$') {
+                    Some(name) => command.extend(self.placeholder(name)),
+                    None => command.push(word.into()),
+                }
+            }
+        }
+        command
+    }
+
+    fn placeholder(&mut self, name: &str) -> Command {
+        let word: Vec<u8> = match name {
+            "key" => {
+                self.pick(&[&b"a"[..], b"b", b"c", b"user:1", b"k 1", b"\xff\0\r\n", b"k7"]).into()
+            }
+            "keys" => return self.many(false),
+            "pairs" => return self.many(true),
+            "value" => match self.rng.random_range(0..20) {
+                0 => Vec::new(),
+                1 => b"\r\n\0\xfe \"'\\".to_vec(),
+                2 => vec![b'v'; self.rng.random_range(100..10_000)],
+                _ => format!("v{}", self.rng.random_range(0..1_000)).into(),
+            },
+            "expiry" => return self.expand("EX,$seconds|PX,$millis|EXAT,$second|PXAT,$milli"),
+            "conditions" => return self.expand("NX|XX|XX|GT|LT? GT|LT|GT|LT|XX|NX|soon?"),
+            "seconds" => self.time(1_000, false).into(),
+            "millis" => self.time(1, false).into(),
+            "second" => self.time(1_000, true).into(),
+            "milli" => self.time(1, true).into(),
+            "pattern" => {
+                let pieces =
+                    ["*", "*", "?", "k", "1", "user:", "[a-c]", "[^a]", "[b-a7]", "\\k", "["];
+                (0..self.rng.random_range(1..4)).flat_map(|_| self.pick(&pieces).bytes()).collect()
+            }
+            "name" => self.pick(&["ann", "bob", "", "two words"]).into(),
+            other => panic!("a row has the unknown placeholder ${other}"),
+        };
+        vec![word]
+    }
+
+    /// A few keys, or now and then more than a node has in flight for one command.
+    fn many(&mut self, with_values: bool) -> Command {
+        let count = self.pick(&[1, 1, 1, 2, 2, 2, 3, 3, 3, 5, 5, 5, 5, 60, 200]);
+        let mut words = Command::new();
+        for _ in 0..count {
+            match count > 5 && self.rng.random_ratio(19, 20) {
+                true => words.push(format!("k{}", self.rng.random_range(0..200)).into()),
+                false => words.extend(self.placeholder("key")),
+            }
+            if with_values {
+                words.extend(self.placeholder("value"));
+            }
+        }
+        words
+    }
+
+    /// A time in units of `scale` milliseconds, from now or from 1970.
+    fn time(&mut self, scale: i64, absolute: bool) -> String {
+        let day = loop {
+            let day = self.rng.random_range(1..100_000);
+            if self.days.insert(day) {
+                break day;
+            }
+        };
+        let origin = if absolute { self.start_ms } else { 0 };
+        match self.rng.random_range(0..20) {
+            0..3 => self.pick(&ODD_TIMES).to_owned(),
+            3 => ((origin - day.min(10_000) * DAY_MS) / scale).to_string(),
+            // Too large in seconds. In milliseconds it is too large from now, and valid from 1970.
+            4 if absolute => (i64::MAX - day * DAY_MS).to_string(),
+            4 => i64::MAX.to_string(),
+            _ => ((origin + day * DAY_MS) / scale).to_string(),
+        }
+    }
+
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        *choices.choose(&mut self.rng).unwrap()
+    }
+}

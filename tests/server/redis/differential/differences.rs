@@ -1,0 +1,138 @@
+//! Where the replies of a node may differ from those of Redis, and why.
+//!
+//! What a node refuses on purpose is not sent: the commands under "Not supported" in `redis.md`,
+//! conditions of `SET`, empty keys, and keys and values beyond the limits.
+
+use std::time::Duration;
+
+use super::commands::Command;
+use super::{Raw, name_of};
+
+/// A command, and the two replies to it, of which neither is an error.
+struct Case<'a> {
+    command: &'a Command,
+    ours: &'a Raw,
+    theirs: &'a Raw,
+    /// The time since both servers were empty.
+    elapsed: Duration,
+}
+
+/// The commands, the reason, and what must be true of the replies all the same.
+type Difference = (&'static [&'static str], &'static str, fn(&Case<'_>) -> bool);
+
+const DIFFERENCES: &[Difference] = &[
+    (&["TTL", "PTTL"], "the two servers run a command at different moments", close_in_time),
+    (
+        &["EXPIRETIME", "PEXPIRETIME"],
+        "the same holds for the deadline of a TTL, and a node stores the deadline of SET as a TTL \
+         from the moment when a shard takes the write",
+        close_in_time,
+    ),
+    (&["KEYS"], "keys come in the order of the ring", |case| {
+        sorted(case.ours) == sorted(case.theirs)
+    }),
+    (&["SCAN"], "cursors are opaque, and each server decides where a page ends", |case| {
+        let is_whole = |page: &Raw| page.items[0].bytes == b"0";
+        let (ours, theirs) = (sorted(&case.ours.items[1]), sorted(&case.theirs.items[1]));
+        match (is_whole(case.ours), is_whole(case.theirs)) {
+            (true, true) => ours == theirs,
+            (false, true) => ours.iter().all(|key| theirs.contains(key)),
+            (true, false) => theirs.iter().all(|key| ours.contains(key)),
+            (false, false) => true,
+        }
+    }),
+    (&["DBSIZE"], "the count comes from replicas that may lag behind a quorum", same_type),
+    (&["TIME", "CLIENT ID", "COMMAND COUNT"], "each server tells of itself", same_type),
+    (
+        &["INFO", "CLIENT INFO"],
+        "each tells of itself, and a node sends no verbatim strings",
+        |case| {
+            let is_empty = |text: &Raw| matches!(&text.bytes[..], b"" | b"txt:");
+            case.ours.kind == b'$' && is_empty(case.ours) == is_empty(case.theirs)
+        },
+    ),
+    (&["HELLO"], "each server has its own name, version and client IDs", |case| {
+        let pairs = case.ours.items.chunks(2).zip(case.theirs.items.chunks(2));
+        let is_own = |name: &Raw| matches!(&name.bytes[..], b"server" | b"version" | b"id");
+        same_type(case) && pairs.into_iter().all(|(a, b)| a == b || a[0] == b[0] && is_own(&a[0]))
+    }),
+    (
+        &["COMMAND INFO"],
+        "a node has fewer flags, no categories and no key specifications",
+        |case| {
+            let basics = |info: &Raw| [0, 1, 3, 4, 5].map(|at| info.items.get(at).cloned());
+            let all = |reply: &Raw| reply.items.iter().map(basics).collect::<Vec<_>>();
+            // Without a name, each lists all its commands.
+            case.command.len() == 2 || all(case.ours) == all(case.theirs)
+        },
+    ),
+    (
+        &["RD.GET"],
+        "Redis lacks it and gets GET; the only value must be the same",
+        |case| match &case.ours.items[3].items[..] {
+            [] => case.theirs.is_null(),
+            [only] => only.items[1] == *case.theirs,
+            _ => false,
+        },
+    ),
+    (
+        &["RD.SET", "RD.DEL", "RD.SIBLINGS", "RD.LEVEL", "RD.BUCKET"],
+        "Redis lacks them and gets SET, DEL or PING; later commands show their effects",
+        |_| true,
+    ),
+];
+
+/// The command that Redis gets in place of one that only a node has.
+pub fn stand_in(command: &Command) -> Command {
+    match name_of(command).strip_prefix("RD.") {
+        Some(name @ ("GET" | "SET" | "DEL")) => [&[name.into()], &command[1..]].concat(),
+        Some(_) => vec![b"PING".to_vec()],
+        None => command.clone(),
+    }
+}
+
+/// Compares two replies. An error explains what may differ, if anything may.
+pub fn compare(
+    command: &Command,
+    ours: &Raw,
+    theirs: &Raw,
+    elapsed: Duration,
+) -> Result<(), String> {
+    if ours == theirs {
+        return Ok(());
+    }
+    if ours.kind == b'-' || theirs.kind == b'-' {
+        // An error names the command, which for Redis was the stand-in.
+        let renamed = String::from_utf8_lossy(&ours.bytes).replace("'rd.", "'");
+        let is_same = ours.kind == theirs.kind && renamed.as_bytes() == theirs.bytes;
+        return if is_same { Ok(()) } else { Err("errors must be the same".to_owned()) };
+    }
+    let name = name_of(command);
+    let with_subcommand = format!("{name} {}", name_of(&command[1..]));
+    let applies = |names: &[&str]| names.contains(&&*name) || names.contains(&&*with_subcommand);
+    match DIFFERENCES.iter().find(|(names, ..)| applies(names)) {
+        Some((.., agree)) if agree(&Case { command, ours, theirs, elapsed }) => Ok(()),
+        Some((_, reason, _)) => Err(format!("they may differ only because {reason}")),
+        None => Err("no difference is meant".to_owned()),
+    }
+}
+
+fn same_type(case: &Case<'_>) -> bool {
+    (case.ours.kind, case.ours.items.len()) == (case.theirs.kind, case.theirs.items.len())
+}
+
+fn sorted(keys: &Raw) -> Vec<&[u8]> {
+    let mut keys: Vec<_> = keys.items.iter().map(|key| &key.bytes[..]).collect();
+    keys.sort_unstable();
+    keys
+}
+
+/// Whether two times differ by no more than the test has taken. Negative replies are no times.
+fn close_in_time(case: &Case<'_>) -> bool {
+    let time = |reply: &Raw| String::from_utf8_lossy(&reply.bytes).parse::<u64>().ok();
+    let scale = if name_of(case.command).starts_with('P') { 1 } else { 1_000 };
+    // Each of the two is rounded.
+    let slack = case.elapsed.as_millis() as u64 / scale + 2;
+    let times = time(case.ours).zip(time(case.theirs));
+    same_type(case) && times.is_some_and(|(ours, theirs)| ours.abs_diff(theirs) <= slack)
+}
