@@ -1,11 +1,17 @@
 #!/usr/bin/env bash
 # Redis with two replicas beside three nodes of Ringdove, measured in turns by redis-benchmark, which treats both alike.
 #
-#   tools/redis.sh [REQUESTS] [ROUNDS]      200000 3
+#   tools/redis.sh [REQUESTS] [ROUNDS]             200000 3
+#   tools/redis.sh pipeline [REQUESTS] [ROUNDS]    only Ringdove: other commands beside SET, pipelined on one connection
 #
 # Needs the package redis-server. RINGDOVE names the binary; an optimised one is built when it is unset.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+MODE=beside
+if [ "${1:-}" = pipeline ]; then
+    MODE=pipeline
+    shift
+fi
 REQUESTS=${1:-200000}
 ROUNDS=${2:-3}
 if [ -z "${RINGDOVE:-}" ]; then
@@ -49,6 +55,42 @@ bench() {
     redis-benchmark -p "$3" -t set,get -n "$REQUESTS" -c 64 -P "$4" -r 100000 -d 100 --csv |
         awk -F'","|"' -v head="$1 $2 $4" 'NR > 1 { print head, $2, $3, $6 }'
 }
+
+# piped FORM: sends FORM for each of REQUESTS keys on one connection, and prints "FORM<tab>RATE".
+piped() {
+    awk -v form="$1" -v count="$REQUESTS" 'BEGIN {
+        words = split(form, word, " ")
+        for (key = 0; key < count; key++) {
+            printf "*%d\r\n", words
+            for (at = 1; at <= words; at++) {
+                text = word[at] == "key" ? "key:" key : word[at] == "value" ? sprintf("%0100d", key) : word[at]
+                printf "$%d\r\n%s\r\n", length(text), text
+            }
+        }
+    }' >"$HOME_DIR/commands"
+    local began=${EPOCHREALTIME/[.,]/}
+    # It fails if any reply is an error.
+    redis-cli -p "${PORT[0]}" --pipe <"$HOME_DIR/commands" >/dev/null
+    printf '%s\t%d\n' "$1" $((REQUESTS * 1000000 / (${EPOCHREALTIME/[.,]/} - began)))
+}
+
+if [ $MODE = pipeline ]; then
+    # In this order every command finds its key, and has to write.
+    FORMS=("SET key value" "EXPIRE key 1000" "PERSIST key" "GETEX key EX 1000" "SET key value KEEPTTL"
+        "GETSET key value" "DEL key" "SETEX key 1000 value" "GETDEL key")
+    for peer in 0 1 2; do start_peer $peer; done
+    all_see_each_other
+    for _ in $(seq "$ROUNDS"); do
+        for form in "${FORMS[@]}"; do piped "$form" >>"$RESULTS"; done
+    done
+    echo '| command | per second | share of SET |'
+    echo '|---|---|---|'
+    for form in "${FORMS[@]}"; do
+        rate=$(awk -F'\t' -v form="$form" '$1 == form { print $2 }' "$RESULTS" | sort -n | sed -n "$(((ROUNDS + 1) / 2))p")
+        echo "| $form | $rate | $((100 * rate / ${set_rate:=$rate})) % |"
+    done
+    exit
+fi
 
 for synced in yes no; do
     if [ "$synced" = yes ]; then export RINGDOVE_SYNC=always; else export RINGDOVE_SYNC=os; fi

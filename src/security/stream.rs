@@ -74,21 +74,23 @@ impl Stream {
         }
     }
 
-    /// Waits for the first `N` bytes. They stay unread.
-    pub(crate) async fn first<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        while self.ahead.len() < N {
-            let mut more = [0; N];
+    /// Waits until `tell` makes something of the first bytes, which stay unread. It must do so
+    /// after a limited number of them.
+    pub(crate) async fn first<T>(&mut self, tell: impl Fn(&[u8]) -> Option<T>) -> io::Result<T> {
+        loop {
+            if let Some(told) = tell(&self.ahead) {
+                return Ok(told);
+            }
+            let mut more = [0; 256];
             let read = match &mut self.carrier {
-                Carrier::Plain(socket) => socket.read(&mut more[self.ahead.len()..]).await?,
-                Carrier::Tls(stream) => stream.read(&mut more[self.ahead.len()..]).await?,
+                Carrier::Plain(socket) => socket.read(&mut more).await?,
+                Carrier::Tls(stream) => stream.read(&mut more).await?,
             };
             if read == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            let have = self.ahead.len();
-            self.ahead.extend_from_slice(&more[have..have + read]);
+            self.ahead.extend_from_slice(&more[..read]);
         }
-        Ok(self.ahead[..N].try_into().expect("as many"))
     }
 
     /// Takes it away from the runtime, for a driver with a poll of its own.

@@ -31,7 +31,7 @@ async fn listen(host: Protection) -> (SocketAddr, async_channel::Receiver<Result
         while let Ok((socket, _)) = listener.accept().await {
             let met = async {
                 let mut stream = host.accept(socket).await?;
-                let [byte] = stream.first().await?;
+                let byte = stream.first(|bytes| bytes.first().copied()).await?;
                 stream.write_all(&[byte]).await?;
                 stream.flush().await?;
                 std::io::Result::Ok(stream.is_member())
@@ -158,11 +158,12 @@ fn a_driver_goes_on_where_the_handshake_ended() {
             assert!(back == sent, "in the same order");
         });
         let mut far = far;
-        let first: [u8; 4] = far.first().await.expect("some bytes");
+        let first: [u8; 4] =
+            far.first(|bytes| bytes.first_chunk().copied()).await.expect("some bytes");
         let Link { mut socket, tls, ahead, secret: proved } = far.take().expect("a socket");
         assert_eq!(proved, Some(SecretId::of(&secret)));
         let mut tls = tls.expect("it is under TLS");
-        assert_eq!(ahead, first);
+        assert!(ahead.starts_with(&first));
         let echoed = rt::blocking(move || {
             let (mut got, mut into) = (ahead, vec![0; 50_000]);
             while got.len() < expected.len() {

@@ -28,6 +28,17 @@ fn redis_py_works_as_it_comes() {
 }
 
 #[test]
+#[ignore = "needs Python with redis-py"]
+fn pipelines_of_redis_py_work_on_the_larger_side_of_a_split() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
+    (0..2).for_each(|node| cluster.wait_for_up(node, 2));
+    let ports = cluster.addrs[..2].iter().map(|addr| addr.port().to_string());
+    let told = output_of(python().arg(program("redis_pipelines.py")).args(ports));
+    assert_eq!(told.trim(), "all well");
+}
+
+#[test]
 #[ignore = "needs Node.js with ioredis"]
 fn ioredis_works_as_it_comes() {
     let cluster = Cluster::start(&[1, 2, 1]);

@@ -578,6 +578,8 @@ fn a_caller_without_a_token_gets_little_time_and_little_room() {
     let long = format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{}", "x".repeat(100_000));
     let said = answer(tls(at, &secret), long.as_bytes());
     assert!(said.contains("log in before you send a long command"), "{said}");
+    let typed = answer(tls(at, &secret), b"\r\nGET cart\r\nQUIT\r\n");
+    assert_eq!(typed, "-NOAUTH Authentication required.\r\n+OK\r\n");
     // It is closed although it says something.
     let mut idle = tls(at, &secret);
     idle.write_all(b"PING\r\n").unwrap();

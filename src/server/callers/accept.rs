@@ -109,7 +109,7 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
     if stream.is_member() {
         strangers.forgive(from);
     }
-    let front = fronts::front_of(stream.first().await?);
+    let front = stream.first(fronts::front_of).await?;
     Ok(Caller { stream, front, access: Access::Unknown })
 }
 

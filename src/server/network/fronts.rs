@@ -67,7 +67,7 @@ pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front
         if len == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        match front_within(&first[..len]) {
+        match front_of(&first[..len]) {
             Some(front) => return Ok(front),
             // `peek` returns at once with what there is.
             None => rt::sleep(PAUSE).await,
@@ -76,13 +76,8 @@ pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front
     likely_front(&first[..len]).ok_or_else(|| io::ErrorKind::TimedOut.into())
 }
 
-/// The protocol of a caller whose first bytes are these.
-pub(in crate::server) fn front_of(first: [u8; TELLING]) -> Front {
-    front_within(&first).or_else(|| likely_front(&first)).unwrap_or(Front::Redis)
-}
-
 /// The protocol of a caller whose first bytes are these. `None` if it takes more to tell.
-fn front_within(first: &[u8]) -> Option<Front> {
+pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
     let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     match first {
         [22, 3, 1..=4, _, ..] => return Some(Front::Tls),
@@ -129,7 +124,7 @@ mod tests {
     fn first_bytes_tell_the_fronts_apart() {
         let all_are = |front: Option<Front>, starts: &[&[u8]]| {
             for start in starts {
-                assert_eq!(front_within(start), front, "{}", start.escape_ascii());
+                assert_eq!(front_of(start), front, "{}", start.escape_ascii());
             }
         };
         let long = [&b"GET /"[..], &[b'a'; LOOKED_AT_MAX]].concat();
@@ -160,7 +155,7 @@ mod tests {
             let hello = Hello::new(Purpose::Client { name: "n".repeat(len) });
             let mut bytes = Vec::new();
             Greeting::Hello(hello).encode(&mut bytes).unwrap();
-            assert_eq!(front_within(&bytes), Some(Front::Native), "{len}");
+            assert_eq!(front_of(&bytes), Some(Front::Native), "{len}");
         }
     }
 }

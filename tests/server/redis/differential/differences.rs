@@ -56,6 +56,9 @@ const DIFFERENCES: &[Difference] = &[
         let is_own = |name: &Raw| matches!(&name.bytes[..], b"server" | b"version" | b"id");
         same_type(case) && pairs.into_iter().all(|(a, b)| a == b || a[0] == b[0] && is_own(&a[0]))
     }),
+    (&["COMMAND "], "without a subcommand, each lists its own commands", |case| {
+        case.ours.kind == case.theirs.kind
+    }),
     (
         &["COMMAND INFO"],
         "a node has fewer flags, no categories and no key specifications",

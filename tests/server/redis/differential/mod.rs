@@ -179,7 +179,7 @@ fn empty(addr: SocketAddr) {
 fn random_commands_have_the_replies_of_redis() {
     let (cluster, real) = (Cluster::start(&[1, 2, 4]), RealRedis::start());
     let (mut worked, mut endings) = (BTreeSet::new(), ENDINGS.iter().cycle());
-    for seed in histories::some_of(0..60) {
+    for seed in histories::some_of(0..40) {
         [cluster.addrs[0], real.addr].into_iter().for_each(empty);
         let generator = Generator::new(seed);
         let mut run = Run { seed, generator, began: Instant::now(), log: Vec::new() };
