@@ -62,6 +62,8 @@ impl Reply {
             Reply::Number(number) => line(out, b':', number.to_string().as_bytes()),
             Reply::Bulk(bytes) => {
                 length(out, b'$', bytes.len());
+                // Without room for the line end, those two bytes would double a large buffer.
+                out.reserve(bytes.len() + 2);
                 out.extend_from_slice(bytes);
                 out.extend_from_slice(b"\r\n");
             }

@@ -54,6 +54,8 @@ pub struct Session {
     load: Load,
     /// The bytes that the answer to a read may have, judged by the latest ones.
     answer_bytes: usize,
+    /// The bytes that it probably has.
+    likely_bytes: usize,
     /// Whether the only command runs alone.
     alone: bool,
     /// Whether a command asked to close the connection.
@@ -117,6 +119,7 @@ impl Session {
             ready: VecDeque::new(),
             load: Load::default(),
             answer_bytes: VALUE_BYTES_MAX,
+            likely_bytes: ANSWER_BYTES_MIN,
             alone: false,
             closing: false,
         }
@@ -176,6 +179,11 @@ impl Session {
     /// The bytes of queued commands, of values that were read, and of replies that cannot leave yet.
     pub fn held(&self) -> usize {
         self.load.held
+    }
+
+    /// The bytes that its reads in flight will probably bring.
+    pub fn expected(&self) -> usize {
+        self.load.reads * self.likely_bytes
     }
 
     /// Fills `tokens` with those of the keys that the next commands probably name. Returns the filled part, and the length of
@@ -251,8 +259,9 @@ impl Session {
         let (number, place) = (request >> PLACE_BITS, (request % (1 << PLACE_BITS)) as usize);
         self.settings.now_ms = now_ms;
         if matches!(answer, Message::GetReply(_)) {
-            let earlier = self.answer_bytes / 8 * 7;
-            self.answer_bytes = value_bytes(&answer).max(earlier).max(ANSWER_BYTES_MIN);
+            let bytes = value_bytes(&answer);
+            self.answer_bytes = bytes.max(self.answer_bytes / 8 * 7).max(ANSWER_BYTES_MIN);
+            self.likely_bytes = bytes.max(self.likely_bytes / 2);
         }
         self.advance(number, Some((place, answer)), ask, out);
         self.begin_ready(ask, out);

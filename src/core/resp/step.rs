@@ -239,15 +239,16 @@ pub fn wrong_arity(name: &str) -> Reply {
 
 /// The reply to a subcommand that does not exist here.
 pub fn unknown_subcommand(arguments: &Arguments) -> Reply {
-    let (name, what) =
-        (excerpt(&arguments[0], EXCERPT_BYTES), excerpt(&arguments[1], EXCERPT_BYTES));
+    let [name, what] =
+        [0, 1].map(|at| String::from_utf8_lossy(excerpt(&arguments[at], EXCERPT_BYTES)));
     Reply::error(format!("unknown subcommand '{what}'. Try {} HELP.", name.to_uppercase()))
 }
 
 /// How much of a command an error repeats.
 pub const EXCERPT_BYTES: usize = 128;
 
-/// The beginning of an argument, for an error.
-pub fn excerpt(argument: &[u8], bytes: usize) -> String {
-    String::from_utf8_lossy(&argument[..argument.len().min(bytes)]).into_owned()
+/// The beginning of an argument, for an error. As in Redis, it ends before a zero byte.
+pub fn excerpt(argument: &[u8], bytes: usize) -> &[u8] {
+    let most = &argument[..argument.len().min(bytes)];
+    most.split(|byte| *byte == 0).next().unwrap_or_default()
 }

@@ -228,13 +228,14 @@ fn find(name: &[u8]) -> Option<&'static Command> {
 }
 
 fn unknown(arguments: &Arguments) -> Reply {
-    let mut shown = String::new();
+    let mut shown = Vec::new();
     for argument in &arguments[1..] {
         if shown.len() >= EXCERPT_BYTES {
             break;
         }
-        shown += &format!("'{}' ", excerpt(argument, EXCERPT_BYTES - shown.len()));
+        shown.extend([b"'", excerpt(argument, EXCERPT_BYTES - shown.len()), b"' "].concat());
     }
-    let name = excerpt(&arguments[0], EXCERPT_BYTES);
+    let [name, shown] =
+        [excerpt(&arguments[0], EXCERPT_BYTES), &shown].map(String::from_utf8_lossy);
     Reply::error(format!("unknown command '{name}', with args beginning with: {shown}"))
 }

@@ -228,12 +228,16 @@ impl Connection {
     pub(in crate::server) fn takes_commands(&self, pressure: Pressure) -> bool {
         let Role::Redis(redis) = &self.role else { return false };
         let held = self.unsent() + redis.session.held();
-        !self.closing && !redis.is_busy() && held < pressure.unsent_max()
+        // Small reads still overlap when memory is scarce.
+        let expected = redis.session.expected().saturating_sub(CLIENT_KEEP_BYTES);
+        !self.closing && !redis.is_busy() && held + expected < redis.window(pressure)
     }
 
-    /// Whether it has too many unsent replies, and the socket took no more at the last attempt.
+    /// Whether it is a Redis client with too many unsent replies, whose socket takes no more.
     pub(in crate::server) fn is_backed_up(&self, pressure: Pressure) -> bool {
-        !self.dirty && self.unsent() >= pressure.unsent_max()
+        let Role::Redis(redis) = &self.role else { return false };
+        // One that is not dirty was written to as far as it goes.
+        !self.dirty && self.unsent() >= redis.window(pressure)
     }
 
     /// Reads once from a Redis client into its input, through `buffer`. Returns whether the socket

@@ -257,6 +257,7 @@ impl<D: Disk> Driver<D> {
     /// Has replies written, and the connection read again if it has room now.
     pub(in crate::server) fn replied(&mut self, at: usize) {
         self.sockets.weigh(at);
+        self.sockets.weigh_expected(at);
         self.around.counters.frames_out.raise(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);

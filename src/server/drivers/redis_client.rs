@@ -10,12 +10,16 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::under_way::Waiting;
+use super::under_way::{Pressure, Waiting};
 use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Session};
 
 /// The node reads ahead once a client has taken no reply for this long. A client that reads while
 /// it sends is slowed down instead, so its pipeline may have any length.
 const READ_AHEAD_DELAY: Duration = Duration::from_millis(250);
+/// The bytes of a client's replies, unsent or expected, at which its next command waits, ...
+const WINDOW_BYTES: usize = 16 << 20;
+/// ... and the same while all clients together have many.
+const CROWDED_WINDOW_BYTES: usize = 1 << 20;
 /// Small reads are joined up to this size, so that the backlog has few parts.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The buffer of a large command grows by this much beyond its known length.
@@ -32,6 +36,10 @@ pub(in crate::server) struct Redis {
     pub(in crate::server) input: Input,
     /// A command that runs alone, and waits for those before it, with its length.
     pub(in crate::server) deferred: Option<(Arguments, usize)>,
+    /// The part of [`Session::expected`] that the driver has counted.
+    pub(in crate::server) counted: usize,
+    /// Whether the replies of all clients, unsent or expected, took much memory at the last count.
+    pub(in crate::server) is_crowded: bool,
     /// When the node may read ahead, unless the unsent replies fall below this many bytes before.
     stuck: Option<(Duration, usize)>,
 }
@@ -51,12 +59,26 @@ impl Redis {
     /// A new client, and the bytes that were read to recognise its protocol.
     pub(in crate::server) fn new(session: Session, waiting: Waiting, first: Vec<u8>) -> Self {
         let input = Input { bytes: first, ..Input::default() };
-        Redis { session, waiting, input, deferred: None, stuck: None }
+        Redis {
+            session,
+            waiting,
+            input,
+            deferred: None,
+            counted: 0,
+            is_crowded: false,
+            stuck: None,
+        }
     }
 
     /// Whether its next command must wait for earlier ones.
     pub(in crate::server) fn is_busy(&self) -> bool {
         self.session.is_busy() || self.deferred.is_some() && self.session.has_commands()
+    }
+
+    /// With so many bytes of replies, unsent or expected, its next command waits.
+    pub(in crate::server) fn window(&self, pressure: Pressure) -> usize {
+        let window = if self.is_crowded { CROWDED_WINDOW_BYTES } else { WINDOW_BYTES };
+        window.min(pressure.unsent_max())
     }
 
     /// The memory of its commands and replies, apart from the connection's output buffer.

@@ -44,6 +44,8 @@ pub(in crate::server) struct Sockets {
     held: usize,
     /// ... and may take.
     limit: usize,
+    /// The bytes that the reads of Redis clients will probably bring.
+    expected: usize,
     /// Whether the shard refuses requests because it has no time for them.
     pub(in crate::server) overloaded: bool,
     /// Whether requests were left unread in this round, because their clients have as many under way as they may.
@@ -65,6 +67,7 @@ impl Sockets {
             postponed: VecDeque::new(),
             held: 0,
             limit,
+            expected: 0,
             overloaded: false,
             left: false,
         }
@@ -149,7 +152,8 @@ impl Sockets {
 
     /// Removes a connection, which closes it.
     pub(in crate::server) fn remove(&mut self, at: usize) -> Option<Connection> {
-        let connection = self.connections.remove(at)?;
+        let mut connection = self.connections.remove(at)?;
+        self.expected -= connection.as_redis().map_or(0, |(redis, _)| redis.counted);
         self.held -= connection.counted;
         Some(connection)
     }
@@ -253,6 +257,17 @@ impl Sockets {
         let held = connection.held();
         self.held -= std::mem::replace(&mut connection.counted, held);
         self.held += held;
+    }
+
+    /// Updates the count of what a Redis client's reads will bring, and slows it down if needed.
+    /// Its replies cannot be refused, so they must fit before they are asked for.
+    pub(in crate::server) fn weigh_expected(&mut self, at: usize) {
+        let connection = self.connections.get_mut(at);
+        let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
+        self.expected -= std::mem::replace(&mut redis.counted, redis.session.expected());
+        self.expected += redis.counted;
+        // A buffer may take four times the bytes that wait in it.
+        redis.is_crowded = self.held + self.expected > self.limit / 4;
     }
 
     /// What there is too little of.

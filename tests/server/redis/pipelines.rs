@@ -10,16 +10,14 @@ use crate::{Cluster, PATIENCE, eventually};
 
 const MIB: usize = 1 << 20;
 
-/// One node with one shard and changed settings.
-fn node_with(change: impl Fn(&mut NodeConfig)) -> Cluster {
-    let mut cluster = Cluster::start(&[1]);
+/// Starts the first node again with changed settings.
+fn restart_with(cluster: &mut Cluster, change: impl Fn(&mut NodeConfig)) {
     cluster.nodes[0].take().unwrap().stop();
     let mut config = cluster.config(0);
     change(&mut config);
     let start = || Node::start(config.clone()).map_err(|error| error.to_string());
     cluster.nodes[0] = Some(eventually("the node starts again", start));
     cluster.wait_until_whole();
-    cluster
 }
 
 /// A client that fails, and does not hang, if the node stops reading. Its key `big` has 1 MiB.
@@ -63,7 +61,8 @@ fn later_commands_wait_for_one_of_many_keys_and_for_a_list() {
 
 #[test]
 fn a_command_that_was_done_in_part_does_not_say_that_nothing_was_written() {
-    let cluster = node_with(|config| config.key_memory = Some(20_000));
+    let mut cluster = Cluster::start(&[1]);
+    restart_with(&mut cluster, |config| config.key_memory = Some(20_000));
     let mut redis = Redis::to(cluster.addrs[0]);
     let partly = redis.ask(&mset(2_000)).text();
     assert!(partly.starts_with("UNKNOWN") && partly.contains("key-memory"), "{partly}");
@@ -116,7 +115,8 @@ fn a_whole_pipeline_may_be_sent_before_any_reply_is_read() {
 #[test]
 fn clients_that_never_read_are_disconnected_at_the_memory_limit_of_all() {
     let limits = Limits { request_bytes: 48 * MIB as u64, ..Limits::default() };
-    let cluster = node_with(|config| config.limits = limits);
+    let mut cluster = Cluster::start(&[1]);
+    restart_with(&mut cluster, |config| config.limits = limits);
     let (mut polite, value) = with_big_value(&cluster);
     let echo = encoded(&[&b"ECHO"[..], &value]);
     std::thread::scope(|scope| {
@@ -131,6 +131,20 @@ fn clients_that_never_read_are_disconnected_at_the_memory_limit_of_all() {
     });
     assert_eq!(polite.ask("STRLEN big"), Reply::Number(MIB as i64));
     assert_eq!(cluster.nodes[0].as_ref().unwrap().metrics().clients_refused, 3);
+}
+
+#[test]
+fn clients_that_read_late_are_slowed_down_and_not_disconnected() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    let value = with_big_value(&cluster).1;
+    let limits = Limits { request_bytes: 64 * MIB as u64, ..Limits::default() };
+    restart_with(&mut cluster, |config| config.limits = limits);
+    let mut clients: Vec<_> = (0..6).map(|_| Redis::to(cluster.addrs[0])).collect();
+    clients.iter_mut().for_each(|redis| redis.send_raw(&b"GET big\r\n".repeat(30)));
+    for redis in &mut clients {
+        (0..30)
+            .for_each(|_| assert!(matches!(redis.reply(), Reply::Bulk(bytes) if bytes == value)));
+    }
 }
 
 #[test]

@@ -10,8 +10,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-/// A command's name and arguments.
-pub type Command = Vec<Vec<u8>>;
+use super::Command;
+use super::differences::ALWAYS_WELL_FORMED;
 
 /// How often a command is chosen, and its form.
 ///
@@ -52,7 +52,7 @@ const ROWS: &[(u32, &str)] = &[
     (1, "RD.LEVEL READ|WRITE quorum|all"),
     (1, "RD.BUCKET default?"),
     (2, "PING|ECHO $value?"),
-    (2, "HELLO 2|3|3|4|x SETNAME,$name|AUTH,default,word|AUTH,ann,word?"),
+    (2, "HELLO 2|3|3|4|x SETNAME|SETNAME,$name|AUTH,default,word|AUTH,ann,word?"),
     (2, "AUTH default,word|ann,word|word"),
     (3, "CLIENT ID|INFO|GETNAME|GETNAME|SETNAME,$name|NO-EVICT,on|NO-EVICT,x|nothing"),
     (1, "COMMAND COUNT|INFO,nothing|INFO,get|nothing"),
@@ -61,7 +61,8 @@ const ROWS: &[(u32, &str)] = &[
     (2, "SELECT 0|0|1|-1|x"),
     (1, "TIME"),
     (1, "RESET"),
-    (1, "EXEC|DISCARD|NOTHING,$value,$key"),
+    (1, "EXEC|DISCARD"),
+    (1, "NOTHING $value? $key?"),
 ];
 
 /// Numbers that are wrong or past, whatever their unit.
@@ -101,8 +102,7 @@ impl Generator {
     pub fn command(&mut self) -> Command {
         let (_, form) = ROWS.choose_weighted(&mut self.rng, |(weight, _)| *weight).unwrap();
         let mut command = self.expand(form);
-        // Redis cannot tell what is wrong with a command that it lacks.
-        let may_be_wrong = !form.starts_with("RD.") && !form.starts_with("EXEC");
+        let may_be_wrong = !ALWAYS_WELL_FORMED.iter().any(|name| form.starts_with(name));
         match self.rng.random_range(0..30) {
             0 if may_be_wrong && command.len() > 1 => drop(command.pop()),
             1 if may_be_wrong => command.push(b"surplus".to_vec()),

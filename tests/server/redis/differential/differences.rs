@@ -5,8 +5,16 @@
 
 use std::time::Duration;
 
-use super::commands::Command;
-use super::{Raw, name_of};
+use super::{Command, Raw, name_of};
+
+/// The beginnings of the rows that never get an argument too few or too many.
+pub const ALWAYS_WELL_FORMED: [&str; 3] = [
+    // Redis lacks these commands, so it cannot tell what is wrong with them.
+    "RD.", // Redis 7.0 applies the options before a wrong one; a node applies none.
+    "HELLO",
+    // A node has no transactions, and does not look at the arguments of their commands.
+    "EXEC",
+];
 
 /// A command, and the two replies to it, of which neither is an error.
 struct Case<'a> {
@@ -105,9 +113,10 @@ pub fn compare(
         return Ok(());
     }
     if ours.kind == b'-' || theirs.kind == b'-' {
-        // An error names the command, which for Redis was the stand-in.
-        let renamed = String::from_utf8_lossy(&ours.bytes).replace("'rd.", "'");
-        let is_same = ours.kind == theirs.kind && renamed.as_bytes() == theirs.bytes;
+        // A node's errors are valid UTF-8, and name its own commands where Redis got a stand-in.
+        let [our_text, their_text] =
+            [ours, theirs].map(|error| String::from_utf8_lossy(&error.bytes));
+        let is_same = ours.kind == theirs.kind && our_text.replace("'rd.", "'") == their_text;
         return if is_same { Ok(()) } else { Err("errors must be the same".to_owned()) };
     }
     let name = name_of(command);

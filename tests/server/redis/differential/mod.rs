@@ -17,7 +17,10 @@ use rand::RngExt;
 
 use super::{Redis, encoded};
 use crate::{Cluster, eventually, free_addr, histories};
-use commands::{Command, Generator};
+use commands::Generator;
+
+/// A command's name and arguments.
+type Command = Vec<Vec<u8>>;
 
 /// The batches of commands on one connection.
 const BATCHES: usize = 25;
