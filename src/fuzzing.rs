@@ -1,5 +1,8 @@
 //! Entrances to parsers that are not public, for `tools/fuzz`.
 
+use hyper::header::{ACCEPT, HeaderName};
+
+use crate::http::negotiation::Preferences;
 use crate::http::query::Query;
 use crate::http::route::Route;
 use crate::security::{HostCertificate, Secrets, token_in};
@@ -50,4 +53,28 @@ pub fn lines_of_text(text: &[u8], buffer_bytes: usize) -> Vec<Vec<u8>> {
 /// The milliseconds since 1970 in an `expires_at`, and the text that an export has for them.
 pub fn expiry_time(text: &str) -> Option<(u64, String)> {
     crate::show::words::parse_time(text).map(|time| (time, crate::show::words::time(time)))
+}
+
+/// Whether a PUT with these headers has a whole body without a coding, and the weight that they give to a media type.
+/// Pairs that are not valid headers are left out, because hyper does not pass them on.
+pub fn read_headers(headers: &[(&str, &[u8])], media: &str) -> (bool, Option<f32>) {
+    let (mut head, ()) = hyper::Request::new(()).into_parts();
+    head.method = hyper::Method::PUT;
+    for (name, value) in headers {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(*name), (*value).try_into()) {
+            head.headers.append(name, value);
+        }
+    }
+    let weight = Preferences::of(&head.headers, &ACCEPT).media_type(media);
+    (crate::http::content::check(&head).is_ok(), weight)
+}
+
+/// The TTL that a text such as `1h 30m` stands for. `None` if it is refused.
+pub fn ttl(text: &str) -> Option<std::time::Duration> {
+    crate::show::words::typed_lifetime(text).ok()
+}
+
+/// The memory limit of a process, where `read` gives the text of the kernel's files.
+pub fn cgroup_memory_limit(read: &dyn Fn(&std::path::Path) -> Option<String>) -> Option<u64> {
+    crate::server::cgroup_memory_limit(read)
 }

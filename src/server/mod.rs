@@ -34,6 +34,8 @@ pub use data::described::describe_note;
 pub use data::options::NodeOptions;
 pub use data::revoked::revoked_tokens;
 pub use data::syncer::SyncMode;
+#[cfg(feature = "fuzzing")]
+pub(crate) use measures::cgroup::memory_limit as cgroup_memory_limit;
 #[cfg(feature = "cli")]
 pub(crate) use measures::descriptors::raise_limit as raise_open_files_limit;
 pub use measures::metrics::Metrics;

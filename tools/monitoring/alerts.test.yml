@@ -58,14 +58,13 @@ tests:
   - name: each problem of a node raises one alert
     interval: 1m
     input_series:
-      - {series: 'ringdove_shards{instance="fine"}', values: 2x30}
       - {series: 'ringdove_shards_stalled{instance="fine"}', values: 0x30}
       - {series: 'ringdove_cluster_health{instance="fine", state="healthy"}', values: 1x30}
       - {series: 'ringdove_credential_file_ok{instance="fine", file="secret"}', values: 1x30}
       - {series: 'ringdove_certificate_expiry_timestamp_seconds{instance="fine"}', values: 9000000x30}
       - {series: 'ringdove_notices{instance="fine", code="secret-world-readable", grade="fine"}', values: 1x30}
       - {series: 'ringdove_shards_stalled{instance="shard"}', values: 1x30}
-      - {series: 'ringdove_shards{instance="control"}', values: 2x30}
+      - {series: 'ringdove_shards_stalled{instance="control"}', values: 0x30}
       - {series: 'ringdove_notices{instance="value", code="unreadable-value", grade="bad"}', values: 1x30}
       - {series: 'ringdove_notices{instance="log", code="log-salvaged", grade="fine"}', values: 1x30}
       - {series: 'ringdove_credential_file_ok{instance="file", file="secret"}', values: 0x30}

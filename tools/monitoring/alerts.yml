@@ -58,8 +58,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} shards of {{ $labels.instance }} do not answer. Check its disk with `dmesg` and `iostat`."
+      # The control thread's answers pass through a shard, so a stalled shard hides them too.
       - alert: RingdoveControlStalled
-        expr: ringdove_shards unless ignoring (state) ringdove_cluster_health
+        expr: ringdove_shards_stalled == 0 unless ignoring (state) ringdove_cluster_health
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -3,11 +3,13 @@
 //! Invariant: a check panics only if a parser breaks a promise. Inputs carry checksums that random bytes do not have, so the
 //! checks set them right. Not here: libFuzzer (`main`).
 
+mod cgroups;
 mod contexts;
 mod control;
 mod credentials;
 mod datagrams;
 mod frames;
+mod headers;
 mod http;
 mod memory;
 mod redis;
@@ -32,7 +34,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 13] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
     Target { name: "control-state", check: control::check_state, seeds: seeds::control_states },
@@ -40,6 +42,8 @@ pub const TARGETS: [Target; 11] = [
     Target { name: "contexts", check: contexts::check, seeds: seeds::contexts },
     Target { name: "redis", check: redis::check, seeds: seeds::redis },
     Target { name: "http", check: http::check, seeds: seeds::http },
+    Target { name: "headers", check: headers::check, seeds: headers::seeds },
+    Target { name: "cgroups", check: cgroups::check, seeds: cgroups::seeds },
     Target { name: "tokens", check: tokens::check, seeds: seeds::tokens },
     Target { name: "credentials", check: credentials::check, seeds: credentials::seeds },
     Target { name: "text", check: text::check, seeds: text::seeds },

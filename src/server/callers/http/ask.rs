@@ -126,3 +126,30 @@ pub(super) async fn question(context: &Asker, question: Question) -> Result<Answ
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+    use crate::http::query::Query;
+    use crate::http::writes;
+    use crate::key::Key;
+
+    #[test]
+    fn a_request_that_is_given_up_says_whether_it_may_still_take_effect() {
+        let key = Key::new("b", b"k").unwrap();
+        let put = writes::put(key, Query::default(), &hyper::HeaderMap::new()).unwrap();
+        let change = Question::Change { basis: String::new(), changes: Vec::new() };
+        for (message, status, may_happen) in [
+            (Message::Put(put), 504, true),
+            (Message::Question(change), 504, true),
+            (Message::Question(Question::Status), 503, false),
+        ] {
+            let passed = Deadline { at: Instant::now(), ..Deadline::of(&message) };
+            let problem = rt::block_on(passed.wait(pending::<()>())).unwrap_err();
+            assert_eq!((problem.status.as_u16(), problem.partly_written), (status, may_happen));
+            assert_eq!(rt::block_on(passed.wait(ready(7))), Ok(7), "a reply that has come counts");
+        }
+    }
+}
