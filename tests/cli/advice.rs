@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use clap::Parser;
 use data_encoding::BASE64;
 
 use super::process::{Ended, Peer, directory, ringdove, run};
@@ -32,16 +33,11 @@ fn commands_about_any_key_reach_that_key_in_the_same_cluster() {
         .with(0);
     let (secret, data) = (secret.to_str().expect("UTF-8"), dir.path().join("data"));
     let data = data.to_str().expect("UTF-8");
-    let peer = Peer::serving(&[
-        "start",
-        "--listen",
-        "127.0.0.1:0",
-        "--data",
-        data,
-        "--secret-file",
-        secret,
-    ]);
+    let start = ["start", "--listen", "127.0.0.1:0", "--data", data, "--secret-file", secret];
+    let peer = Peer::listening(&start);
     let shell = |line: String| in_shell(&line, dir.path(), &[]);
+    let serving = peer.says("serving cluster ");
+    shell(serving.split_once("try: ").expect("advice").1.to_owned()).with(0);
     let keys: [(&str, &[u8]); 6] = [
         ("default", b"-key"),
         ("-b", b"--help"),
@@ -125,4 +121,41 @@ fn commands_that_convert_a_file_make_one_that_loads() {
         shell(&format!("ringdove put --lines {converted} -b b{index}")).with(0);
         assert_eq!(shell(&format!("ringdove get a -b b{index}")).with(0).out, "José");
     }
+}
+
+/// The commands between backticks in the messages of all source files under a path, each with its file.
+fn commands_in_messages(path: &Path) -> Vec<(String, String)> {
+    // Help texts, in `args`, mention commands by their names alone.
+    if ["tests", "tests.rs", "args", "docs"].iter().any(|name| path.ends_with(name)) {
+        return Vec::new();
+    }
+    if path.is_dir() {
+        let entries = path.read_dir().expect("a folder of sources");
+        return entries
+            .flat_map(|entry| commands_in_messages(&entry.expect("an entry").path()))
+            .collect();
+    }
+    let source = std::fs::read_to_string(path).expect("a source file");
+    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let lines = code.lines().map(str::trim_start).filter(|line| !line.starts_with("//"));
+    let code: String = lines.map(|line| line.trim_end_matches('\\')).collect();
+    let commands = code.split("`ringdove ").skip(1).filter_map(|rest| rest.split('`').next());
+    commands.map(|command| (command.to_owned(), path.display().to_string())).collect()
+}
+
+#[test]
+fn every_command_in_a_message_has_the_arguments_that_it_needs() {
+    let commands = commands_in_messages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    assert!(commands.len() > 40, "{commands:?}");
+    let is_refused = |(command, _): &(String, String)| {
+        // Eight digits are valid as a name, a path, a number and the number of a token.
+        let is_placeholder =
+            |word: &str| word.contains('{') || word.starts_with(char::is_uppercase);
+        let words =
+            command.split(' ').map(|word| if is_placeholder(word) { "10000000" } else { word });
+        let parsed = ringdove::cli::Cli::try_parse_from(["ringdove"].into_iter().chain(words));
+        parsed.is_err_and(|error| error.use_stderr())
+    };
+    let refused: Vec<_> = commands.into_iter().filter(is_refused).collect();
+    assert!(refused.is_empty(), "{refused:#?}");
 }

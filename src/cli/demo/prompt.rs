@@ -32,14 +32,14 @@ pub(super) enum Prompt {
     /// A terminal, with history and completion.
     Editor(Box<Editor<Completion, MemHistory>>),
     /// A file or a pipe, and the count of its lines.
-    Lines(BufReader<Reader<Stdin>>, Lines),
+    Lines(Box<BufReader<Reader<Stdin>>>, Lines),
 }
 
 impl Prompt {
     pub(super) fn new(terminal: bool) -> Result<Self, Trouble> {
         if !terminal {
             return Ok(Prompt::Lines(
-                BufReader::new(Reader::new(std::io::stdin())),
+                Box::new(BufReader::new(Reader::new(std::io::stdin()))),
                 Lines::new(LineEnds::Any),
             ));
         }

@@ -56,7 +56,7 @@ impl Revocations {
         let fact = "The cluster continues from a backup or a forced epoch, so tokens that were revoked \
                     after that ring was saved may be valid again.";
         Notice::new(UNDONE, Severity::Note, fact).effect(still_revoked(&self.numbers)).remedy(
-            "Revoke any others again with `ringdove token revoke`. This note ends with the next \
+            "Revoke any others again with `ringdove token revoke NUMBER`. This note ends with the next \
              revocation or restart.",
         )
     }
@@ -66,7 +66,7 @@ impl Revocations {
         format!(
             "this node starts from an old copy of its data. Unless it rejoins a running cluster, tokens \
              that were revoked after the copy was made are valid again: revoke them again with \
-             `ringdove token revoke`. {}",
+             `ringdove token revoke NUMBER`. {}",
             still_revoked(&self.numbers)
         )
     }

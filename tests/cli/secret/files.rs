@@ -194,7 +194,10 @@ fn a_restore_says_which_revocations_it_may_have_undone() {
         "{told}"
     );
     let node = start_in(home, &secret);
-    wait_for_log(home, "revoke them again with `ringdove token revoke`. Still revoked: 0000000a.");
+    wait_for_log(
+        home,
+        "revoke them again with `ringdove token revoke NUMBER`. Still revoked: 0000000a.",
+    );
     assert!(ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone"));
     ask(&node, &["token", "revoke", "0000000b"]);
     let end = Instant::now() + PATIENCE;
