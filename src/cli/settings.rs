@@ -42,6 +42,7 @@ pub(crate) struct Settings {
     pub restored: bool,
     pub keep_id: bool,
     pub salvage: bool,
+    pub rejoin: bool,
     pub limits: Limits,
     /// The memory for keys in each shard.
     pub key_memory: Option<u64>,
@@ -128,6 +129,7 @@ impl Settings {
             restored: args.restored,
             keep_id: args.keep_id,
             salvage: args.salvage,
+            rejoin: args.rejoin,
             limits: Limits {
                 requests: file.limits.requests.map_or(usual.requests, |most| most as usize),
                 request_bytes: file.limits.request_bytes.unwrap_or(usual.request_bytes),
@@ -283,6 +285,7 @@ mod tests {
             restored: false,
             keep_id: false,
             salvage: false,
+            rejoin: false,
             limits: Limits { requests: 7, request_bytes: 8, hint_bytes: 9 },
             key_memory: Some(10),
             empty_file: false,

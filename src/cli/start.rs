@@ -25,6 +25,8 @@ use crate::wire::{Answer, Question};
 
 /// The interval at which the node is polled until it serves.
 const ASK: Duration = Duration::from_millis(200);
+/// How long a node with a damaged log waits for the other replicas, which may be starting after the same power cut.
+const REPLICA_WAIT: Duration = Duration::from_secs(60);
 
 /// Runs a node until the process is asked to stop. Blocks.
 pub(crate) fn start(
@@ -145,7 +147,11 @@ fn config_of(settings: &Settings) -> Result<NodeConfig, Trouble> {
 }
 
 fn options_of(settings: &Settings) -> NodeOptions {
-    NodeOptions { hold_protocol: settings.hold_protocol }
+    NodeOptions {
+        rejoin: settings.rejoin,
+        replica_wait: Some(REPLICA_WAIT),
+        hold_protocol: settings.hold_protocol,
+    }
 }
 
 /// The names by which HTTP clients may call the node: those in its addresses, and further ones.
@@ -206,7 +212,8 @@ fn refused(error: &StartError, settings: &Settings) -> Trouble {
             format!("check {}, or choose another directory with --data", settings.data.display()),
         ),
         StartError::CopyInUse { .. } => {
-            (Exit::Error, "stop the other process, or start with an empty directory".to_owned())
+            let next = "stop the other process, or start with an empty directory; to try a backup, restore it with --detach";
+            (Exit::Error, next.to_owned())
         }
         StartError::Page { .. } => {
             (Exit::Error, "name another directory with --pages, or leave it out".to_owned())
@@ -215,7 +222,7 @@ fn refused(error: &StartError, settings: &Settings) -> Trouble {
             let dir = settings.data.join(format!("shard-{shard}"));
             let next = format!(
                 "start with --salvage: the readable records of {dir} go into a new log, and the node gets the \
-                 rest from its peers. The damaged log is kept; `ringdove inspect {}` prints it",
+                 rest from other replicas, if there are any. The damaged log is kept; `ringdove inspect {}` prints it",
                 shell::path(dir.join(file)),
                 dir = dir.display(),
             );

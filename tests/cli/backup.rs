@@ -1,7 +1,7 @@
 //! `backup`, `verify` and `restore` as people type them.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -208,4 +208,52 @@ fn a_backup_fills_an_empty_directory_that_it_cannot_replace() {
         run(&["verify", path(dir).to_str().expect("UTF-8")]).with(0);
         assert!(!path(dir).join("backup.unfinished").exists());
     }
+}
+
+#[test]
+fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let start = |name: &str, more: &[&str]| {
+        let (data, common) =
+            (path(name), ["start", "--listen", "127.0.0.1:0", "--copies", "1", "--shards", "1"]);
+        Peer::serving(&[&common[..], &["--name", name, "--data", &data], more].concat())
+    };
+    let ann = start("ann", &[]);
+    ann.run(&["apply", "joins", "manual"]).with(0);
+    let lines = r#"{"key":"cart","values":[{"value":"ROTTEN"},{"value":"tea"}]}
+{"key":"-it's $HOME","bucket":"b","value":"ROTTEN"}
+{"key":"a\u0000`b","value":"ROTTEN"}
+{"key":"other","value":"milk"}
+"#;
+    ann.fed(&["import", "-"], lines.as_bytes()).with(0);
+    let segment = home.path().join("ann/shard-0/00000001.seg");
+    let (bytes, file) =
+        (fs::read(&segment).expect("a segment"), fs::File::options().write(true).open(&segment));
+    let file = file.expect("a segment");
+    for (at, _) in bytes.windows(6).enumerate().filter(|(_, part)| *part == b"ROTTEN") {
+        file.write_all_at(b"r", at as u64).expect("written");
+    }
+    let bob = start("bob", &["--seeds", &ann.addr]);
+    bob.run(&["apply", "leave", "ann"]).with(0);
+    // The doctor of the other member names them, too.
+    let commands = eventually(|| {
+        let told = bob.run(&["doctor"]).out;
+        let commands = told.split('`').filter(|part| part.starts_with("ringdove delete"));
+        let commands: Vec<String> = commands.map(str::to_owned).collect();
+        (commands.len() == 3 && told.contains("ann cannot read a value of key cart"))
+            .then_some(commands)
+    });
+    bob.run(&["doctor", "--check"]).with(8);
+    for command in commands {
+        let script = format!("ringdove() {{ \"$0\" \"$@\"; }}; {command}");
+        let mut shell = Command::new("sh");
+        Ended::of(
+            shell.args(["-c", &script, env!("CARGO_BIN_EXE_ringdove")]).output().expect("it runs"),
+        )
+        .with(0);
+    }
+    bob.run(&["resume", "--wait", "60s"]).with(0);
+    assert_eq!(["cart", "other"].map(|key| bob.run(&["get", key]).with(0).out), ["tea", "milk"]);
+    bob.run(&["doctor", "--check"]).with(0);
 }

@@ -4,13 +4,15 @@ use std::fs;
 use std::path::PathBuf;
 
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, StartError, back_up, restore, verify};
+use ringdove::server::{
+    Node, NodeConfig, NodeOptions, StartError, back_up, restore, restore_detached, verify,
+};
 use ringdove::wire::Level;
 
-use super::{Cluster, eventually, get, key, put, values};
+use super::{Cluster, eventually, free_addr, get, key, put, values};
 
 impl Cluster {
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
@@ -33,6 +35,28 @@ impl Cluster {
             get(&self.client(node), name, Level::All).map_err(|error| error.to_string())
         });
         values(&got)
+    }
+
+    /// The settings of a node on this directory at a new address, with the seeds of the cluster. It becomes the last node.
+    fn beside(&mut self, data: &str) -> NodeConfig {
+        let config = NodeConfig { data: self.path(data), shards: None, ..self.config(0) };
+        let listen = free_addr();
+        self.addrs.push(listen);
+        NodeConfig { listen, name: Some("trial".to_owned()), ..config }
+    }
+
+    /// A place for restore-detection files, as on another machine.
+    fn other_machine(&self) -> Option<PathBuf> {
+        fs::create_dir_all(self.path("elsewhere")).unwrap();
+        Some(self.path("elsewhere"))
+    }
+
+    /// Checks that the three members have no fourth one, and still have the key `cart`.
+    fn is_untouched(&self) {
+        for node in 0..3 {
+            self.wait_for(node, |status| status.members == 3 && status.health == "healthy");
+        }
+        assert_eq!(self.read(0, "cart"), ["tea"]);
     }
 
     fn id(&self, node: usize) -> ringdove::ring::NodeId {
@@ -116,4 +140,160 @@ fn a_restore_that_did_not_finish_is_no_data_directory() {
     fs::write(&note, last).unwrap();
     cluster.start_node(0);
     assert_eq!(cluster.read(0, "k"), ["v"]);
+}
+
+#[test]
+fn a_restored_trial_leaves_its_predecessor_alone_until_it_is_told_to_join() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    put(&cluster.client(0), "cart", "tea", Level::All);
+    cluster.back_up(0);
+    restore(&cluster.path("backup-0"), &cluster.path("trial")).unwrap();
+    // The trial starts on the same machine while its predecessor restarts.
+    let id = cluster.id(0);
+    cluster.nodes[0].take().unwrap().stop();
+    let config = cluster.beside("trial");
+    let trial = Node::start(config.clone()).unwrap();
+    cluster.wait_for(3, |status| status.waiting.contains("once n0 has been down"));
+    cluster.start_node(0);
+    assert_eq!(cluster.id(0), id, "the trial did not touch its restore-detection file");
+    cluster.wait_for(3, |status| status.waiting.contains("has seen n0 running"));
+    assert!(rt::block_on(cluster.client(3).delete(&key("cart")).send()).is_err());
+    cluster.is_untouched();
+
+    trial.stop();
+    let mut options = NodeOptions::default();
+    options.rejoin = true;
+    let start = || Node::start_with(config.clone(), options.clone()).map_err(|why| why.to_string());
+    let _trial = eventually("it starts", start);
+    cluster.wait_for(0, |status| status.members == 4);
+}
+
+#[test]
+fn a_plain_copy_does_not_take_the_place_of_its_running_original() {
+    // The copy has another address, or advertises that of the original; or only the other members reach the original.
+    for (same_address, cut_off) in [(false, false), (true, false), (false, true)] {
+        let mut cluster = Cluster::start(&[1, 1, 1]);
+        put(&cluster.client(0), "cart", "tea", Level::All);
+        cluster.copy("n0", "copy");
+        let advertise = same_address.then_some(cluster.addrs[0]);
+        let config =
+            NodeConfig { advertise, pages: cluster.other_machine(), ..cluster.beside("copy") };
+        if cut_off {
+            cluster.links.cut(config.listen, cluster.addrs[0]);
+        }
+        let copy = Node::start(config).unwrap();
+        assert_ne!(copy.id(), cluster.id(0));
+        cluster.wait_for(3, |status| status.waiting.contains("has seen n0 running"));
+        cluster.is_untouched();
+    }
+}
+
+#[test]
+fn a_detached_backup_is_a_cluster_of_its_own_whatever_its_seeds() {
+    let mut cluster = Cluster::start(&[2, 1, 1]);
+    for name in ["cart", "other"] {
+        put(&cluster.client(1), name, "tea", Level::All);
+    }
+    cluster.back_up(0);
+    let (_, restored) =
+        restore_detached(&cluster.path("backup-0"), &cluster.path("trial")).unwrap();
+    let (_, coverage) = restored.unwrap();
+    assert_eq!((coverage.share, coverage.catching_up), (1.0, false));
+    // It has the live seeds, and the same place for restore-detection files.
+    let config = cluster.beside("trial");
+    let trial = Node::start(config.clone()).unwrap();
+    cluster.wait_for(3, |status| status.members == 1 && status.health == "degraded");
+    assert_eq!(cluster.read(3, "cart"), ["tea"]);
+    rt::block_on(cluster.client(3).delete(&key("cart")).send()).unwrap();
+    cluster.is_untouched();
+    trial.stop();
+
+    // At the address of the member that it was, the live members reach it.
+    cluster.nodes[0].take().unwrap().stop();
+    let config = NodeConfig { listen: cluster.addrs[0], name: Some("n0".to_owned()), ..config };
+    let trial =
+        eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
+    cluster.wait_for(1, |status| status.sentences.iter().any(|it| it.contains("another cluster")));
+    assert_eq!(
+        (cluster.read(0, "cart"), cluster.read(0, "other")),
+        (vec![], vec!["tea".to_owned()])
+    );
+    trial.stop();
+    cluster.start_node(0);
+    cluster.is_untouched();
+}
+
+#[test]
+fn a_detached_backup_of_a_larger_cluster_says_that_it_is_a_part_and_can_grow() {
+    let mut cluster = Cluster::start(&[1, 1, 1, 1]);
+    (0..40).for_each(|number| put(&cluster.client(1), &format!("k{number}"), "v", Level::All));
+    cluster.back_up(0);
+    let (checked, restored) =
+        restore_detached(&cluster.path("backup-0"), &cluster.path("trial")).unwrap();
+    assert_eq!(restored.unwrap().1.share, 0.75);
+    cluster.nodes.clear();
+    let config = NodeConfig { seeds: Vec::new(), ..cluster.beside("trial") };
+    let seeds = vec![config.listen.to_string()];
+    let _trial = Node::start(config).unwrap();
+    let config = NodeConfig { seeds, name: None, ..cluster.beside("second") };
+    let _second = Node::start(config).unwrap();
+    cluster.wait_for(5, |status| {
+        status.members == 2 && status.health == "healthy" && status.moves.is_empty()
+    });
+    let served = (0..40).filter(|number| cluster.read(5, &format!("k{number}")) == ["v"]).count();
+    assert!(served as u64 == checked.keys && (1..40).contains(&served), "{served} keys");
+}
+
+#[test]
+fn incomplete_copies_are_damaged() {
+    let mut cluster = Cluster::start(&[1]);
+    // Enough for a second segment.
+    (0..3).for_each(|number| {
+        put(&cluster.client(0), &format!("k{number}"), &"x".repeat(500_000), Level::All)
+    });
+    cluster.back_up(0);
+    cluster.nodes[0].take().unwrap().stop();
+    let damaged = |dir: &str| -> Vec<String> {
+        verify(&cluster.path(dir)).unwrap().damage.into_iter().map(|it| it.file).collect()
+    };
+    let cut_short = |dir: &str| {
+        for file in
+            fs::read_dir(cluster.path(dir).join("shard-0")).unwrap().map(|it| it.unwrap().path())
+        {
+            if !file.ends_with("00000001.seg") {
+                fs::remove_file(file).unwrap();
+            }
+        }
+    };
+    cluster.copy("backup-0", "part");
+    fs::remove_file(cluster.path("part/backup.manifest")).unwrap();
+    cut_short("part");
+    assert_eq!(damaged("part"), ["backup.manifest"]);
+    fs::write(cluster.path("part/lock"), "").unwrap();
+    assert_eq!(damaged("part"), ["backup.manifest"], "its note has a mark");
+    // In backups of earlier releases, the note is that of the data directory.
+    fs::remove_file(cluster.path("part/lock")).unwrap();
+    fs::copy(cluster.path("n0/node.note"), cluster.path("part/node.note")).unwrap();
+    assert_eq!(damaged("part"), ["backup.manifest"]);
+
+    cluster.copy("n0", "plain");
+    assert_eq!(damaged("plain"), [""; 0]);
+    cut_short("plain");
+    assert_eq!(damaged("plain"), ["shard-0"]);
+}
+
+#[test]
+fn a_backup_that_is_copied_into_place_by_hand_counts_as_restored() {
+    let mut cluster = Cluster::start(&[1]);
+    put(&cluster.client(0), "k", "v", Level::All);
+    cluster.back_up(0);
+    let before = cluster.id(0);
+    cluster.nodes[0].take().unwrap().stop();
+    cluster.copy("backup-0", "copy");
+    let config = NodeConfig { pages: cluster.other_machine(), ..cluster.beside("copy") };
+    let node = Node::start(config).unwrap();
+    assert_ne!(node.id(), before);
+    assert_eq!(cluster.read(1, "k"), ["v"]);
+    node.stop();
+    assert_eq!(verify(&cluster.path("copy")).unwrap().damage, []);
 }

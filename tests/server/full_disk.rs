@@ -9,6 +9,7 @@ use ringdove::server::{Node, NodeConfig, back_up};
 use ringdove::storage::{BackupError, lacks_room};
 use ringdove::wire::{Answer, FailureCode, Level, Question};
 
+use super::salvage::{damage, set_aside};
 use super::tools::output_of;
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 
@@ -222,4 +223,27 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
     let new = NodeConfig { data: disk.0.path().join("new"), listen: free_addr(), ..config };
     let refused = Node::start(new).unwrap_err().to_string();
     assert!(refused.contains("No space left"), "{refused}");
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_salvage_on_a_full_disk_loses_nothing_and_makes_room_from_older_damaged_logs() {
+    let (disk, mut cluster) = (SmallDisk::mount(16 << 20), Cluster::start(&[1, 1, 1]));
+    cluster.fill();
+    cluster.kill(2);
+    let (data, ballast) = (disk.0.path().join("n2"), disk.0.path().join("ballast"));
+    cluster.copy("n2", data.to_str().unwrap());
+    let damaged = damage(&data);
+    std::fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
+    let config = NodeConfig { data: data.clone(), ..cluster.config(2) };
+    let refused = Node::start(config.clone()).unwrap_err().to_string();
+    assert!(refused.contains("MiB are free") || refused.contains("No space"), "{refused}");
+    assert!(std::fs::read(data.join("shard-0/00000001.seg")).unwrap() == damaged);
+    assert_eq!(set_aside(&data), [""; 0]);
+
+    std::fs::create_dir(data.join("shard-0.damaged-1")).unwrap();
+    std::fs::rename(&ballast, data.join("shard-0.damaged-1/00000001.seg")).unwrap();
+    cluster.nodes[2] = Some(Node::start(config).unwrap());
+    assert!(std::fs::read(data.join("shard-0.damaged-1/00000001.seg")).unwrap() == damaged);
+    cluster.is_repaired(2);
 }

@@ -30,6 +30,7 @@ mod programs;
 mod redis;
 mod restored;
 mod rollback;
+mod salvage;
 mod secret;
 mod split;
 #[path = "../tools/mod.rs"]

@@ -25,7 +25,7 @@ a cluster of its own. SIGINT or SIGTERM stops a node gracefully. RINGDOVE_LOG=in
 more.
 
 Each setting has an environment variable, too: RINGDOVE_LISTEN, RINGDOVE_DATA and so on. --restored,
---keep-id and --salvage have none, because they are meant for a single start.
+--keep-id, --salvage and --rejoin have none, because they are meant for a single start.
 
 The same from a file, with `ringdove start --config FILE`. Names are those of the flags. Flags and
 environment variables take precedence over the file:
@@ -147,9 +147,13 @@ pub(crate) struct StartArgs {
     /// Keep the old node ID although data is missing: only when all members were restored at once
     #[arg(long)]
     pub keep_id: bool,
-    /// Recover what is readable from a damaged log, keep the damaged one beside it, and rejoin as with --restored
+    /// Recover what is readable from a damaged log even if it may be the last copy, and keep the damaged one beside it.
+    /// Nodes do this by themselves when other replicas answer
     #[arg(long)]
     pub salvage: bool,
+    /// Join with restored or copied data, although the member that it came from may still run
+    #[arg(long)]
+    pub rejoin: bool,
     /// File with these settings, in TOML; flags and environment variables take precedence
     #[arg(long, value_name = "FILE", env = "RINGDOVE_CONFIG", hide_env = true)]
     pub config: Option<PathBuf>,

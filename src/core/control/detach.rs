@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use rand::{Rng, RngExt};
 
 use super::register::highest;
-use super::state::{ControlConfig, ControlState};
-use crate::ring::{ClusterId, Epoch, Member, MemberNumber, Ring, SLOTS, Settings, found};
+use super::state::{ConfigError, ControlConfig, ControlState};
+use crate::ring::{ClusterId, Epoch, Member, MemberNumber, SLOTS, Settings, found};
 
 /// The address of a detached node until its first start.
 const NOT_STARTED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -50,12 +50,14 @@ impl ControlState {
 
     /// Gives a freshly detached node the name, address and zone of its first start. The ring may be changed in place,
     /// because no node has seen it yet.
-    pub fn name_detached(&mut self, config: &ControlConfig) {
+    pub fn name_detached(&mut self, config: &ControlConfig) -> Result<(), ConfigError> {
+        let config = config.clone().checked()?;
         for member in self.ring.iter_mut().flat_map(|ring| &mut ring.members) {
             member.name.clone_from(&config.name);
             member.zone.clone_from(&config.zone);
             member.addr = config.advertise;
         }
+        Ok(())
     }
 
     /// The share of its cluster's slots of which this node is a full replica, from 0 to 1.
@@ -68,17 +70,5 @@ impl ControlState {
         });
         let slots: usize = held.map(|(index, _)| ring.slots_of(index).count()).sum();
         slots as f64 / f64::from(SLOTS)
-    }
-
-    /// The ring in force, or the newest that this node remembers from an earlier ID.
-    pub(super) fn newest_ring(&self) -> Option<&Ring> {
-        self.ring.as_ref().or_else(|| self.former.as_ref()?.newest())
-    }
-
-    /// The members of a ring that this node is or was.
-    pub(super) fn own_numbers(&self, ring: &Ring) -> Vec<MemberNumber> {
-        let earlier = self.former.iter().flat_map(|former| &former.ids);
-        let members = earlier.chain([&self.id]).filter_map(|id| ring.member_by_id(*id));
-        members.map(|member| member.number).collect()
     }
 }

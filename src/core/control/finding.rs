@@ -13,7 +13,7 @@ use super::leading::NoLeader;
 use super::membership::{Ignored, Membership};
 use super::problems::{Diagnosis, Found, Problem, Subject, same_names};
 use super::register::Fork;
-use super::{Control, Phase, Severity, clocks, secrecy, upgrade};
+use super::{Control, Phase, Severity, clocks, secrecy, unreadable, upgrade};
 use crate::ring::{Member, MemberNumber};
 
 /// A disk that will be full earlier than this is a problem.
@@ -128,6 +128,7 @@ impl Control {
             let (name, limit) = (diagnosis.name(*number), it.full_key_memory?);
             Some(Problem::KeysFull { name, limit }.of_member(*number))
         }));
+        found.extend(unreadable::problems(&self.core, &ring));
         found.extend(members.read_only().map(|(number, disks)| {
             Problem::ReadOnly { name: diagnosis.name(number), disks }.of_member(number)
         }));

@@ -43,6 +43,7 @@ mod finding;
 mod founding;
 mod heard;
 mod ignoring;
+mod last_copy;
 mod leading;
 mod membership;
 mod myself;
@@ -50,9 +51,11 @@ mod notice;
 mod obstacles;
 mod outdated;
 mod planning;
+mod predecessor;
 mod problems;
 mod proposal;
 pub mod register;
+mod roll_call;
 mod routing;
 mod secrecy;
 mod seeds;
@@ -62,6 +65,7 @@ mod state;
 mod status;
 mod succession;
 mod tempo;
+mod unreadable;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,12 +86,14 @@ use outdated::Outdated;
 use succession::Succession;
 
 pub use event::{Ask, Effect, Event, Now, Outcome, Route, Secrecy};
+pub use last_copy::OtherReplicas;
 pub use membership::Ignored;
 pub use notice::{Notice, Severity};
 pub use planning::Draft;
 pub use problems::SECURE;
 pub use proposal::Proposal;
-pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved};
+pub use roll_call::RollCall;
+pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor};
 
 /// If the time is told this much later than it was due, this node was paused.
 const PAUSE: Duration = Duration::from_millis(500);

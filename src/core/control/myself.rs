@@ -97,7 +97,21 @@ impl Myself {
         }
         let (boot, life, card) = (self.state.boot, self.life, self.card());
         let protocols = self.protocols();
-        Hello { answer, round, at, boot, life, card, stage, seeds, leader, past, protocols }
+        Hello {
+            answer,
+            round,
+            at,
+            boot,
+            life,
+            card,
+            stage,
+            seeds,
+            leader,
+            past,
+            protocols,
+            seeks: None,
+            sighting: None,
+        }
     }
 
     /// Whether this process itself said this.

@@ -16,7 +16,7 @@ use super::register::{Founders, Kept, Votes, refound};
 use crate::causality::Secret;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{is_zero, pack, unpack};
-use crate::ring::{ClusterId, MAX_NAME, Member, NodeId, Ring, is_name};
+use crate::ring::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{Card, MAX_SHARDS};
 
@@ -152,6 +152,22 @@ pub struct Former {
     pub vote: Option<Ring>,
     /// How many retired actor IDs its data know of.
     pub retired: u32,
+    /// The member that its data was copied from, if that must be gone before this node joins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predecessor: Option<Predecessor>,
+}
+
+/// The member whose data a restored or copied directory has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// Its node ID.
+    pub id: NodeId,
+    /// Its name; empty if that is not known.
+    pub name: String,
+    /// Where it ran when the copy was made.
+    pub addr: SocketAddr,
+    /// The address that the copy had when it found this member running, if it ever did.
+    pub found_from: Option<SocketAddr>,
 }
 
 /// The most earlier IDs that are kept.
@@ -252,7 +268,7 @@ impl ControlState {
         let sure = sure && states().all(|state| state.former.as_ref().is_none_or(|it| it.sure));
         let before = self.former.as_ref().map_or(0, |former| former.retired);
         let retired = self.ring.as_ref().map_or(before, |ring| ring.dead.count());
-        Former { ids, ring, sure, offered: false, vote: None, retired }
+        Former { ids, ring, sure, offered: false, vote: None, retired, predecessor: None }
     }
 
     /// Says how many retired actor IDs the data of a successor know of.
@@ -313,6 +329,18 @@ impl ControlState {
         let accepted = self.votes.accepted.as_ref().map(|vote| &*vote.ring);
         let former = self.former.iter().flat_map(|former| former.ring.iter().chain(&former.vote));
         self.ring.iter().chain(accepted).chain(former)
+    }
+
+    /// The ring in force, or the newest that this node remembers from an earlier ID.
+    pub(super) fn newest_ring(&self) -> Option<&Ring> {
+        self.ring.as_ref().or_else(|| self.former.as_ref()?.newest())
+    }
+
+    /// The members of a ring that this node is or was.
+    pub(super) fn own_numbers(&self, ring: &Ring) -> Vec<MemberNumber> {
+        let earlier = self.former.iter().flat_map(|former| &former.ids);
+        let members = earlier.chain([&self.id]).filter_map(|id| ring.member_by_id(*id));
+        members.map(|member| member.number).collect()
     }
 
     /// The part that the register goes on from.

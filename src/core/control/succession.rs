@@ -10,6 +10,8 @@
 //! If a member is missing, or a node had no restore-detection file when it was restored, all wait for an operator's
 //! word (`force-epoch`), which can be given at any time: then the nodes that are present found the ring.
 //!
+//! A successor does none of this while its predecessor may still run (`predecessor`).
+//!
 //! Invariants. An ID votes for one founding, and for none after it said that it is ready to join, because a ring may
 //! name it. A vote is on the disk before it is told, and is remembered when the ID is given up. A node without a vote
 //! changes nothing by itself. Not here: what the ring looks like (`register::refound`), and what a new ID remembers
@@ -24,6 +26,7 @@ use super::event::{Effect, Now};
 use super::founding::{Founding, Pending};
 use super::heard::{Heard, HeardNodes, Places, rank};
 use super::leading::Leading;
+use super::predecessor::{Clearance, PredecessorCheck};
 use super::problems::Problem;
 use super::register::{Founders, Output, Register, quorum, refound};
 use super::{Phase, advice};
@@ -45,6 +48,7 @@ const LINEAGES: Duration = Duration::from_secs(15);
 #[derive(Debug, Default)]
 pub(super) struct Succession {
     pub(super) heard: HeardNodes,
+    predecessor: PredecessorCheck,
     /// The newest ring that this node remembers, and the hash of the one that it voted to found.
     marks: Option<(Option<Mark>, Option<u64>)>,
     calls: bool,
@@ -62,6 +66,11 @@ impl Succession {
             Phase::Founding(founding) => Some(founding.pending),
             Phase::New | Phase::Booting | Phase::Member(_) | Phase::Left(_) => None,
         }
+    }
+
+    /// Whether this node stays out of its cluster because its predecessor may still run.
+    fn is_held(&self) -> bool {
+        matches!(self.predecessor.clearance, Clearance::Held(_))
     }
 
     /// Makes hellos tell the earlier IDs of this node.
@@ -91,7 +100,7 @@ impl Succession {
                 vote,
             });
         }
-        if !core.is_successor() {
+        if !core.is_successor() || self.is_held() {
             return None;
         }
         let (former, cluster) = (former?, core.me.state.bound?);
@@ -115,6 +124,7 @@ impl Succession {
 
     /// A node says which members it was.
     pub(super) fn hear_past(&mut self, core: &Core, hello: &Hello) {
+        self.predecessor.hear(core.me.now, hello);
         let (Some(past), id) = (&hello.past, hello.card.id) else { return };
         let is_ours = core.register.bound() == Some(past.cluster) && id != core.me.state.id;
         let member = matches!(hello.stage, Stage::Founded { .. });
@@ -133,8 +143,12 @@ impl Succession {
         }
         self.next_look = now + LOOK;
         self.heard.forget(now);
+        self.predecessor.go_on(core);
         if core.is_successor() && self.pending(core) == Some(Pending::Nothing) {
             self.recall(core, leading);
+            if self.is_held() {
+                return;
+            }
             let voted = core.me.state.former.as_ref().is_some_and(|former| former.vote.is_some());
             if voted { self.see_to_vote(core) } else { self.see_who_is_there(core, leading) }
         } else if let Phase::Member(_) = &core.phase {
@@ -212,7 +226,7 @@ impl Succession {
         else {
             return;
         };
-        if !former.offered {
+        if !former.offered && self.predecessor.clearance == Clearance::Full {
             former.offered = true;
             founding.pending = Pending::Bound;
             core.persist(true);
@@ -265,7 +279,7 @@ impl Succession {
     /// Another successor asks for a vote.
     pub(super) fn hear_founding(&mut self, core: &mut Core, ring: Ring) {
         let Some(former) = &core.me.state.former else { return };
-        let free = former.vote.is_none() && !former.offered;
+        let free = former.vote.is_none() && !former.offered && !self.is_held();
         let at = |ring: &Ring| (ring.lineage, ring.epoch);
         let newer = former.newest().is_none_or(|mine| at(&ring) > at(mine));
         let names_me = ring.member_by_id(core.me.state.id).is_some();
@@ -369,6 +383,9 @@ impl Succession {
         leading: &Leading,
         left: &[String],
     ) -> Result<Epoch, String> {
+        if let Some((waits, _)) = self.predecessor.waits(core) {
+            return Err(format!("{waits}; nothing was forced; run `ringdove doctor`"));
+        }
         self.recall(core, leading);
         let Some(base) = self.heard.base(core) else {
             let newest = self.heard.nodes.values().max_by_key(|heard| rank(&heard.past));
@@ -409,6 +426,9 @@ impl Succession {
     pub(super) fn succession_waits(&self, core: &Core) -> Option<(String, String)> {
         if !core.is_successor() {
             return None;
+        }
+        if self.is_held() {
+            return self.predecessor.waits(core);
         }
         let cluster = core.me.state.bound?;
         let begins = format!("this node was restored and is ready to join cluster {cluster} anew");

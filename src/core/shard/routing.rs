@@ -137,12 +137,13 @@ impl<D: Disk> Shard<D> {
             }
             PeerMessage::Declined(Decline::OtherRing) => self.on_other_row(from, head.request),
             PeerMessage::Declined(Decline::Unsettled) => self.on_unsettled(from, head.request),
+            PeerMessage::Declined(Decline::Damaged) => {
+                if !self.scrub.heal_declined(core, head.request, from) {
+                    self.on_lost(from, head.request);
+                }
+            }
             PeerMessage::Declined(
-                Decline::Overloaded
-                | Decline::ReadOnly
-                | Decline::Full
-                | Decline::NotMine
-                | Decline::Damaged,
+                Decline::Overloaded | Decline::ReadOnly | Decline::Full | Decline::NotMine,
             ) => self.on_lost(from, head.request),
             PeerMessage::Fetch(fetch) => on_fetch(core, from, head, fetch),
             PeerMessage::Fetched(fetched) => self.on_fetched(from, head.request, fetched),

@@ -5,10 +5,12 @@
 //!   │ all values can be read: on to the next
 //!   ▼ one cannot (or a read of a client or peer found it so)
 //! another replica is asked for the key ──▶ its value, which never changes, is written over the rotten one
-//!   └─ it lacks the value: the next replica is asked; if none has it, an error is logged and the next walk retries
+//!   └─ it lacks the value: the next replica is asked; if none has it, `doctor` names the key and the next walk retries
 //! ```
 //!
-//! Invariant: only bytes change, never a dot or a clock: the value stored again is the one that another replica stored
+//! A former replica gets no deletes any more. It drops an unreadable value when a replica's answer shows that it was deleted.
+//!
+//! Invariant: otherwise only bytes change, never a dot or a clock: the value stored again is the one that another replica stored
 //! under the very same dot. Not here: damage of the log, which is found when it is opened (`storage`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,9 +21,9 @@ use super::core::classes::leading_slot;
 use super::core::reply::Head;
 use super::core::steps::Then;
 use super::core::waiting::Waiting;
-use crate::causality::{Dot, Entry, Value};
+use crate::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
-use crate::ring::{MemberNumber, Slot, Token};
+use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::storage::{Body, Disk, Place, Position};
 use crate::wire::{Fetch, Fetched, PeerMessage};
 
@@ -47,6 +49,8 @@ pub(super) struct Heal {
     rotten: BTreeMap<Dot, Place>,
     asked: MemberNumber,
     spare: VecDeque<MemberNumber>,
+    /// The replicas that may have the values, because they have not said otherwise.
+    unheard: BTreeSet<MemberNumber>,
 }
 
 impl Scrub {
@@ -99,7 +103,9 @@ impl Scrub {
                 let token = Token::of(&heal.key);
                 let entry = core.copy_of(heal.slot, &heal.key);
                 let have = entry.dots().filter(|dot| !heal.rotten.contains_key(dot)).collect();
-                let fetch = Fetch { key: heal.key.clone(), have, synced: false };
+                // A former replica acts on a delete in the answer, so that must not be lost afterwards.
+                let synced = !core.view.as_ref().is_some_and(|view| view.owns(heal.slot));
+                let fetch = Fetch { key: heal.key.clone(), have, synced };
                 core.send(owner, Head::key(token, id), PeerMessage::Fetch(fetch));
                 heal.asked = owner;
                 self.heals.rearm(id, core.now.elapsed + core.config.ask_timeout);
@@ -109,13 +115,29 @@ impl Scrub {
         self.heals.remove(id);
         self.busy.remove(&heal.key);
         let dots: Vec<String> = heal.rotten.keys().map(Dot::to_string).collect();
-        log::error!(
-            "values {} of key {} cannot be read from this disk, and no reachable replica has them; the node \
-             will ask again later. Meanwhile other replicas cannot catch up with this one. To give the values up, \
-             write or delete the key",
-            dots.join(" "),
-            heal.key
-        );
+        let fact =
+            format!("values {} of key {} cannot be read from this disk", dots.join(" "), heal.key);
+        if !heal.unheard.is_empty() {
+            log::error!("{fact}, and not all other replicas answer; the node will ask again later");
+        } else if core.note_unreadable(&heal.key, heal.rotten.into_keys().collect()) {
+            log::error!(
+                "{fact}, and no other replica has them. Other replicas cannot catch up with this one until they \
+                 are given up; `ringdove doctor` prints the command for that"
+            );
+        }
+    }
+
+    /// A replica says that it cannot read its own copy. Returns whether the request was one of the scrubbing.
+    pub(super) fn heal_declined<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        from: MemberNumber,
+    ) -> bool {
+        let Some(mut heal) = self.heals.take(id) else { return false };
+        heal.unheard.remove(&from);
+        self.heal_lost(core, id, heal, from);
+        true
     }
 
     /// The replica asked will not answer.
@@ -145,6 +167,8 @@ impl Scrub {
         if heal.asked != from {
             return self.heals.restore(id, heal);
         }
+        heal.unheard.remove(&from);
+        drop_deleted(core, &heal, &fetched);
         let mut brought: BTreeMap<Dot, Value> = BTreeMap::new();
         fetched.entry.map(|dot, value| brought.extend(value.map(|value| (dot, value))));
         let rotten = heal.rotten.len();
@@ -180,6 +204,7 @@ impl Scrub {
         if heal.rotten.is_empty() {
             self.heals.remove(id);
             self.busy.remove(&heal.key);
+            core.unreadable.remove(&heal.key);
         } else {
             self.heal_on(core, id, heal);
         }
@@ -193,16 +218,42 @@ impl Scrub {
         key: Key,
         rotten: BTreeMap<Dot, Place>,
     ) {
-        let view = core.view.as_ref().filter(|view| !rotten.is_empty() && view.owns(slot));
-        let Some(view) = view else {
+        let is_copied_from = |view: &&View| view.owns(slot) || is_former(view, slot);
+        let Some(view) = core.view.as_ref().filter(is_copied_from).filter(|_| !rotten.is_empty())
+        else {
             self.busy.remove(&key);
+            core.unreadable.remove(&key);
             return;
         };
         let others = view.ring.row(slot).iter().copied().filter(|owner| *owner != view.me);
-        let heal = Heal { slot, key, rotten, asked: view.me, spare: others.collect() };
+        let unheard = others.clone().filter(|owner| !view.ring.lost.contains(owner)).collect();
+        let heal = Heal { slot, key, rotten, asked: view.me, spare: others.collect(), unheard };
         let id = core.ids.draw();
         let wake = core.now.elapsed + core.config.ask_timeout;
         self.heals.begin(id, wake, 0);
         self.heal_on(core, id, heal);
+    }
+}
+
+/// Whether this node is no longer a replica of a slot, and keeps its copy until the replicas have all of it.
+fn is_former(view: &View, slot: Slot) -> bool {
+    view.ring.partition(slot).is_party(view.me) && !view.takes(slot)
+}
+
+/// Has a former replica drop the unreadable values that a replica has seen deleted or replaced.
+fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &Heal, fetched: &Fetched) {
+    if !core.view.as_ref().is_some_and(|view| is_former(view, heal.slot))
+        || !core.disk_takes_pages()
+    {
+        return;
+    }
+    let covered = fetched.entry.covered(&fetched.clock);
+    let is_deleted = |dot: Dot| covered.contains(dot) && fetched.entry.value(dot).is_none();
+    let mut context = DotSet::EMPTY;
+    heal.rotten.keys().filter(|dot| is_deleted(**dot)).for_each(|dot| context.insert(*dot));
+    if !context.is_empty() {
+        // It needs no dot of its own, because the replicas spread the delete that they have.
+        let delta = Delta { context, ..Delta::renew(Renewals::NONE) };
+        core.apply(heal.slot, &heal.key, delta);
     }
 }

@@ -24,6 +24,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::PROTOCOL_MAX;
 pub use super::bounds::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
 use super::gossip::{self, Beat, Digests, Errand, Gossip, Head, Protocols, Pull, Root};
 use crate::causality::Secret;
@@ -136,6 +137,61 @@ pub struct Hello {
     /// Its protocols. They are not in its card, because founders of all releases must compute one hash of the cards.
     #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
+    /// A member about which the sender asks, because it has a copy of that member's data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seeks: Option<Sought>,
+    /// A member's answer to that. Earlier releases do not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sighting: Option<Sighting>,
+}
+
+impl Hello {
+    /// A question to the node at this address, from a node that neither founds a cluster nor wants to join one.
+    pub fn anonymous(card: Card, at: SocketAddr) -> Self {
+        Hello {
+            answer: false,
+            round: 0,
+            at,
+            boot: 0,
+            life: 0,
+            card,
+            stage: Stage::Doubting,
+            seeds: String::new(),
+            leader: None,
+            past: None,
+            protocols: Protocols { speaks: PROTOCOL_MAX, ..Protocols::default() },
+            seeks: None,
+            sighting: None,
+        }
+    }
+}
+
+/// A member that a node asks about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sought {
+    /// Its node ID.
+    pub id: NodeId,
+    /// Its name. A member with this name counts, too, because it may have replaced that ID. May be empty.
+    pub name: String,
+}
+
+/// What a member knows of a [`Sought`] one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sighting {
+    /// It counts as up.
+    Up {
+        /// Where it runs.
+        addr: SocketAddr,
+        /// How many milliseconds ago this member last heard it, if it has.
+        heard_ms: Option<u64>,
+    },
+    /// It counts as down.
+    Down {
+        /// For how many milliseconds.
+        for_ms: u64,
+    },
+    /// It is not a member, or is the only one.
+    Absent,
 }
 
 /// A node's memory of its earlier IDs. Successors of all members found the next ring with it.
@@ -209,6 +265,9 @@ impl Datagram {
                 let card = &hello.card;
                 if card.name.len() > MAX_NAME || card.zone.len() > MAX_NAME {
                     return Err(Malformed("a name or zone is too long"));
+                }
+                if hello.seeks.as_ref().is_some_and(|sought| sought.name.len() > MAX_NAME) {
+                    return Err(Malformed("a sought member's name is too long"));
                 }
                 if hello.seeds.len() > MAX_SEEDS_SHOWN {
                     return Err(Malformed("a seed list is too long"));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{List, Listed};
 use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
-use crate::key::Key;
+use crate::key::{KEY_BYTES_MAX, Key};
 use crate::ring::{MemberNumber, Slot};
 
 /// A message from one member to another. See the table of [`Message`](super::Message).
@@ -354,13 +354,53 @@ pub struct Counted {
     pub recovering: u64,
     /// Down members that it needs to catch up.
     pub missed: Vec<MemberNumber>,
-    /// Keys with siblings and how many each has, in key order, at most as many as asked for.
+    /// Keys with siblings and how many each has, in key order, at most as many as asked for. If none were asked for: keys
+    /// with unreadable values, as [`UnreadableKey::to_list`] writes them, which earlier releases neither say nor read.
     pub siblings: Vec<(Key, u16)>,
     /// Whether there are more than that. If none were asked for: whether the keys fill their memory in this shard, which
     /// earlier releases neither say nor read.
     pub more: bool,
     /// Slots in which the member knows that it missed writes, and has not pulled them yet. Since protocol 5.
     pub behind: u64,
+}
+
+/// A key with values that a member cannot read, and that no other replica has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnreadableKey {
+    /// The key.
+    pub key: Key,
+    /// The context with which a delete removes those values and no others.
+    pub context: Bytes,
+}
+
+impl UnreadableKey {
+    /// The bucket of the list items that carry a context.
+    const CONTEXT: &str = "context";
+
+    /// These keys as [`Counted::siblings`], whose bytes every release accepts: each key with the number of items that
+    /// follow it, then those items, whose keys are the pieces of its context.
+    pub fn to_list(keys: &[UnreadableKey]) -> Vec<(Key, u16)> {
+        let mut list = Vec::new();
+        for UnreadableKey { key, context } in keys {
+            let pieces =
+                context.chunks(KEY_BYTES_MAX).flat_map(|piece| Key::new(Self::CONTEXT, piece));
+            let pieces: Vec<(Key, u16)> = pieces.map(|piece| (piece, 0)).collect();
+            list.push((key.clone(), pieces.len() as u16));
+            list.extend(pieces);
+        }
+        list
+    }
+
+    /// Reads what [`UnreadableKey::to_list`] wrote.
+    pub fn from_list(list: &[(Key, u16)]) -> Vec<UnreadableKey> {
+        let (mut items, mut keys) = (list.iter(), Vec::new());
+        while let Some((key, pieces)) = items.next() {
+            let pieces = items.by_ref().take(usize::from(*pieces));
+            let context = pieces.flat_map(|(piece, _)| piece.key()).copied().collect();
+            keys.push(UnreadableKey { key: key.clone(), context });
+        }
+        keys
+    }
 }
 
 /// What the shards of a member lack: data that it catches up on, or memory for keys.
@@ -374,6 +414,8 @@ pub struct Recovering {
     pub behind: u64,
     /// The bytes of memory for keys in its shards that take no new ones, if there are any. 0 if it did not say how many.
     pub full_key_memory: Option<u64>,
+    /// Keys with values that it cannot read, and that no other replica has.
+    pub unreadable: Vec<UnreadableKey>,
 }
 
 impl Recovering {
@@ -382,6 +424,7 @@ impl Recovering {
         self.slots += more.slots;
         self.behind += more.behind;
         self.missed.extend(more.missed);
+        self.unreadable.extend(more.unreadable);
         self.full_key_memory = match (self.full_key_memory, more.full_key_memory) {
             (Some(some), Some(more)) => Some(some.saturating_add(more)),
             (some, more) => some.or(more),

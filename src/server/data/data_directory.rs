@@ -14,6 +14,7 @@
 //! the synced disk before it is used. Not here: the logs (`storage`).
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -164,6 +165,48 @@ impl DataDirectory {
         self.note.restored || self.note.backup
     }
 
+    /// Whether a log was replaced by its salvaged part since the last start that got as far as [`DataDirectory::begin`].
+    pub(in crate::server) fn is_salvaged(&self) -> bool {
+        self.note.salvaged
+    }
+
+    /// Records that a log is about to be replaced by its salvaged part, so that a start after a crash still knows.
+    pub(in crate::server) fn mark_salvaged(&mut self) -> Result<(), StartError> {
+        (self.note.salvaged, self.note.reached) = (true, Vec::new());
+        self.save_note()
+    }
+
+    /// The address that the last process advertised, if it recorded one.
+    pub(in crate::server) fn last_address(&self) -> Option<SocketAddr> {
+        self.note.addr
+    }
+
+    /// Sets the address that [`DataDirectory::begin`] records for this process.
+    pub(in crate::server) fn set_address(&mut self, addr: SocketAddr) {
+        self.note.addr = Some(addr);
+    }
+
+    /// Gives a copy a directory ID and a restore-detection file of its own, and leaves `shared` to the original. The
+    /// original could not start while the copy held that file, and would take the copy's entries for a loss of data.
+    pub(in crate::server) fn part_from_original(
+        &mut self,
+        shared: Option<RestoreFile>,
+        pages: Option<&Path>,
+    ) -> Result<Option<RestoreFile>, StartError> {
+        if let Some(unused) = shared.filter(|it| matches!(it.witness(self.shards), Ok(None))) {
+            // This start has made it, and a leftover would only take a little memory.
+            let _ = std::fs::remove_file(unused.path());
+        }
+        self.note.directory = [draw()?, draw()?];
+        self.save_note()?;
+        self.page(pages)
+    }
+
+    fn save_note(&self) -> Result<(), StartError> {
+        let saved = self.notes.save(NODE, &encode_node(&self.note));
+        saved.map_err(|why| StartError::Notes { dir: self.path.clone(), why })
+    }
+
     /// Whether the restore-detection file shows that votes, or synced data in logs with these ends, are missing.
     pub(in crate::server) fn lacks(
         &self,
@@ -310,6 +353,18 @@ impl DataDirectory {
         self.notes.save(CONTROL, &bytes)?;
         self.control.store(next, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Records up to which batch each log is synced, so that `verify` can tell an incomplete copy of a stopped node.
+    pub(in crate::server) fn note_stop(&self, reached: Vec<u64>) {
+        // A backup may have been restored in this place meanwhile, and its mark must stay.
+        if self.notes.load(NODE).ok().flatten() != Some(encode_node(&self.note)) {
+            return;
+        }
+        let note = NodeNote { reached, ..self.note.clone() };
+        if let Err(why) = self.notes.save(NODE, &encode_node(&note)) {
+            log::warn!("{}: the ends of the logs were not recorded: {why}", self.path.display());
+        }
     }
 
     /// The checksum of the control state on the disk. Only one thread at a time replaces that state.

@@ -1,5 +1,7 @@
 //! Settings of a node that [`NodeConfig`](super::config::NodeConfig) does not have.
 
+use std::time::Duration;
+
 /// Further settings of a node, for [`Node::start_with`](crate::server::Node::start_with). Later releases add fields.
 ///
 /// ```
@@ -14,4 +16,10 @@ pub struct NodeOptions {
     /// Whether this node keeps its cluster from switching to a newer protocol, so that members can go back to the
     /// release that they ran before.
     pub hold_protocol: bool,
+    /// Whether a node with restored or copied data joins its cluster although the member that the data came from may
+    /// still run. Meant for a single start.
+    pub rejoin: bool,
+    /// How long a start with a damaged log waits for the other replicas to answer before it fails. With their answer it
+    /// salvages the log by itself. `None` means 3 s.
+    pub replica_wait: Option<Duration>,
 }

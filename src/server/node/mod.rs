@@ -4,13 +4,15 @@
 //! shard's log is read. However a node ends, its next start resumes its place in the cluster.
 
 mod opening;
+mod peers;
+mod salvaging;
 mod threads;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -42,7 +44,9 @@ use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
 use crate::wire::HintBooks;
-use opening::{ends, handle_lost_data, open_shards};
+use opening::{Opening, ends};
+use peers::Peers;
+use salvaging::report_kept;
 use threads::{Watch, drive};
 
 /// The time that clients' requests have to finish once the node is told to stop.
@@ -76,6 +80,9 @@ struct Running {
     drivers: Vec<JoinHandle<()>>,
     control: JoinHandle<()>,
     accepting: rt::Task<()>,
+    directory: Arc<DataDirectory>,
+    /// The synced end of each shard's log.
+    positions: Vec<Arc<AtomicU64>>,
 }
 
 impl fmt::Debug for Node {
@@ -112,14 +119,27 @@ impl Node {
             copies: config.copies,
             shards: directory.shards,
         };
-        let mut prepared = open_shards(&config, &directory)?;
         let is_restored = config.restored || directory.is_restored();
         // A restored node that was alone replaces its ring at once, and that change must be noticed.
         if let Some(ring) = state.ring.as_ref().filter(|_| is_restored) {
             secrets.follow_ring(ring);
         }
-        let found = (&directory, page.as_ref());
-        handle_lost_data(&config, advertise, found, &mut state, &mut prepared)?;
+        let mut datagrams = Datagrams::new(udp, &secrets);
+        let peers = Peers {
+            datagrams: &mut datagrams,
+            secrets: &secrets,
+            links: &config.links,
+            config: &control,
+            listens: addr,
+        };
+        let opening = Opening {
+            config: &config,
+            options: &options,
+            directory: &mut directory,
+            state: &mut state,
+            peers,
+        };
+        let (prepared, page) = opening.run(page)?;
         let id = state.id;
         let was_member = state.ring.is_some();
         // A node that gave up its ID has no ring yet, but already answers clients.
@@ -135,6 +155,8 @@ impl Node {
         let ends = ends(&prepared);
         let begins = Begins { id, member: was_member, pages_named: config.pages.is_some() };
         let (life, page) = directory.begin(page, &ends, begins)?;
+        let directory = Arc::new(directory);
+        let kept_logs = report_kept(&directory, notices.clone());
 
         let (control_box, control_inbox, said) = control_box();
         let context = Arc::new(NodeContext {
@@ -158,20 +180,20 @@ impl Node {
             identity: Mutex::new(Identity { id, ring: None }),
         });
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();
-        let positions = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
+        let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
         let clock = Clock::start();
         let (failing, failed) = async_channel::unbounded();
         let drivers = drive(&context, (life, page), &config, clock, prepared, &failing)?;
         let looped = ControlLoop {
             control,
             inbox: control_inbox,
-            datagrams: Datagrams::new(udp, &context.secrets),
-            directory: Arc::new(directory),
+            datagrams,
+            directory: Arc::clone(&directory),
             context: Arc::clone(&context),
             clock,
             dialler: Dialler::default(),
             lines: Lines::new(said),
-            positions,
+            positions: positions.clone(),
             lanes: BTreeMap::new(),
             waiting: Waiting::default(),
             handshakes: Handshakes::default(),
@@ -183,8 +205,9 @@ impl Node {
             watch.dismiss();
         })?;
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
-        let accepting = rt::spawn(accept.or(async move { watched.secrets.watch().await }));
-        let running = Some(Running { drivers, control, accepting });
+        let accepting =
+            rt::spawn(accept.or(kept_logs).or(async move { watched.secrets.watch().await }));
+        let running = Some(Running { drivers, control, accepting, directory, positions });
         Ok(Node { context, counters, running, failed })
     }
 
@@ -277,7 +300,11 @@ impl Node {
     }
 
     fn end(&mut self, orderly: bool) {
-        let Some(Running { drivers, control, accepting }) = self.running.take() else { return };
+        let Some(Running { drivers, control, accepting, directory, positions }) =
+            self.running.take()
+        else {
+            return;
+        };
         self.context.closed.store(true, Ordering::Release);
         rt::block_on(accepting.cancel());
         if orderly {
@@ -294,6 +321,9 @@ impl Node {
             if thread.join().is_err() {
                 log::error!("a thread of node {} panicked", self.context.name);
             }
+        }
+        if orderly {
+            directory.note_stop(positions.iter().map(|end| end.load(Ordering::Acquire)).collect());
         }
         self.context.desk.close();
         rt::block_on(self.context.open.end(LAST_ANSWERS));

@@ -1,6 +1,5 @@
-//! Opening a node's shards, and giving up its old ID when synced data are missing.
+//! Opening a node's shards, and giving up its old ID when synced data are missing or the directory is a copy.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -9,17 +8,18 @@ use std::time::Instant;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 
-use crate::control::ControlState;
+use super::peers::Peers;
+use super::salvaging::{Decided, REPLICA_WAIT, await_replicas, salvage_shard};
+use crate::control::{ControlState, Predecessor, RollCall};
 use crate::server::channels::inbox::{Inbox, Mailbox, inbox};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::data::data_directory::{DataDirectory, LastState};
+use crate::server::data::options::NodeOptions;
 use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
 use crate::server::measures::descriptors::{log_files, raise_limit};
 use crate::server::measures::metrics::Counters;
-use crate::storage::{
-    DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError, salvage,
-};
+use crate::storage::{DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError};
 
 /// A driver and its shard, before its thread runs.
 pub(super) struct Prepared {
@@ -29,17 +29,139 @@ pub(super) struct Prepared {
     pub(super) counters: Arc<Counters>,
     pub(super) store: Store<RealDisk>,
     pub(super) position: Arc<AtomicU64>,
-    /// Whether its log was damaged, and replaced by what could be saved.
-    salvaged: bool,
+}
+
+/// A node between locking its directory and serving.
+pub(super) struct Opening<'a> {
+    pub(super) config: &'a NodeConfig,
+    pub(super) options: &'a NodeOptions,
+    pub(super) directory: &'a mut DataDirectory,
+    pub(super) state: &'a mut ControlState,
+    pub(super) peers: Peers<'a>,
+}
+
+impl Opening<'_> {
+    /// Opens the shards, and brings the control state in line with what they hold. Returns them with the
+    /// restore-detection file that the node goes on with.
+    pub(super) fn run(
+        mut self,
+        mut page: Option<RestoreFile>,
+    ) -> Result<(Vec<Prepared>, Option<RestoreFile>), StartError> {
+        let mut prepared = self.open_shards()?;
+        if self.state.is_freshly_detached() {
+            self.state.name_detached(self.peers.config)?;
+            refuse_retired(self.state, &mut prepared)?;
+        }
+        let advertise = self.peers.config.advertise;
+        let predecessor = self.handle_lost_data(page.as_ref(), &mut prepared)?;
+        if predecessor.is_some_and(|predecessor| predecessor.addr != advertise)
+            && self.state.ring.is_none()
+        {
+            page = self.directory.part_from_original(page, self.config.pages.as_deref())?;
+        }
+        if self.options.rejoin {
+            self.state.set_predecessor(None);
+        }
+        self.directory.set_address(advertise);
+        Ok((prepared, page))
+    }
+
+    /// Opens the shards, and salvages the damaged ones if that is allowed.
+    fn open_shards(&mut self) -> Result<Vec<Prepared>, StartError> {
+        let (config, last_life) = (self.config, self.directory.last_life());
+        let options = Options { segment_bytes: config.segment_bytes, last_life };
+        let mut decided = config.salvage.then_some(Decided::ByOperator);
+        let mut prepared = Vec::new();
+        for opened in open_all(self.directory, options, config) {
+            let Err(StartError::Store { shard, why: StoreError::Damaged { file, offset, why } }) =
+                opened
+            else {
+                prepared.push(opened?);
+                continue;
+            };
+            let damaged = |why| StoreError::Damaged { file: file.clone(), offset, why };
+            log::warn!("shard {shard}: {}", damaged(why.clone()));
+            if decided.is_none() {
+                let patience = self.options.replica_wait.unwrap_or(REPLICA_WAIT);
+                await_replicas(&mut self.peers, self.state, patience).map_err(|reason| {
+                    StartError::Store { shard, why: damaged(format!("{why}; {reason}")) }
+                })?;
+            }
+            salvage_shard(self.directory, shard, options, *decided.get_or_insert(Decided::ByNode))?;
+            prepared.push(open_shard(self.directory, shard, options, config)?);
+        }
+        Ok(prepared)
+    }
+
+    /// Finds out whether synced data are missing, because the directory is a copy or a log was damaged, and makes the node
+    /// continue safely with the data it has. Returns the predecessor if this start has found the directory to be a copy.
+    fn handle_lost_data(
+        &mut self,
+        page: Option<&RestoreFile>,
+        prepared: &mut [Prepared],
+    ) -> Result<Option<Predecessor>, StartError> {
+        let salvaged = self.directory.is_salvaged();
+        let restored = self.config.restored || self.directory.is_restored();
+        let went_back = restored || self.directory.lacks(page, &ends(prepared))?;
+        // A salvaged log is shorter than the restore-detection file says, but it is still the original.
+        let is_copy = restored || went_back && !salvaged;
+        let original_runs = (!is_copy || self.config.keep_id) && self.original_runs();
+        let lacks = went_back || original_runs;
+        let (directory, state) = (&*self.directory, &mut *self.state);
+        // A node that began to catch up under its present ID has already given up the ID before it.
+        let anew = |one: &Prepared| one.store.recovering() && !directory.was_used_by(state.id);
+        if !lacks && !salvaged && !state.forgot && !prepared.iter().any(anew) {
+            return Ok(None);
+        }
+        // This comes first, because a new ID alone would not tell the shards that they must catch up.
+        begin_recovering(prepared)?;
+        // A copy from before the node joined knows no ring, but the node may have joined since.
+        let member = state.ring.is_some() || lacks && state.bound.is_some();
+        if !member || self.config.keep_id && !original_runs {
+            if std::mem::take(&mut state.forgot) {
+                save(directory, state)?;
+            }
+            return Ok(None);
+        }
+        let mut last = directory.last_state(page)?;
+        // A damaged log leaves the control state intact. Votes that only other members miss are in no file here.
+        last.whole = (last.whole || !lacks) && !state.forgot;
+        let advertise = self.peers.config.advertise;
+        last.alone = self.config.seeds.iter().all(|seed| *seed == advertise.to_string());
+        let copied =
+            state.as_predecessor(directory.last_address()).filter(|_| is_copy || original_runs);
+        let copied =
+            copied.map(|it| Predecessor { found_from: original_runs.then_some(advertise), ..it });
+        // A copy that has not joined yet is still a copy of the same member.
+        let predecessor = state.predecessor().cloned().or(copied);
+        give_up_id(state, prepared, last);
+        state.set_predecessor(predecessor.clone());
+        save(directory, state)?;
+        Ok(predecessor)
+    }
+
+    /// Whether another process runs under this member's ID, so that this directory is a copy that nothing has marked.
+    fn original_runs(&mut self) -> bool {
+        let Peers { config, listens, .. } = self.peers;
+        let is_reachable = self.state.has_others() || !config.seeds.is_empty();
+        let original = self.state.as_predecessor(self.directory.last_address());
+        let Some(original) = original.filter(|_| self.state.ring.is_some() && is_reachable) else {
+            return false;
+        };
+        if original.addr == config.advertise && config.advertise == listens {
+            // This process holds the address at which the original would listen.
+            return false;
+        }
+        self.peers.ask(self.state, Some(original), RollCall::original_runs).unwrap_or(false)
+    }
 }
 
 /// Opens the shards, all at once: each reads its whole log.
-pub(super) fn open_shards(
-    config: &NodeConfig,
+fn open_all(
     directory: &DataDirectory,
-) -> Result<Vec<Prepared>, StartError> {
-    let last_life = directory.last_life();
-    let options = Options { segment_bytes: config.segment_bytes, last_life };
+    options: Options,
+    config: &NodeConfig,
+) -> Vec<Result<Prepared, StartError>> {
     std::thread::scope(|scope| {
         let opening: Vec<_> = (0..directory.shards)
             .map(|shard| scope.spawn(move || open_shard(directory, shard, options, config)))
@@ -62,16 +184,7 @@ fn open_shard(
     let dir = directory.shard(shard);
     let files = log_files(raise_limit(), directory.shards);
     RealDisk::finish_replacing(&dir)?;
-    let mut opened = Store::open(open_disk(&dir, config.sync, files)?, options);
-    let mut salvaged = false;
-    if let Err(why @ StoreError::Damaged { .. }) = &opened
-        && config.salvage
-    {
-        log::warn!("shard {shard}: {why}");
-        salvage_one(&dir, shard, options)?;
-        salvaged = true;
-        opened = Store::open(open_disk(&dir, config.sync, files)?, options);
-    }
+    let opened = Store::open(open_disk(&dir, config.sync, files)?, options);
     let (store, opened) = opened.map_err(|why| StartError::Store { shard, why })?;
     log::info!(
         "shard {shard}: {} keys, {} batches read in {:?}, {} bytes of a torn tail cut",
@@ -84,7 +197,7 @@ fn open_shard(
     let counters = Arc::new(Counters::default());
     let (mailbox, inbox) = inbox(waker, Arc::clone(&counters));
     let position = Arc::new(AtomicU64::new(store.synced().0));
-    Ok(Prepared { poll, inbox, mailbox, counters, store, position, salvaged })
+    Ok(Prepared { poll, inbox, mailbox, counters, store, position })
 }
 
 /// Opens a shard's directory for a node that syncs it in this way, and may keep so many of its files open.
@@ -93,79 +206,42 @@ fn open_disk(dir: &Path, sync: SyncMode, files: usize) -> Result<RealDisk, Direc
     Ok(if sync == SyncMode::Always { disk } else { disk.reserving() })
 }
 
-/// Replaces a damaged log by the data that can be salvaged from it, and keeps the damaged log beside it.
-fn salvage_one(dir: &Path, shard: u16, options: Options) -> Result<(), StartError> {
-    let (mut damaged, spare) = (RealDisk::open(dir)?, RealDisk::open_spare(dir)?);
-    let saved = salvage(&mut damaged, spare, options);
-    let saved = saved.map_err(|why| StartError::Store { shard, why })?;
-    drop(damaged);
-    let kept = RealDisk::replace(dir)?;
-    log::warn!("shard {shard}: {saved}; the damaged log is kept in {}", kept.display());
-    Ok(())
-}
-
 /// Where the logs end.
 pub(super) fn ends(prepared: &[Prepared]) -> Vec<LogEnd> {
     prepared.iter().map(|one| one.store.end()).collect()
 }
 
-/// Finds out whether synced data are missing, because the directory is an old copy or a log was damaged, and makes the
-/// node continue safely with the data it has.
-pub(super) fn handle_lost_data(
-    config: &NodeConfig,
-    advertise: SocketAddr,
-    (directory, page): (&DataDirectory, Option<&RestoreFile>),
-    state: &mut ControlState,
-    prepared: &mut [Prepared],
-) -> Result<(), StartError> {
-    let restored = config.restored || directory.is_restored();
-    let lacks = restored || directory.lacks(page, &ends(prepared))?;
-    // A node that began to catch up under its present ID has already given up the ID before it.
-    let anew =
-        |one: &Prepared| one.salvaged || one.store.recovering() && !directory.was_used_by(state.id);
-    if !lacks && !state.forgot && !prepared.iter().any(anew) {
-        return Ok(());
-    }
-    // A copy from before the node joined knows no ring, but the node may have joined since.
-    let member = state.ring.is_some() || lacks && state.bound.is_some();
-    let mut last = directory.last_state(page)?;
-    // A damaged log leaves the control state intact. Votes that only other members miss are in no file here.
-    last.whole = (last.whole || !lacks) && !state.forgot;
-    let itself = advertise.to_string();
-    last.alone = config.seeds.iter().all(|seed| *seed == itself);
-    doubt(directory, state, prepared, (member && !config.keep_id).then_some(last))
+/// Handles the loss of synced data, which may include this node's votes: the node continues under a new ID, and replaces
+/// the old member with the data that it has.
+fn give_up_id(state: &mut ControlState, prepared: &[Prepared], last: LastState) {
+    let old = state.id;
+    state.succeed(last.state.as_ref(), last.whole, &mut UnwrapErr(SysRng));
+    let retired = prepared.iter().map(|one| one.store.dead().count()).max();
+    state.data_know(retired.unwrap_or(0));
+    state.go_on_alone(last.alone);
+    log::warn!(
+        "synced data is missing here, so node ID {old} is retired; this node continues as {} with the \
+         data it has",
+        state.id
+    );
 }
 
-/// Handles the loss of synced data, which may include this node's votes. So the node gives up its old ID: it continues
-/// with the state `anew` under a new ID, and replaces the old member with the data that it has. If `anew` is `None`,
-/// because it was no member or the operator keeps the ID, it only catches up.
-fn doubt(
-    directory: &DataDirectory,
-    state: &mut ControlState,
-    prepared: &mut [Prepared],
-    anew: Option<LastState>,
-) -> Result<(), StartError> {
-    // This comes first, because a new ID alone would not tell the shards that they must catch up.
-    begin_recovering(prepared)?;
-    if let Some(LastState { state: last, whole, alone }) = anew {
-        let old = state.id;
-        state.succeed(last.as_ref(), whole, &mut UnwrapErr(SysRng));
-        let retired = prepared.iter().map(|one| one.store.dead().count()).max();
-        state.data_know(retired.unwrap_or(0));
-        state.go_on_alone(alone);
-        directory
-            .save_control(state)
-            .map_err(|why| StartError::Notes { dir: directory.path().to_owned(), why })?;
-        log::warn!(
-            "synced data is missing here, so node ID {old} is retired; this node continues as {} with the \
-             data it has",
-            state.id
-        );
-    } else if state.forgot {
-        state.forgot = false;
-        directory
-            .save_control(state)
-            .map_err(|why| StartError::Notes { dir: directory.path().to_owned(), why })?;
+fn save(directory: &DataDirectory, state: &ControlState) -> Result<(), StartError> {
+    let saved = directory.save_control(state);
+    saved.map_err(|why| StartError::Notes { dir: directory.path().to_owned(), why })
+}
+
+/// Has the logs of a detached backup refuse the actors that were retired while it was made. A shard that first heard of
+/// them from the ring would empty its slots, to copy them from replicas that this cluster does not have.
+fn refuse_retired(state: &ControlState, prepared: &mut [Prepared]) -> Result<(), StartError> {
+    let retired = state.ring.as_ref().map_or(&[][..], |ring| ring.dead.actors());
+    for (shard, Prepared { store, .. }) in (0..).zip(prepared) {
+        for actor in retired {
+            if !store.dead().contains(*actor) && !store.refuses(*actor) {
+                store.stage_refused(*actor);
+            }
+        }
+        store.make_durable().map_err(|why| StartError::Store { shard, why })?;
     }
     Ok(())
 }

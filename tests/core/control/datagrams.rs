@@ -53,6 +53,8 @@ fn hello(stage: Stage) -> Datagram {
         seeds,
         leader,
         past: None,
+        seeks: None,
+        sighting: None,
         protocols: Protocols::default(),
     })
 }
@@ -260,8 +262,21 @@ fn the_largest_datagrams_fit() {
         vote: Some(big),
     });
     let protocols = Protocols::from([u16::MAX; 4]);
-    let hello =
-        Hello { answer, round, at, boot, life, card, stage, seeds, leader, past, protocols };
+    let hello = Hello {
+        answer,
+        round,
+        at,
+        boot,
+        life,
+        card,
+        stage,
+        seeds,
+        leader,
+        past,
+        protocols,
+        seeks: None,
+        sighting: None,
+    };
     let hello = Datagram::Hello(hello);
     let head = Head {
         cluster: ClusterId(big),
@@ -589,6 +604,8 @@ fn another_ring_of_the_same_founders_is_refused() {
                         leader,
                         past,
                         protocols,
+                        seeks: None,
+                        sighting: None,
                     };
                     Event::Datagram(addr(1), Datagram::Hello(hello).encode())
                 }

@@ -1,6 +1,6 @@
-//! Nodes that were restored from backups while no quorum of the others was left.
+//! Nodes that were restored from backups: while no quorum of the others was left, or beside their predecessors.
 
-use ringdove::control::{Ask, ControlState};
+use ringdove::control::{Ask, ControlState, Predecessor};
 
 use super::changes::{ask, go_on_until};
 use super::net::{Net, addr, seconds};
@@ -11,10 +11,15 @@ fn copies(net: &Net, places: &[usize]) -> Vec<ControlState> {
 
 /// Starts a node on a backup. It goes on under a new ID, as the server has it do.
 fn restore(net: &mut Net, place: usize, backup: &ControlState) {
-    let mut state = backup.clone();
-    state.succeed(None, false, &mut net.dice.0);
-    net.nodes[place].disk = state;
+    net.nodes[place].disk = restored(net, backup.clone());
     net.start(place);
+}
+
+fn restored(net: &mut Net, mut state: ControlState) -> ControlState {
+    let predecessor = state.as_predecessor(None);
+    state.succeed(None, false, &mut net.dice.0);
+    state.set_predecessor(predecessor);
+    state
 }
 
 fn are_one_cluster(net: &Net, places: &[usize]) -> bool {
@@ -139,4 +144,108 @@ fn originals_that_run_beside_their_restored_copies_are_told_and_can_join_them() 
         "{:?}",
         [0, 1, 2, 3, 4, 5].map(|place| net.machine(place).doctor())
     );
+}
+
+/// The place of a node that runs on a backup of the first of three members.
+const COPY: usize = 3;
+
+/// Three members, and a fourth place with a restored backup of the first, which is not started yet.
+fn with_copy(seed: u64, seeds: &[usize]) -> Net {
+    let mut net = Net::cluster(seed, 3);
+    assert!(net.run_until(seconds(20.0), |net| are_one_cluster(net, &[0, 1, 2])));
+    net.add(seeds);
+    let backup = net.nodes[0].disk.clone();
+    net.nodes[COPY].disk = restored(&mut net, backup);
+    net
+}
+
+/// Runs for some seconds, in which the copy must stay out, and say these words at the end.
+fn stays_out(net: &mut Net, length: f64, words: &str) {
+    let before = net.ring_of(1);
+    net.run(length);
+    assert_eq!((net.ring_of(COPY), net.ring_of(1)), (None, before));
+    assert!(net.waiting(COPY).contains(words), "{}", net.waiting(COPY));
+}
+
+#[test]
+fn a_copy_that_has_seen_its_predecessor_never_joins_unasked() {
+    let mut net = with_copy(101, &[0, 1, 2]);
+    net.start(COPY);
+    stays_out(&mut net, 40.0, "has seen n1 running");
+    assert!(net.machine(COPY).doctor()[0].next.contains("--rejoin"));
+    let forced = ask(&mut net, COPY, Ask::Force { left: vec!["n1".to_owned()] });
+    assert!(forced.is_err_and(|why| why.contains("nothing was forced")));
+    // A forgotten trial must not use a later outage, even if it is restarted meanwhile.
+    net.kill(0);
+    net.kill(COPY);
+    net.start(COPY);
+    stays_out(&mut net, 60.0, "has seen n1 running");
+    net.kill(COPY);
+    net.nodes[COPY].disk.set_predecessor(None);
+    net.start(COPY);
+    assert!(net.run_until(seconds(30.0), |net| net.ring_of(COPY).is_some()));
+}
+
+#[test]
+fn members_tell_a_copy_of_a_predecessor_that_it_cannot_reach() {
+    let mut net = with_copy(102, &[0, 1, 2]);
+    net.cut.extend([(0, COPY), (COPY, 0)]);
+    net.start(COPY);
+    stays_out(&mut net, 45.0, "has seen n1 running");
+}
+
+#[test]
+fn a_copy_does_not_use_the_restart_of_its_predecessor() {
+    let mut net = with_copy(103, &[0, 1, 2]);
+    net.stop(0);
+    net.start(COPY);
+    stays_out(&mut net, 25.0, "once n1 has been down for 30 s");
+    net.start(0);
+    stays_out(&mut net, 40.0, "has seen n1 running");
+}
+
+#[test]
+fn a_copy_that_was_cut_off_from_all_members_does_not_join_when_it_reaches_them() {
+    let mut net = with_copy(104, &[0, 1, 2]);
+    net.cut.extend((0..3).flat_map(|member| [(member, COPY), (COPY, member)]));
+    net.start(COPY);
+    stays_out(&mut net, 45.0, "waiting for n");
+    net.cut.clear();
+    stays_out(&mut net, 10.0, "has seen n1 running");
+}
+
+#[test]
+fn a_copy_of_a_dead_member_joins_at_another_address_if_it_has_seeds() {
+    let mut net = with_copy(105, &[COPY]);
+    net.kill(0);
+    net.start(COPY);
+    stays_out(&mut net, 60.0, "no seeds");
+    net.kill(COPY);
+    net.nodes[COPY].config.seeds = vec![addr(1).to_string()];
+    net.start(COPY);
+    // The members know for how long the predecessor has been down, so nothing is waited for again.
+    assert!(net.run_until(seconds(10.0), |net| net.ring_of(COPY).is_some()));
+}
+
+#[test]
+fn a_copy_stays_out_while_a_node_runs_that_has_replaced_its_predecessor() {
+    let mut net = with_copy(106, &[0, 1, 2]);
+    let replaced = net.nodes[0].disk.id;
+    net.wipe(0);
+    net.start(0);
+    assert!(net.run_until(seconds(60.0), |net| net.nodes[0].view.is_some()));
+    go_on_until(&mut net, 1, |ring| ring.member_by_id(replaced).is_none());
+    assert!(net.run_until(seconds(20.0), |net| are_one_cluster(net, &[0, 1, 2])));
+    net.start(COPY);
+    stays_out(&mut net, 40.0, "has seen n1 running");
+}
+
+#[test]
+fn a_copy_at_the_old_address_of_a_predecessor_that_has_moved_stays_out() {
+    let mut net = with_copy(107, &[1, 2]);
+    // The backup was made while its node had the address that the copy has now.
+    let moved = net.nodes[COPY].disk.predecessor().cloned();
+    net.nodes[COPY].disk.set_predecessor(moved.map(|it| Predecessor { addr: addr(COPY), ..it }));
+    net.start(COPY);
+    stays_out(&mut net, 20.0, "has seen n1 running");
 }

@@ -107,6 +107,8 @@ impl Core {
                     let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
                     let leader = members.known.get(&members.leader()).map(|known| known.addr);
                     let answer = self.me.hello(true, hello.round, hello.at, stage, leader);
+                    let sighting = hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
+                    let answer = Hello { sighting, ..answer };
                     self.effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
                 }
                 let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);

@@ -23,6 +23,7 @@ mod inquiry;
 mod known;
 mod prints;
 mod rumours;
+mod sighting;
 mod sync;
 #[cfg(test)]
 mod tests;

@@ -23,6 +23,7 @@ pub(super) mod seats;
 pub(super) mod silent;
 pub(super) mod steps;
 mod tokens;
+mod unreadable;
 pub(super) mod unsynced;
 pub(super) mod waiting;
 pub(super) mod window;
@@ -51,6 +52,7 @@ use replicas::Replicas;
 use seats::Seats;
 use silent::Silent;
 use steps::{Ready, Then};
+use unreadable::Unreadable;
 use unsynced::Unsynced;
 use waiting::Ids;
 
@@ -76,6 +78,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) counts: EntryCounts,
     pub(super) seats: Seats,
     pub(super) recovery: Recovery,
+    pub(super) unreadable: Unreadable,
     pub(super) pace: Pace,
     pub(super) overload: Overload,
     pub(super) silent: Silent,
@@ -106,6 +109,7 @@ impl<D: Disk> Core<D> {
             counts: EntryCounts::of(&store),
             seats: Seats::default(),
             recovery: Recovery::default(),
+            unreadable: Unreadable::new(),
             pace: Pace::new(config.copy_rate_least, config.copy_rate_most),
             overload: Overload::default(),
             silent: Silent::default(),

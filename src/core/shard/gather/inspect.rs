@@ -16,7 +16,7 @@ use crate::shard::core::steps::{Looked, Then, Viewer};
 use crate::shard::hints::Hints;
 use crate::shard::sync::Sync;
 use crate::storage::{Disk, Place};
-use crate::wire::{Count, Counted, Glimpse, Inspect, Inspected, PeerMessage};
+use crate::wire::{Count, Counted, Glimpse, Inspect, Inspected, PeerMessage, UnreadableKey};
 
 /// A member asks for everything that this node has of a key.
 pub(in crate::shard) fn on_inspect<D: Disk>(
@@ -94,6 +94,7 @@ pub(in crate::shard) fn counted<D: Disk>(
         (counted.siblings, counted.more) = list_siblings(core, count);
     } else {
         counted.more = core.takes_no_new_keys();
+        counted.siblings = UnreadableKey::to_list(&core.unreadable_keys(class, classes));
     }
     counted
 }

@@ -19,7 +19,7 @@ use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
     Answer, Count, Counted, Explanation, FailureCode, Inspect, Inspected, Message, PeerMessage,
-    Question, Recovering, SiblingLine, SiblingList,
+    Question, Recovering, SiblingLine, SiblingList, UnreadableKey,
 };
 
 use inspect::{counted, look_for};
@@ -199,13 +199,16 @@ impl Gathers {
                     gathered.bytes += counted.bytes;
                     gathered.conflicts += counted.conflicts;
                     gathered.hints += counted.hints;
-                    if counted.recovering > 0 || counted.behind > 0 || counted.more {
+                    let unreadable = UnreadableKey::from_list(&counted.siblings);
+                    let lags = counted.recovering > 0 || counted.behind > 0;
+                    if lags || counted.more || !unreadable.is_empty() {
                         let Counted { recovering: slots, missed, behind, more: full, .. } = counted;
                         let missed = missed.into_iter().collect();
                         let own = from == core.me();
                         let limit = if own { core.config.key_memory_max } else { 0 };
                         let full_key_memory = full.then_some(limit);
-                        let more = Recovering { slots, missed, behind, full_key_memory };
+                        let more =
+                            Recovering { slots, missed, behind, full_key_memory, unreadable };
                         gathered.recovering.entry(from).or_default().add(more);
                     }
                 }

@@ -42,6 +42,8 @@ pub(in crate::shard) struct Hints {
     /// Replicas that need a hint because the member that it was owed to is no longer a replica. It is not known which
     /// replica took over that member's copy, so each gets the hint.
     heirs: BTreeMap<HintId, BTreeSet<MemberNumber>>,
+    /// Since when hints cannot be read, while this node is leaving.
+    pub(super) unreadable_since: BTreeMap<HintId, Duration>,
     bytes: u64,
     count: u64,
     pub(in crate::shard) created: u64,

@@ -23,6 +23,9 @@ use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Rea
 
 use books::{HINT_OVERHEAD, hint_bytes};
 
+/// How long a leaving node tries to read a hint before it drops it, as a compaction would.
+const UNREADABLE_PATIENCE: Duration = Duration::from_secs(60);
+
 pub(super) use books::Hints;
 
 /// How many older hints of a key are checked for whether a new one has seen them.
@@ -211,6 +214,7 @@ impl Hints {
     fn end<D: Disk>(&mut self, core: &mut Core<D>, id: HintId) {
         if let Some(head) = core.store.hint(id).cloned() {
             self.remove(id, &head);
+            self.unreadable_since.remove(&id);
             core.store.stage_hint_done(id);
             core.staged();
             core.ready.push_back(Ready::KeepsLess);
@@ -305,6 +309,13 @@ impl Hints {
         }
     }
 
+    /// Notes that a hint could not be read. Returns whether this node is leaving, and has waited long enough for it.
+    fn holds_up_leaving<D: Disk>(&mut self, core: &Core<D>, id: HintId) -> bool {
+        let now = core.now.elapsed;
+        core.view.as_ref().is_some_and(View::leaves)
+            && now >= *self.unreadable_since.entry(id).or_insert(now) + UNREADABLE_PATIENCE
+    }
+
     /// The values of a hint are loaded: sends it.
     pub(super) fn deliver<D: Disk>(
         &mut self,
@@ -317,6 +328,16 @@ impl Hints {
         let Some(head) = core.store.hint(delivery.hint).cloned() else {
             return self.deliveries.remove(request);
         };
+        if !whole && self.holds_up_leaving(core, delivery.hint) {
+            log::error!(
+                "shard {}: a write of key {} that was kept for another node cannot be read from this disk; it is \
+                 dropped, so that this node can leave",
+                core.config.shard,
+                head.key
+            );
+            self.deliveries.remove(request);
+            return self.give_up(core, delivery.hint);
+        }
         if !whole {
             // It is retried after its timeout; later hints do not wait for that.
             let to = delivery.to;

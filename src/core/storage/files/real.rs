@@ -103,19 +103,44 @@ impl RealDisk {
     /// An empty directory beside `dir`, for the log that [`RealDisk::replace`] puts in its place. Remains of an earlier
     /// one are removed.
     pub fn open_spare(dir: &Path) -> Result<Self, DirectoryError> {
+        Self::remove_spare(dir)?;
+        Self::open(&beside(dir, SPARE))
+    }
+
+    /// Removes the spare of `dir`, if there is one.
+    pub fn remove_spare(dir: &Path) -> Result<(), DirectoryError> {
         let spare = beside(dir, SPARE);
-        if spare.is_dir() {
-            fs::remove_dir_all(&spare)
-                .map_err(|why| DirectoryError::Io { dir: spare.clone(), why })?;
+        if !spare.is_dir() {
+            return Ok(());
         }
-        Self::open(&spare)
+        fs::remove_dir_all(&spare).map_err(|why| DirectoryError::Io { dir: spare, why })
+    }
+
+    /// The directories that [`RealDisk::replace`] has kept beside `dir`, each with its number, the oldest first.
+    pub fn kept(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
+        let front = beside(Path::new(dir.file_name().unwrap_or_default()), &format!("{DAMAGED}-"));
+        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let mut kept = Vec::new();
+        for entry in fs::read_dir(parent.unwrap_or(Path::new(".")))? {
+            let name = entry?.file_name();
+            let number = name
+                .to_str()
+                .zip(front.to_str())
+                .and_then(|(name, front)| name.strip_prefix(front));
+            kept.extend(
+                number.and_then(|it| it.parse().ok()).map(|it| (it, dir.with_file_name(&name))),
+            );
+        }
+        kept.sort_unstable();
+        Ok(kept)
     }
 
     /// Replaces `dir` by its spare, and keeps the old directory beside it. Returns the path of the old one. Neither may
     /// be open. After a crash in between, [`RealDisk::finish_replacing`] completes the replacement.
     pub fn replace(dir: &Path) -> io::Result<PathBuf> {
-        let mut names = (1..).map(|number| beside(dir, &format!("{DAMAGED}-{number}")));
-        let kept = names.find(|name| !name.exists()).expect("numbers do not end");
+        // Not the first free number, so that the numbers tell the order after older ones were removed.
+        let number = Self::kept(dir)?.last().map_or(1, |(last, _)| last.saturating_add(1));
+        let kept = beside(dir, &format!("{DAMAGED}-{number}"));
         fs::rename(dir, &kept)?;
         fs::rename(beside(dir, SPARE), dir)?;
         sync_directory(dir.parent().unwrap_or(Path::new(".")))?;
@@ -125,7 +150,7 @@ impl RealDisk {
     /// Completes an interrupted [`RealDisk::replace`]: if `dir` is missing, its spare is complete.
     pub fn finish_replacing(dir: &Path) -> io::Result<()> {
         let spare = beside(dir, SPARE);
-        if dir.exists() || !spare.is_dir() || !beside(dir, &format!("{DAMAGED}-1")).exists() {
+        if dir.exists() || !spare.is_dir() || Self::kept(dir)?.is_empty() {
             return Ok(());
         }
         fs::rename(spare, dir)?;

@@ -1,0 +1,91 @@
+//! Questions to the other members while a node starts, before its control machine runs.
+//!
+//! Not here: what is asked, and what the answers mean (`control`).
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
+
+use crate::control::{ControlConfig, ControlState, Predecessor, RollCall};
+use crate::rt;
+use crate::server::channels::secrets::NodeSecrets;
+use crate::server::cluster::datagrams::Datagrams;
+use crate::server::network::links::Links;
+
+/// How often the names of the seeds are looked up, and how long all look-ups may take together.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+const LOOKUP_TIME: Duration = Duration::from_secs(2);
+
+/// The way from a starting node to the other members.
+pub(super) struct Peers<'a> {
+    pub(super) datagrams: &'a mut Datagrams,
+    pub(super) secrets: &'a NodeSecrets,
+    pub(super) links: &'a Links,
+    pub(super) config: &'a ControlConfig,
+    /// The address on which the node listens.
+    pub(super) listens: SocketAddr,
+}
+
+impl Peers<'_> {
+    /// Calls the roll until `verdict` has one; it is also given the time since the first question. Returns `None` at once
+    /// if the node belongs to no cluster. Blocks.
+    pub(super) fn ask<T>(
+        &mut self,
+        state: &ControlState,
+        sought: Option<Predecessor>,
+        mut verdict: impl FnMut(&RollCall, Duration) -> Option<T>,
+    ) -> Option<T> {
+        let me = self.config.advertise;
+        let mut roll_call =
+            RollCall::new(state, me, sought, Duration::ZERO, &mut UnwrapErr(SysRng))?;
+        rt::block_on(async {
+            let mut seeds = self.seeds().await;
+            let began = Instant::now();
+            let (mut next_round, mut next_lookup) = (Duration::ZERO, LOOKUP_INTERVAL);
+            loop {
+                let now = began.elapsed();
+                if let Some(verdict) = verdict(&roll_call, now) {
+                    return Some(verdict);
+                }
+                if now >= next_lookup {
+                    (seeds, next_lookup) = (self.seeds().await, now + LOOKUP_INTERVAL);
+                }
+                if now >= next_round {
+                    next_round = now + RollCall::INTERVAL;
+                    for (to, question) in roll_call.questions(&seeds) {
+                        if self.links.open(me, to) {
+                            self.datagrams.send(to, question).await;
+                        }
+                    }
+                }
+                // An error says that nothing listens where an earlier question went.
+                if let Ok(Ok(packet)) =
+                    rt::timeout(next_round - now, self.datagrams.receive()).await
+                    && self.links.open(packet.from, me)
+                    && let Some(bytes) = self.datagrams.open(packet, &self.secrets.strangers).await
+                {
+                    roll_call.receive(began.elapsed(), &bytes);
+                }
+            }
+        })
+    }
+
+    /// The addresses of the seeds, as far as they can be found soon. Members may have moved there.
+    async fn seeds(&self) -> BTreeSet<SocketAddr> {
+        let mut addrs = BTreeSet::new();
+        let look_up = async {
+            for seed in &self.config.seeds {
+                addrs.extend(rt::resolve(seed).await.unwrap_or_default());
+            }
+        };
+        if rt::timeout(LOOKUP_TIME, look_up).await.is_err() {
+            log::info!(
+                "not all seeds were resolved within {LOOKUP_TIME:?}; asking the known addresses"
+            );
+        }
+        addrs
+    }
+}

@@ -1,0 +1,171 @@
+//! Replacing a damaged log by its readable part while a node starts, and reporting the damaged logs that are kept.
+//!
+//! A node salvages by itself once another replica of each of its partitions has answered as a member. A replica with a
+//! damaged log of its own answers nothing, so if all are damaged, all wait for a person.
+//!
+//! Invariant: a damaged log is replaced only by a complete and durable new one, and stays beside it. Not here: what is
+//! saved (`storage`), and catching up afterwards (`opening`, `shard`).
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::peers::Peers;
+use crate::control::{ControlState, Notice, OtherReplicas, Severity};
+use crate::rt;
+use crate::server::channels::notices::Notices;
+use crate::server::data::config::StartError;
+use crate::server::data::data_directory::DataDirectory;
+use crate::shell;
+use crate::storage::{Options, RealDisk, Salvaged, StoreError, lacks_room, salvage};
+
+/// How long a start waits for the other replicas, unless its options say otherwise.
+pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(3);
+/// After this time a start logs which replicas it waits for.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
+/// The most damaged logs of a shard that an automatic salvage leaves, so that a failing disk does not fill up with them.
+const MAX_KEPT: usize = 3;
+/// How often a running node looks whether the kept logs are still there.
+const KEPT_INTERVAL: Duration = Duration::from_secs(1);
+/// The code of the notice about a kept log.
+const SALVAGED: &str = "log-salvaged";
+
+/// Who decided on a salvage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decided {
+    /// An operator, perhaps for the last copy. Nothing is removed.
+    ByOperator,
+    /// The node, after other replicas have answered. Older damaged logs may be removed.
+    ByNode,
+}
+
+/// Waits until other replicas of all this node's data have answered. The error says why a person must decide.
+pub(super) fn await_replicas(
+    peers: &mut Peers<'_>,
+    state: &ControlState,
+    patience: Duration,
+) -> Result<(), String> {
+    let mut logged = false;
+    let verdict = peers.ask(state, None, |roll_call, now| {
+        let replicas = state.other_replicas(|id| roll_call.has_answered(id, now));
+        let OtherReplicas::Silent(names) = &replicas else { return Some(replicas) };
+        if now >= QUIET_WAIT && !std::mem::replace(&mut logged, true) {
+            log::warn!(
+                "waiting up to {} s for the other replicas ({}) before the damaged log is salvaged; if they \
+                 are gone or damaged too, start with --salvage",
+                patience.as_secs(),
+                names.join(", ")
+            );
+        }
+        (now >= patience).then_some(replicas)
+    });
+    match verdict {
+        Some(OtherReplicas::Present) => Ok(()),
+        Some(OtherReplicas::Silent(names)) => Err(format!(
+            "this node may have the last copy, because the other replicas ({}) do not answer; once they run, it \
+             salvages the log by itself at its next start",
+            names.join(", ")
+        )),
+        _ => Err("this node may have the last copy, because some of its data has no other replica"
+            .to_owned()),
+    }
+}
+
+/// Replaces a damaged log by the data that can be salvaged from it, and keeps the damaged log beside it.
+pub(super) fn salvage_shard(
+    directory: &mut DataDirectory,
+    shard: u16,
+    options: Options,
+    decided: Decided,
+) -> Result<(), StartError> {
+    let dir = directory.shard(shard);
+    let failed = |why| StartError::Store { shard, why: StoreError::Io(why) };
+    let saved = loop {
+        let why = match copy_readable(&dir, shard, options) {
+            Ok(saved) => break saved,
+            Err(why) => why,
+        };
+        // The partial copy may have taken all the free space.
+        RealDisk::remove_spare(&dir)?;
+        if decided == Decided::ByOperator || !is_out_of_space(&why) {
+            return Err(why);
+        }
+        match RealDisk::kept(&dir).map_err(failed)?.first() {
+            Some((_, oldest)) => remove_kept(oldest, "the disk is full").map_err(failed)?,
+            None => {
+                log::warn!(
+                    "shard {shard}: the disk has no room for the salvaged log beside the damaged one; free space, or \
+                     move {} to another disk, and the node gets that data from the other replicas",
+                    dir.display()
+                );
+                return Err(why);
+            }
+        }
+    };
+    directory.mark_salvaged()?;
+    let kept = RealDisk::replace(&dir).map_err(failed)?;
+    log::warn!(
+        "shard {shard}: the log was salvaged: {saved}; the damaged log is kept in {}",
+        kept.display()
+    );
+    if decided == Decided::ByNode {
+        for (_, old) in RealDisk::kept(&dir).map_err(failed)?.iter().rev().skip(MAX_KEPT) {
+            remove_kept(old, &format!("only the newest {MAX_KEPT} are kept")).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies what is readable of the log in `dir` to its spare.
+fn copy_readable(dir: &Path, shard: u16, options: Options) -> Result<Salvaged, StartError> {
+    let (mut damaged, spare) = (RealDisk::open(dir)?, RealDisk::open_spare(dir)?);
+    salvage(&mut damaged, spare, options).map_err(|why| StartError::Store { shard, why })
+}
+
+fn is_out_of_space(error: &StartError) -> bool {
+    let mut causes =
+        std::iter::successors(Some(error as &dyn std::error::Error), |&it| it.source());
+    causes.any(|cause| cause.downcast_ref().is_some_and(lacks_room))
+}
+
+fn remove_kept(log: &Path, why: &str) -> std::io::Result<()> {
+    log::warn!("removing the older damaged log {}, because {why}", log.display());
+    std::fs::remove_dir_all(log)
+}
+
+/// Reports each damaged log that is kept in a data directory. The returned future withdraws the notices of those that an
+/// operator removes, and never ends.
+pub(super) fn report_kept(
+    directory: &DataDirectory,
+    notices: Notices,
+) -> impl Future<Output = ()> + use<> {
+    let mut kept: Vec<PathBuf> = Vec::new();
+    for shard in 0..directory.shards {
+        match RealDisk::kept(&directory.shard(shard)) {
+            Ok(logs) => kept.extend(logs.into_iter().map(|(_, log)| log)),
+            Err(why) => log::warn!("{} cannot be listed: {why}", directory.path().display()),
+        }
+    }
+    notices.replace(SALVAGED, kept.iter().map(|log| notice(log)));
+    async move {
+        while !kept.is_empty() {
+            rt::sleep(KEPT_INTERVAL).await;
+            kept =
+                rt::blocking(move || kept.into_iter().filter(|log| log.exists()).collect()).await;
+            notices.replace(SALVAGED, kept.iter().map(|log| notice(log)));
+        }
+        std::future::pending().await
+    }
+}
+
+fn notice(kept: &Path) -> Notice {
+    // The command may be run in another working directory than the node's.
+    let kept = std::path::absolute(kept).unwrap_or_else(|_| kept.to_owned());
+    let fact = format!("A damaged log was salvaged at a start, and is kept in {}.", kept.display());
+    Notice::new(SALVAGED, Severity::Note, fact)
+        .about(kept.display().to_string())
+        .effect("The node gets what it lost from the other replicas, if there are any.")
+        .remedy(format!(
+            "Check the disk. Once the cluster is healthy: `rm -r {}`.",
+            shell::path(&kept)
+        ))
+}

@@ -1,0 +1,165 @@
+//! Nodes whose logs are damaged: which salvage them by themselves, and which wait for a person.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ringdove::rt;
+use ringdove::server::{Node, NodeConfig, NodeOptions, StartError};
+use ringdove::storage::StoreError;
+use ringdove::wire::{Answer, Level, Question};
+
+use super::{Cluster, eventually, get, put, values};
+
+/// Flips a bit in the body of a log's first batch, which later ones say was synced. Returns the damaged segment.
+pub(super) fn damage(data: &Path) -> Vec<u8> {
+    let segment = data.join("shard-0/00000001.seg");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[60] ^= 1;
+    fs::write(&segment, &bytes).unwrap();
+    bytes
+}
+
+/// The names of the logs that are set aside in a data directory.
+pub(super) fn set_aside(data: &Path) -> Vec<String> {
+    let names =
+        fs::read_dir(data).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap());
+    let mut names: Vec<String> = names.filter(|name| name.starts_with("shard-0.")).collect();
+    names.sort();
+    names
+}
+
+impl Cluster {
+    fn data(&self, node: usize) -> PathBuf {
+        self.path(&format!("n{node}"))
+    }
+
+    pub(super) fn fill(&self) {
+        let client = self.client(0);
+        (0..20).for_each(|number| put(&client, &format!("k{number}"), "v", Level::All));
+    }
+
+    /// Waits until a node has replaced its old ID, and checks the keys on all replicas.
+    pub(super) fn is_repaired(&self, node: usize) {
+        let members = self.nodes.len() as u32;
+        self.wait_for(node, |status| {
+            status.members == members && status.health == "healthy" && status.moves.is_empty()
+        });
+        let client = self.client(node);
+        for number in 0..20 {
+            let read =
+                || get(&client, &format!("k{number}"), Level::All).map_err(|why| why.to_string());
+            assert_eq!(values(&eventually("all replicas answer", read)), ["v"]);
+        }
+    }
+
+    /// What `doctor` advises about salvaged logs.
+    fn salvage_advice(&self, node: usize) -> Vec<String> {
+        let answer = rt::block_on(self.client(node).ask(Question::Doctor)).unwrap();
+        let Answer::Doctor(findings) = answer else { panic!("{answer:?}") };
+        findings
+            .into_iter()
+            .filter(|it| it.code == "log-salvaged" && it.grade == "fine")
+            .map(|it| it.next)
+            .collect()
+    }
+}
+
+/// Why a node with a damaged log does not start. Its files must be as they were.
+fn refusal(config: NodeConfig) -> String {
+    let segment = config.data.join("shard-0/00000001.seg");
+    let (data, before) = (config.data.clone(), fs::read(&segment).unwrap());
+    let mut options = NodeOptions::default();
+    options.replica_wait = Some(std::time::Duration::from_secs(1));
+    let refused = Node::start_with(config, options).unwrap_err();
+    let StartError::Store { shard: 0, why: StoreError::Damaged { file, why, .. } } = refused else {
+        panic!("{refused:?}")
+    };
+    assert!(file == "00000001.seg" && why.contains("the body of batch 1 does not match"), "{why}");
+    assert!(fs::read(&segment).unwrap() == before && set_aside(&data).is_empty());
+    why
+}
+
+#[test]
+fn a_member_salvages_its_log_keeps_the_newest_damaged_ones_and_reports_them() {
+    let mut cluster = Cluster::start(&[1, 1, 2]);
+    cluster.fill();
+    cluster.kill(2);
+    let data = cluster.data(2);
+    let damaged = damage(&data);
+    // Earlier salvages left these, and a crash in the middle of this one left the last.
+    for old in ["damaged-8", "damaged-9", "damaged-10", "salvage"] {
+        fs::create_dir(data.join(format!("shard-0.{old}"))).unwrap();
+    }
+    fs::write(data.join("shard-0.salvage/00000001.seg"), "half").unwrap();
+    cluster.start_node(2);
+    assert_eq!(set_aside(&data), ["shard-0.damaged-10", "shard-0.damaged-11", "shard-0.damaged-9"]);
+    assert!(fs::read(data.join("shard-0.damaged-11/00000001.seg")).unwrap() == damaged);
+    cluster.is_repaired(2);
+    cluster.wait_for(2, |status| status.sentences.iter().any(|it| it.contains("was salvaged")));
+    for advice in cluster.salvage_advice(2) {
+        let command = advice.split('`').nth(1).unwrap();
+        assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success());
+    }
+    assert_eq!(set_aside(&data), [""; 0]);
+    eventually("the report ends with the files", || match cluster.salvage_advice(2) {
+        none if none.is_empty() => Ok(()),
+        advice => Err(format!("{advice:?}")),
+    });
+}
+
+#[test]
+fn a_salvage_that_a_crash_interrupted_is_finished_by_the_next_start() {
+    let mut cluster = Cluster::start(&[1, 2]);
+    cluster.fill();
+    let (data, before) = (cluster.data(1), cluster.nodes[1].as_ref().unwrap().id());
+    cluster.kill(1);
+    damage(&data);
+    // As after a reboot, no restore-detection file tells that data is missing.
+    fs::create_dir(cluster.path("rebooted")).unwrap();
+    let config = NodeConfig { pages: Some(cluster.path("rebooted")), ..cluster.config(1) };
+    // The start ends right after the salvage of shard 0, because shard 1 cannot be opened.
+    let lock = data.join("shard-1/lock");
+    fs::remove_file(&lock).unwrap();
+    fs::create_dir(&lock).unwrap();
+    assert!(matches!(Node::start(config.clone()), Err(StartError::Directory(_))));
+    fs::remove_dir(&lock).unwrap();
+    assert_eq!(set_aside(&data), ["shard-0.damaged-1"]);
+    // A crash between the two renames leaves this.
+    fs::rename(data.join("shard-0"), data.join("shard-0.salvage")).unwrap();
+    let node =
+        eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
+    assert_ne!(node.id(), before);
+    cluster.nodes[1] = Some(node);
+    cluster.is_repaired(1);
+    assert_eq!(set_aside(&data), ["shard-0.damaged-1"]);
+}
+
+#[test]
+fn a_node_without_another_replica_waits_for_a_person() {
+    let mut alone = Cluster::start(&[1]);
+    alone.fill();
+    alone.kill(0);
+    damage(&alone.data(0));
+    assert!(refusal(alone.config(0)).contains("has no other replica"));
+    Node::start(NodeConfig { salvage: true, ..alone.config(0) }).unwrap().stop();
+    assert_eq!(set_aside(&alone.data(0)), ["shard-0.damaged-1"]);
+}
+
+#[test]
+fn replicas_that_are_all_damaged_wait_and_one_intact_replica_is_enough() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    cluster.fill();
+    for node in 0..3 {
+        cluster.kill(node);
+        damage(&cluster.data(node));
+    }
+    std::thread::scope(|scope| {
+        for config in [0, 1, 2].map(|node| cluster.config(node)) {
+            scope.spawn(|| assert!(refusal(config).contains("do not answer")));
+        }
+    });
+    // The same bit again makes one log whole.
+    damage(&cluster.data(0));
+    (0..3).for_each(|node| cluster.start_node(node));
+    (0..3).for_each(|node| cluster.is_repaired(node));
+}
