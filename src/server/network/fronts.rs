@@ -5,6 +5,7 @@
 //! | a length of at most 64 KiB: the third and fourth are 0 | native: a greeting begins with its length |
 //! | `GET `, after any empty lines | HTTP if the line names a version of HTTP, and otherwise Redis |
 //! | the beginning of another HTTP method, after any empty lines | HTTP |
+//! | a whole line such as `PROPFIND /a HTTP/1.1` | HTTP |
 //! | other text | Redis |
 //! | a TLS record: 22, 3 and a number from 1 to 4 | TLS, and within it one of these |
 //!
@@ -97,6 +98,7 @@ pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
         (Some(b"GET "), Some(line)) if names_http(line) => Some(Front::Http),
         (Some(b"GET "), None) | (None, None) => None,
         (Some(start), _) if start != b"GET " && METHODS.contains(&start) => Some(Front::Http),
+        (_, Some(line)) if is_request_line(line) => Some(Front::Http),
         _ => Some(Front::Redis),
     };
     if first.len() < LOOKED_AT_MAX {
@@ -104,6 +106,12 @@ pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
     } else {
         front.or_else(|| likely_front(first)).or(Some(Front::Http))
     }
+}
+
+/// Whether a line is exactly a method, a path and a version of HTTP. A client with an unknown method gets HTTP's refusal.
+fn is_request_line(line: &[u8]) -> bool {
+    let words = Vec::from_iter(line.trim_ascii_end().split(|byte| *byte == b' '));
+    matches!(words[..], [_, [b'/', ..], b"HTTP/1.0" | b"HTTP/1.1"])
 }
 
 /// The protocol of a caller that has sent too little to be sure, and sends no more for now.
@@ -139,6 +147,8 @@ mod tests {
         );
         all_are(Some(Front::Redis), &[b"GET cart\r\n", b"GET /a\n", b"GET http\n", b"GET\r\n"]);
         all_are(Some(Front::Redis), &[b"\r\n\r\n*1\r\n", b"\nGET k\n", b"  PING", b"\"PING\""]);
+        all_are(Some(Front::Http), &[b"PROPFIND /a HTTP/1.1\r\n", b"get / HTTP/1.0\n"]);
+        all_are(Some(Front::Redis), &[b"SET version HTTP/1.1\r\n", b"SET /a HTTP/1.1 NX\r\n"]);
         all_are(Some(Front::Tls), &[b"\x16\x03\x01\x02"]);
         all_are(
             Some(Front::Native),

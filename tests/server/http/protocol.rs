@@ -212,7 +212,7 @@ fn methods_that_a_path_lacks_differ_from_unknown_ones() {
     let patch = http.ask("PATCH /v1/kv/b/k", &[], b"new");
     assert_eq!((patch.status, patch.header("allow")), (405, Some("GET, HEAD, PUT, DELETE")));
     for line in ["PROPFIND /v1/kv/b/k", "put /v1/kv/b/k"] {
-        assert_eq!(refusal(&http.ask(line, &[], b"")), "501 unknown_method");
+        assert_eq!(refusal(&ask(addr, line, &[], b"")), "501 unknown_method");
     }
     assert_eq!(http.ask("PUT /v1/kv/b/empty", &[], b"").status, 200);
     assert_eq!(http.ask("HEAD /v1/kv/b/empty", &[], b"").header("content-length"), Some("0"));
