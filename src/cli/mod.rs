@@ -7,6 +7,7 @@
 //! of the exit codes in [`Exit`]. Every error has the event, the state that it leaves, and the next step. Not here:
 //! anything that a program could not do through [`crate::client`].
 
+mod addresses;
 mod advice;
 mod apply;
 mod args;

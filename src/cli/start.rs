@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::addresses;
 use super::args::{Common, Format, StartArgs};
 use super::exit::Exit;
 use super::link::{connect, with_port};
@@ -37,7 +38,7 @@ pub(crate) fn start(
     // SIGHUP must not end a node that still loads its data. Should this fail, so does `run_until_signal`.
     let _hangups = rt::Hangups::listen();
     let settings = Settings::of(common, args)?;
-    let config = config_of(&settings)?;
+    let config = config_of(&settings, screen)?;
     // Printed first: reading a long log takes a while, and if it fails, this tells where the settings are.
     if let Some(file) = &args.config {
         tell(screen, "config", None, &format!("settings from {}", file.display()));
@@ -81,7 +82,9 @@ pub(crate) fn start(
         tell(screen, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
     }
     let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
-    let watch = rt::spawn(watch(asking, at, screen.format));
+    let (name, format) = (options_of(&settings).advertised_name, screen.format);
+    let watch =
+        rt::spawn(async move { watch(asking, addresses::reached(at, name).await, format).await });
     let impatience = rt::spawn(end_at_once());
     let ended = node.run_until_signal();
     rt::block_on(impatience.cancel());
@@ -113,16 +116,18 @@ async fn end_at_once() {
     }
 }
 
-fn config_of(settings: &Settings) -> Result<NodeConfig, Trouble> {
+fn config_of(settings: &Settings, screen: &mut Screen) -> Result<NodeConfig, Trouble> {
     if settings.seeds.iter().any(|seed| seed.trim().is_empty()) {
         return Err(wrong_setting(
             "one of the seeds is empty",
             "write each as HOST:PORT, with commas between them; without seeds, the node is a cluster of its own",
         ));
     }
-    let advertise = settings.advertise.as_deref().map(|text| address("advertise", text));
+    let listen = addresses::listen(&settings.listen)?;
+    let waiting = |sentence: &str| tell(screen, "waiting", None, sentence);
+    let advertise = settings.advertise.as_deref().map(|text| addresses::advertise(text, waiting));
     Ok(NodeConfig {
-        listen: address("listen on", &settings.listen)?,
+        listen,
         advertise: advertise.transpose()?,
         hosts: names(settings),
         seeds: settings.seeds.iter().map(|seed| with_port(seed)).collect(),
@@ -148,6 +153,7 @@ fn config_of(settings: &Settings) -> Result<NodeConfig, Trouble> {
 
 fn options_of(settings: &Settings) -> NodeOptions {
     NodeOptions {
+        advertised_name: settings.advertise.as_deref().and_then(addresses::name_in),
         rejoin: settings.rejoin,
         replica_wait: Some(REPLICA_WAIT),
         hold_protocol: settings.hold_protocol,
@@ -162,19 +168,6 @@ fn names(settings: &Settings) -> Vec<String> {
         None => address.clone(),
     });
     hosts.chain(settings.hosts.iter().cloned()).collect()
-}
-
-/// Resolves `host:port` to its first address; `to` is its purpose.
-fn address(to: &str, text: &str) -> Result<SocketAddr, Trouble> {
-    let wrong = |why: String| {
-        wrong_setting(
-            format!("cannot {to} {text:?}: {why}"),
-            "write HOST:PORT, like 127.0.0.1:7400; port 0 takes any free port",
-        )
-    };
-    let found =
-        rt::block_on(rt::resolve(&with_port(text))).map_err(|error| wrong(error.to_string()))?;
-    found.first().copied().ok_or_else(|| wrong("the host is unknown".to_owned()))
 }
 
 fn wrong_setting(what: impl Into<String>, next: &str) -> Trouble {

@@ -23,6 +23,7 @@ mod stable;
 mod tools;
 mod ttls;
 mod typed;
+mod upgrades;
 
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 # Upgrades three nodes one at a time while a client writes: tests/soak/upgrade.sh OLD_BINARY NEW_BINARY
 #
 # What the old release stored or handed out (values, siblings, TTLs, deletes, a context, a token, a backup, an export) must hold in
-# every mix of releases, for the commands of both.
+# every mix of releases, for the commands of both. A node can go back until the protocol is switched, and not afterwards.
 set -euo pipefail
 OLD=$(realpath "$1")
 NEW=$(realpath "$2")
@@ -51,6 +51,28 @@ check() {
         done
     done
 }
+# says PEER TEXT: the new release's doctor prints this.
+says() { "$NEW" --endpoint "127.0.0.1:${PORT[$1]}" doctor -o json | grep -- "$2"; }
+is_switched() { ! says "$1" 'older-release\|protocol-held\|switch-waits' && sees_up "$1" 3; }
+# refuses COMMAND ...: the old release fails on what the new one has switched.
+refuses() {
+    if timeout 20 "$OLD" "$@" >refused.log 2>&1 || ! grep -q "use a later release" refused.log; then
+        echo "the old release did not refuse: $*" >&2
+        cat refused.log >&2
+        exit 1
+    fi
+}
+stop_peer() {
+    kill "${PIDS[$1]}"
+    wait "${PIDS[$1]}"
+}
+# restart PEER BINARY, while the writer goes on.
+restart() {
+    stop_peer "$1"
+    eventually "writes go on while a node is down" has_written $(($(wc -l <acknowledged.tsv) + 20))
+    RINGDOVE=$2 start_peer "$1"
+    all_see_each_other
+}
 expiry() { at "$1" get session -r all -o json | grep -o '"expires[a-z_]*":[^,}]*'; }
 
 say "three nodes of the old release, with a secret"
@@ -77,13 +99,21 @@ keep_writing &
 PIDS[3]=$!
 for peer in 0 1 2; do
     say "${NAMES[peer]} is upgraded"
-    kill "${PIDS[peer]}"
-    wait "${PIDS[peer]}"
-    eventually "writes go on while a node is down" has_written $(($(wc -l <acknowledged.tsv) + 20))
-    RINGDOVE=$NEW start_peer $peer
-    all_see_each_other
+    RINGDOVE_HOLD_PROTOCOL=$((peer == 0)) restart $peer "$NEW"
+    [ $peer = 2 ] || eventually "the old member is named" says 0 "cyd runs\? an older release"
     check $peer
 done
+
+say "ann holds the switch, so bob can go back"
+eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
+restart 1 "$OLD"
+check back
+restart 1 "$NEW"
+
+say "the protocol is switched"
+restart 0 "$NEW"
+for peer in 0 1 2; do eventually "the switch" is_switched $peer; done
+check switched
 touch enough
 wait "${PIDS[3]}"
 PIDS[3]=""
@@ -97,4 +127,18 @@ expect "a write with an old context" "tea, milk" siblings 2 conflict
 at 0 delete w1
 at 0 import export.jsonl
 reads_back 1 words.tsv
+
+say "the old release is refused"
+"$OLD" start --name dee --listen 127.0.0.1:0 --seeds "$SEEDS" --data dee --pages . >dee.log 2>&1 &
+PIDS[3]=$!
+eventually "the old node says why it cannot join" grep -q "has switched to protocol" dee.log
+eventually "the members say why" says 0 "dee .* too old"
+stop_peer 2
+"$NEW" backup switched --data cyd
+refuses start --listen 127.0.0.1:0 --data cyd --pages .
+refuses restore switched --data restored
+refuses --endpoint "$SEEDS" import cyd
+start_peer 2
+all_see_each_other
+reads_back 2 words.tsv
 echo "$(wc -l <acknowledged.tsv) writes were acknowledged during the upgrade, and none was lost"

@@ -99,8 +99,9 @@ impl Control {
         let missed: BTreeSet<MemberNumber> =
             self.core.recovering.values().flat_map(|it| it.missed.iter().copied()).collect();
         for (number, known) in &members.known {
-            let is_told =
-                replaced.contains(number) || missed.contains(number) || self.outdated.has(known.id);
+            let is_told = replaced.contains(number)
+                || missed.contains(number)
+                || self.outdated.runs_at(known.addr);
             found.extend(diagnosis.member(*number, known).filter(|_| !is_told));
             // If no member can lead, that is told above.
             let cannot_lead = known.up && known.unable && decides && !known.rolled_back;

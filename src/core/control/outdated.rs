@@ -79,6 +79,11 @@ impl Outdated {
         self.nodes.contains_key(&id)
     }
 
+    /// Whether a node at this address was refused lately. It may have a new ID, if its data was restored.
+    pub(super) fn runs_at(&self, addr: SocketAddr) -> bool {
+        self.nodes.values().any(|node| node.addr == addr)
+    }
+
     /// A problem for each node that was refused lately, with its member if it is one.
     pub(super) fn problems(&self, core: &Core) -> Vec<Found> {
         let lately = self.nodes.iter().filter(|(_, node)| core.me.now <= node.heard + REPORTED);

@@ -200,6 +200,9 @@ pub struct Moved {
 const MAGIC: &[u8; 4] = b"RDCS";
 /// Version 2 has votes: a release that knows only 1 would forget them.
 const VERSION: u32 = 2;
+/// The version of a state that needs protocol 7 or a later one. The `import` of earlier releases reads a data directory
+/// without looking at its format, but stops at a control state of another version.
+const VERSION_SWITCHED: u32 = 3;
 
 impl ControlState {
     /// The state of a new data directory. The randomness must be the operating system's.
@@ -366,7 +369,7 @@ impl ControlState {
         let body = pack(self);
         let mut bytes = Vec::with_capacity(12 + body.len());
         bytes.extend_from_slice(MAGIC);
-        bytes.put_u32_le(VERSION);
+        bytes.put_u32_le(if self.protocol_needed() > 0 { VERSION_SWITCHED } else { VERSION });
         bytes.put_u32_le(crc32c::crc32c(&body));
         bytes.extend_from_slice(&body);
         bytes
@@ -378,7 +381,7 @@ impl ControlState {
         if reader.take(4)? != MAGIC {
             return Err(Malformed("not a control state"));
         }
-        if !(1..=VERSION).contains(&reader.u32_le()?) {
+        if !(1..=VERSION_SWITCHED).contains(&reader.u32_le()?) {
             return Err(Malformed("a control state of another version"));
         }
         if reader.u32_le()? != crc32c::crc32c(reader.rest()) {

@@ -429,11 +429,11 @@ pub struct Beat {
     /// Whether the sender has a secret and lets in nodes and clients without one, too. Earlier releases do not tell.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
-    /// The sender's protocols.
-    #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
+    /// The sender's protocols. This field and the next have short names, because nearly every heartbeat has them.
+    #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
     /// In an answer, the sender's wall clock in milliseconds since 1970. 0 in a probe, and from earlier releases.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(rename = "t", default, skip_serializing_if = "is_zero")]
     pub time_ms: u64,
     /// The sender's gravest notices. Earlier releases do not tell.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

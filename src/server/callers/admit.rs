@@ -201,8 +201,9 @@ async fn greet(
             Ok(())
         }
         Purpose::Control { from } => {
+            let protocol = welcome.protocol;
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
-            context.control.line_opened(from.node, stream);
+            context.control.line_opened(from.node, protocol, stream);
             Ok(())
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the ID is the one that was synced to disk, the ring the one last published.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,7 +26,7 @@ use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 pub(in crate::server) struct NodeContext {
     /// The node's name for people.
     pub(in crate::server) name: String,
-    /// The address at which others reach it.
+    /// The address that it advertised at its start, by which `links` know it. See [`NodeContext::addr`].
     pub(in crate::server) advertise: SocketAddr,
     /// The number of its shards.
     pub(in crate::server) shards: u16,
@@ -56,7 +57,9 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) closed: AtomicBool,
     /// Clients wait here right after a start.
     pub(in crate::server) startup_gate: StartupGate,
-    /// Its ID and ring.
+    /// How many milliseconds the clocks of members were ahead of its own, when the members were last listed.
+    pub(in crate::server) clock_offsets: Mutex<BTreeMap<NodeId, i64>>,
+    /// Its ID, ring and address.
     pub(in crate::server) identity: Mutex<Identity>,
 }
 
@@ -97,6 +100,8 @@ pub(in crate::server) struct Identity {
     pub(in crate::server) id: NodeId,
     /// Its ring, once there is one.
     pub(in crate::server) ring: Option<Arc<Ring>>,
+    /// The address at which others reach it. It changes with the advertised name.
+    pub(in crate::server) addr: SocketAddr,
 }
 
 impl NodeContext {
@@ -112,6 +117,27 @@ impl NodeContext {
     /// Replaces the node's ring.
     pub(in crate::server) fn set_ring(&self, ring: Arc<Ring>) {
         self.identity().ring = Some(ring);
+    }
+
+    /// Replaces the address at which others reach the node.
+    pub(in crate::server) fn set_addr(&self, addr: SocketAddr) {
+        self.identity().addr = addr;
+    }
+
+    /// The address at which others reach the node.
+    pub(in crate::server) fn addr(&self) -> SocketAddr {
+        self.identity().addr
+    }
+
+    /// Replaces the offsets of the members' clocks.
+    pub(in crate::server) fn set_clock_offsets(&self, offsets: BTreeMap<NodeId, i64>) {
+        *self.clock_offsets.lock().unwrap_or_else(PoisonError::into_inner) = offsets;
+    }
+
+    /// How many milliseconds the clocks of members are ahead of this node's.
+    #[cfg(feature = "http")]
+    pub(in crate::server) fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
+        self.clock_offsets.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The node's id.
@@ -131,7 +157,7 @@ impl NodeContext {
 
     /// The node's description of itself when it dials `to`.
     pub(in crate::server) fn caller(&self, to: NodeId) -> Caller {
-        let Identity { id, ring } = self.identity().clone();
+        let Identity { id, ring, .. } = self.identity().clone();
         let member = ring.as_ref().and_then(|ring| ring.member_by_id(id));
         Caller {
             node: id,
@@ -149,7 +175,7 @@ impl NodeContext {
 
     /// Accepts or refuses a hello.
     pub(in crate::server) fn answer(&self, hello: &Hello) -> Result<Welcome, Refused> {
-        let Identity { id, ring } = self.identity().clone();
+        let Identity { id, ring, .. } = self.identity().clone();
         let host = Host {
             node: id,
             name: &self.name,

@@ -52,7 +52,8 @@ pub(in crate::server) struct PendingQuestion {
 pub(in crate::server) enum News {
     LaneOpened { member: MemberNumber, number: u16, shards: u16 },
     LaneLost { member: MemberNumber, number: u16 },
-    LineOpened(NodeId, Stream),
+    LineOpened { from: NodeId, protocol: u16, stream: Stream },
+    Advertised(SocketAddr),
     Resolved(String, Vec<SocketAddr>),
     Reported(u16, Report),
     Seen(u16, Vec<Actor>),
@@ -98,9 +99,14 @@ impl ControlBox {
         self.tell(News::LaneLost { member, number });
     }
 
-    /// Another node's control machine dialled.
-    pub(in crate::server) fn line_opened(&self, from: NodeId, stream: Stream) {
-        self.tell(News::LineOpened(from, stream));
+    /// Another node's control machine dialled, and speaks this protocol.
+    pub(in crate::server) fn line_opened(&self, from: NodeId, protocol: u16, stream: Stream) {
+        self.tell(News::LineOpened { from, protocol, stream });
+    }
+
+    /// The name that this node advertises leads to another address now.
+    pub(in crate::server) fn advertised(&self, addr: SocketAddr) {
+        self.tell(News::Advertised(addr));
     }
 
     /// A seed was looked up: these are its addresses, none when the lookup failed.

@@ -38,7 +38,6 @@ struct Board {
     changed: bool,
 }
 
-#[allow(dead_code, reason = "the parts of the server begin to use it")]
 impl Notices {
     fn board(&self) -> MutexGuard<'_, Board> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

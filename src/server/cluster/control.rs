@@ -250,7 +250,10 @@ impl ControlLoop {
                     self.step(Event::Lane(member, false)).await;
                 }
             }
-            News::LineOpened(from, stream) => self.lines.opened(&self.context, from, stream),
+            News::LineOpened { from, protocol, stream } => {
+                self.lines.opened(&self.context, from, protocol, stream);
+            }
+            News::Advertised(addr) => self.step(Event::Advertised(addr)).await,
             News::Resolved(seed, addrs) => self.step(Event::Resolved(seed, addrs)).await,
             News::Reported(shard, report) => self.step(Event::Reported(shard, report)).await,
             News::Seen(shard, actors) => self.step(Event::Seen(shard, actors)).await,
@@ -375,7 +378,11 @@ impl ControlLoop {
                 Some(Answer::Status(status))
             }
             Message::Question(Question::Doctor) => Some(Answer::Doctor(self.control.doctor())),
-            Message::Question(Question::Members) => Some(Answer::Members(self.control.members())),
+            Message::Question(Question::Members) => {
+                // The answer has no field for them, and the page of metrics asks this question first.
+                self.context.set_clock_offsets(self.control.clock_offsets());
+                Some(Answer::Members(self.control.members()))
+            }
             Message::Question(Question::Ring) => {
                 // Without a ring there is nothing to show yet.
                 let ring = self.control.view().map(|_| self.control.ring_shown());

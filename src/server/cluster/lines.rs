@@ -42,8 +42,15 @@ pub(in crate::server) struct Lines {
 
 #[derive(Debug)]
 struct Line {
-    messages: async_channel::Sender<Vec<u8>>,
+    messages: async_channel::Sender<Outgoing>,
     since: Instant,
+}
+
+/// An encoded message, and the oldest protocol that can read it.
+#[derive(Debug)]
+struct Outgoing {
+    bytes: Vec<u8>,
+    protocol: u16,
 }
 
 impl Lines {
@@ -79,7 +86,7 @@ impl Lines {
             rt::spawn(dial(context, to, at, messages, said)).detach();
         }
         let line = self.open.get(&to).expect("just made");
-        if line.messages.try_send(bytes).is_err() {
+        if line.messages.try_send(Outgoing { bytes, protocol: message.protocol() }).is_err() {
             log::debug!("the control connection to {to} is full: a {} is lost", message.name());
         }
     }
@@ -89,6 +96,7 @@ impl Lines {
         &mut self,
         context: &Arc<NodeContext>,
         from: NodeId,
+        protocol: u16,
         stream: Stream,
     ) {
         let ours = self.open.get(&from).filter(|line| !line.messages.is_closed());
@@ -99,7 +107,8 @@ impl Lines {
             );
         }
         let messages = self.line(from);
-        let carried = carry(Arc::clone(context), from, stream, messages, self.said.clone());
+        let carried =
+            carry(Arc::clone(context), from, (stream, protocol), messages, self.said.clone());
         rt::spawn(async move {
             if let Err(error) = carried.await {
                 log::debug!("the control connection from {from} ended: {error}");
@@ -109,7 +118,7 @@ impl Lines {
     }
 
     /// A new line, which replaces an existing one.
-    fn line(&mut self, to: NodeId) -> async_channel::Receiver<Vec<u8>> {
+    fn line(&mut self, to: NodeId) -> async_channel::Receiver<Outgoing> {
         let (messages, waiting) = async_channel::bounded(WAITING);
         self.open.insert(to, Line { messages, since: Instant::now() });
         waiting
@@ -120,12 +129,12 @@ async fn dial(
     context: Arc<NodeContext>,
     to: NodeId,
     at: SocketAddr,
-    messages: async_channel::Receiver<Vec<u8>>,
+    messages: async_channel::Receiver<Outgoing>,
     said: async_channel::Sender<Said>,
 ) {
     let ended = async {
-        let stream = connect(&context, to, at).await?;
-        carry(Arc::clone(&context), to, stream, messages.clone(), said).await
+        let opened = connect(&context, to, at).await?;
+        carry(Arc::clone(&context), to, opened, messages.clone(), said).await
     };
     if let Err(error) = ended.await {
         log::debug!("the control connection to {to} at {at}: {error}");
@@ -134,7 +143,8 @@ async fn dial(
     messages.close();
 }
 
-async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Result<Stream> {
+/// Opens a connection, and returns it with the protocol that both nodes speak.
+async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Result<(Stream, u16)> {
     if !context.links.open(context.advertise, at) || !context.hears(to) {
         return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
     }
@@ -147,7 +157,7 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
     match rt::timeout(HANDSHAKE, handshake).await?? {
         Greeting::Welcome(welcome) => {
             welcome.check(&hello).map_err(io::Error::other)?;
-            Ok(stream)
+            Ok((stream, welcome.protocol))
         }
         Greeting::Refused(refused) => Err(io::Error::other(refused)),
         Greeting::Hello(_) => Err(io::Error::other("a hello was answered with a hello")),
@@ -158,8 +168,8 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
 async fn carry(
     context: Arc<NodeContext>,
     other: NodeId,
-    stream: Stream,
-    messages: async_channel::Receiver<Vec<u8>>,
+    (stream, spoken): (Stream, u16),
+    messages: async_channel::Receiver<Outgoing>,
     said: async_channel::Sender<Said>,
 ) -> io::Result<()> {
     stream.socket().set_nodelay(true)?;
@@ -181,7 +191,13 @@ async fn carry(
         }
     };
     let speak = async {
-        while let Ok(bytes) = messages.recv().await {
+        while let Ok(Outgoing { bytes, protocol }) = messages.recv().await {
+            // A removed member may have opened this line before the switch. It would take a switched ring for a fork.
+            if protocol > spoken {
+                return Err(io::Error::other(format!(
+                    "the other node does not speak protocol {protocol}"
+                )));
+            }
             if context.hears(other) {
                 writing.write_all(&bytes).await?;
                 writing.flush().await?;

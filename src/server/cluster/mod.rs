@@ -1,7 +1,8 @@
 //! Members and gossip: the thread of the control machine, its datagrams and connections, and the dialling of lanes.
 //!
-//! `control` → `dial`, `lines`, `datagrams`, `handshakes`.
+//! `control` → `dial`, `lines`, `datagrams`, `handshakes`. `advertised` is a task of its own.
 
+pub(super) mod advertised;
 pub(super) mod control;
 pub(super) mod datagrams;
 pub(super) mod dial;

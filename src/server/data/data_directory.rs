@@ -16,7 +16,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 
 use rand::TryRng;
 use rand::rand_core::UnwrapErr;
@@ -24,7 +24,9 @@ use rand::rngs::SysRng;
 
 use super::config::StartError;
 use super::new_directory::{Missing, NewDirectory, SHARDS_MAX};
-use super::node_note::{CONTROL, FORMAT, NODE, NodeNote, decode_node, encode_node, halves};
+use super::node_note::{
+    CONTROL, FORMAT, NODE, NodeNote, decode_node, encode_node, format_for, halves,
+};
 use crate::control::ControlState;
 use crate::ring::NodeId;
 use crate::storage::{
@@ -66,6 +68,8 @@ pub(in crate::server) struct DataDirectory {
     /// How many shards it has.
     pub(in crate::server) shards: u16,
     note: NodeNote,
+    /// The format that the node note must have. It can rise while the node runs: see [`DataDirectory::current_note`].
+    format: AtomicU16,
     /// The checksum of the control state that is on the disk.
     control: AtomicU32,
     /// The same, as the last process left it.
@@ -118,8 +122,9 @@ impl DataDirectory {
         let found = found.unwrap_or_else(|| crc32c::crc32c(&state.encode()));
         let (path, shards, control) = (path.to_owned(), note.shards, found.into());
         let (page, _held) = (None, None);
+        let format = note.format.into();
         let directory =
-            DataDirectory { notes, path, shards, note, control, found, page, _held, new };
+            DataDirectory { notes, path, shards, note, format, control, found, page, _held, new };
         Ok((directory, state))
     }
 
@@ -203,7 +208,7 @@ impl DataDirectory {
     }
 
     fn save_note(&self) -> Result<(), StartError> {
-        let saved = self.notes.save(NODE, &encode_node(&self.note));
+        let saved = self.notes.save(NODE, &encode_node(&self.current_note()));
         saved.map_err(|why| StartError::Notes { dir: self.path.clone(), why })
     }
 
@@ -279,7 +284,8 @@ impl DataDirectory {
             let end = self.last_end(ends);
             note_end(&mut self.note.ended, end);
         }
-        self.note.format = FORMAT;
+        self.format.fetch_max(FORMAT, Ordering::Relaxed);
+        self.note = self.current_note();
         self.note.life = life.life();
         self.note.starts += 1;
         self.note.used_by = halves(id.0);
@@ -336,8 +342,19 @@ impl DataDirectory {
         &self.path
     }
 
+    /// The node note with the present format. Saving `self.note` instead could undo a switch of the protocol.
+    fn current_note(&self) -> NodeNote {
+        NodeNote { format: self.format.load(Ordering::Relaxed), ..self.note.clone() }
+    }
+
     /// Replaces the saved state of the control machine, durably.
     pub(in crate::server) fn save_control(&self, state: &ControlState) -> io::Result<()> {
+        // Older releases must refuse the directory before it holds anything that they would misread.
+        let format = format_for(state.protocol_needed());
+        if format > self.format.load(Ordering::Relaxed).max(FORMAT) {
+            self.notes.save(NODE, &encode_node(&NodeNote { format, ..self.note.clone() }))?;
+            self.format.store(format, Ordering::Relaxed);
+        }
         let bytes = state.encode();
         let next = crc32c::crc32c(&bytes);
         if let Some(page) = &self.page {
@@ -358,10 +375,10 @@ impl DataDirectory {
     /// Records up to which batch each log is synced, so that `verify` can tell an incomplete copy of a stopped node.
     pub(in crate::server) fn note_stop(&self, reached: Vec<u64>) {
         // A backup may have been restored in this place meanwhile, and its mark must stay.
-        if self.notes.load(NODE).ok().flatten() != Some(encode_node(&self.note)) {
+        if self.notes.load(NODE).ok().flatten() != Some(encode_node(&self.current_note())) {
             return;
         }
-        let note = NodeNote { reached, ..self.note.clone() };
+        let note = NodeNote { reached, ..self.current_note() };
         if let Err(why) = self.notes.save(NODE, &encode_node(&note)) {
             log::warn!("{}: the ends of the logs were not recorded: {why}", self.path.display());
         }
@@ -428,7 +445,21 @@ fn decode_control(bytes: &[u8]) -> Result<ControlState, StartError> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::node_note::NEWEST_FORMAT;
     use super::*;
+
+    #[test]
+    fn the_format_rises_with_the_protocol_and_never_falls() {
+        let data = tempfile::tempdir().unwrap();
+        let start = |protocol| {
+            let (mut directory, state) = DataDirectory::open(data.path(), Some(1)).unwrap();
+            let begins = Begins { id: NodeId(1), member: true, pages_named: false };
+            directory.begin(None, &[LogEnd::default()], begins).unwrap();
+            directory.save_control(&ControlState { protocol, ..state }).unwrap();
+            decode_node(&directory.notes.load(NODE).unwrap().unwrap()).unwrap().format
+        };
+        assert_eq!([start(0), start(0), start(7), start(0)], [3, 3, 4, 4]);
+    }
 
     #[test]
     fn who_is_to_be_another_member_does_not_go_on_under_the_life_before() {
@@ -450,17 +481,21 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let open = || DataDirectory::open(data.path(), Some(1));
         let begins = Begins { id: NodeId(1), member: true, pages_named: false };
-        for format in 1..=FORMAT + 1 {
+        for format in 1..=NEWEST_FORMAT + 1 {
             let (mut directory, _) = open().unwrap();
             directory.begin(None, &[LogEnd::default()], begins).unwrap();
             let note = NodeNote { format, starts: 1, ..directory.note.clone() };
             directory.notes.save(NODE, &encode_node(&note)).unwrap();
             drop(directory);
             let opened = open();
-            assert_eq!(opened.is_ok(), format <= FORMAT, "format {format}");
+            assert_eq!(opened.is_ok(), format <= NEWEST_FORMAT, "format {format}");
             if let Ok((mut directory, _)) = opened {
                 directory.begin(None, &[LogEnd::default()], begins).unwrap();
-                assert_eq!(directory.note.format, FORMAT, "earlier releases refuse it from now on");
+                assert_eq!(
+                    directory.note.format,
+                    format.max(FORMAT),
+                    "earlier releases refuse it from now on"
+                );
             }
         }
     }

@@ -8,13 +8,23 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::pack::{pack, unpack};
+use crate::ring::PROTOCOL_UNSWITCHED;
 use crate::storage::LifeEnd;
+use crate::wire::PROTOCOL_MAX;
 
 /// The names of the notes.
 pub(in crate::server) const NODE: &str = "node";
 pub(in crate::server) const CONTROL: &str = "control";
 /// Format 2 says that logs may begin with a checkpoint, and format 3 that any segment may be removed. Earlier releases would take them for damaged.
 pub(in crate::server) const FORMAT: u16 = 3;
+/// The newest format that this release opens.
+pub(in crate::server) const NEWEST_FORMAT: u16 = format_for(PROTOCOL_MAX);
+
+/// The format of a directory that needs this protocol. Each switch has a format of its own, because every release
+/// refuses a later format before it reads anything else.
+pub(in crate::server) const fn format_for(protocol: u16) -> u16 {
+    FORMAT + protocol.saturating_sub(PROTOCOL_UNSWITCHED)
+}
 
 /// The directory's description of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,9 +77,9 @@ pub(in crate::server) fn decode_node(bytes: &[u8]) -> io::Result<NodeNote> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let note: NodeNote =
         unpack(bytes).map_err(|error| invalid(format!("node.note cannot be read: {error}")))?;
-    if note.format > FORMAT {
+    if note.format > NEWEST_FORMAT {
         let why = format!(
-            "the directory has format {}; this release knows formats up to {FORMAT}; use a later release",
+            "the directory has format {}; this release knows formats up to {NEWEST_FORMAT}; use a later release",
             note.format
         );
         return Err(invalid(why));

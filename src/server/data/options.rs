@@ -13,6 +13,9 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct NodeOptions {
+    /// The `host:port` from which `NodeConfig::advertise` was resolved. The node looks it up again every few seconds,
+    /// and tells the other members when its address has changed.
+    pub advertised_name: Option<String>,
     /// Whether this node keeps its cluster from switching to a newer protocol, so that members can go back to the
     /// release that they ran before.
     pub hold_protocol: bool,

@@ -28,6 +28,7 @@ use super::channels::inbox::Completion;
 use super::channels::notices::Notices;
 use super::channels::secrets::NodeSecrets;
 use super::channels::surroundings::Clock;
+use super::cluster::advertised;
 use super::cluster::control::{ControlLoop, Waiting};
 use super::cluster::datagrams::Datagrams;
 use super::cluster::dial::Dialler;
@@ -177,7 +178,8 @@ impl Node {
             halfway: Arc::new(AtomicUsize::new(0)),
             closed: AtomicBool::new(false),
             startup_gate: StartupGate::new(if was_member { FIRST_CONTACT } else { Duration::ZERO }),
-            identity: Mutex::new(Identity { id, ring: None }),
+            clock_offsets: Mutex::default(),
+            identity: Mutex::new(Identity { id, ring: None, addr: advertise }),
         });
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
@@ -205,15 +207,16 @@ impl Node {
             watch.dismiss();
         })?;
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
-        let accepting =
-            rt::spawn(accept.or(kept_logs).or(async move { watched.secrets.watch().await }));
+        let name = advertised::follow(Arc::clone(&context), options.advertised_name.clone(), addr);
+        let secrets = async move { watched.secrets.watch().await };
+        let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets));
         let running = Some(Running { drivers, control, accepting, directory, positions });
         Ok(Node { context, counters, running, failed })
     }
 
     /// The address at which others reach it.
     pub fn addr(&self) -> SocketAddr {
-        self.context.advertise
+        self.context.addr()
     }
 
     /// Its name for people.

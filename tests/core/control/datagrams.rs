@@ -163,8 +163,11 @@ fn samples() -> Vec<(&'static str, Datagram)> {
 }
 
 /// A state with every field set: a founder's disk after its cluster is founded.
-fn state() -> ControlState {
-    let mut net = Net::cluster(1, 2);
+fn state(switched: bool) -> ControlState {
+    let mut net = Net::empty(1);
+    net.add_all(2, &[0, 1]);
+    net.nodes[0].holds_protocol = !switched;
+    (0..2).for_each(|place| net.start(place));
     assert!(net.run_until(seconds(10.0), Net::settled));
     let mut state = net.nodes[0].disk.clone();
     state.moved = vec![Moved { id: NodeId(9), addr: addr(9), boot: 4 }];
@@ -208,15 +211,18 @@ fn datagrams_keep_their_bytes() {
 #[test]
 fn the_control_file_keeps_its_bytes() {
     // Only the reading of frozen bytes is fixed: every later release must read them.
-    let bytes = frozen("control-state-2", &state().encode());
-    let read = ControlState::decode(&bytes).expect("a state");
-    assert_eq!(read.encode(), bytes);
-    assert_eq!(read.vote.map(|vote| vote.ring()), read.ring);
-    for at in 0..bytes.len() {
-        let mut changed = bytes.clone();
-        changed[at] ^= 0x10;
-        assert!(ControlState::decode(&changed).is_err(), "byte {at} does not matter");
-        assert!(ControlState::decode(&bytes[..at]).is_err(), "the end does not matter");
+    for (version, switched) in [(2, false), (3, true)] {
+        assert_eq!(state(switched).encode()[4], version);
+        let bytes = frozen(&format!("control-state-{version}"), &state(switched).encode());
+        let read = ControlState::decode(&bytes).expect("a state");
+        assert_eq!(read.encode(), bytes);
+        assert_eq!(read.vote.map(|vote| vote.ring()), read.ring);
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 0x10;
+            assert!(ControlState::decode(&changed).is_err(), "byte {at} does not matter");
+            assert!(ControlState::decode(&bytes[..at]).is_err(), "the end does not matter");
+        }
     }
 }
 

@@ -227,6 +227,7 @@ fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
         net.run(20.0);
         assert_eq!((net.seen(1).len(), ring(&net, 1).hash()), (2, hash), "{keeps_id}");
         assert!(finding(&net, 1, "release-too-old").is_some(), "{keeps_id}");
+        assert_eq!(finding(&net, 1, "down"), None, "it runs, so starting it is no advice");
         assert!(net.machine(1).ignored().contains_key(&Ignored::Outdated));
 
         start(&mut net, 0, Run::New);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::kinds::{Holdback, Problem};
 use super::words::Words;
 use crate::ring::Feature;
+use crate::shell;
 use crate::wire::PROTOCOL_MAX;
 
 /// How many names a sentence lists.
@@ -33,7 +34,7 @@ pub(super) fn words(problem: &Problem) -> Option<Words> {
         Problem::NoticesOfMember { name, addr, codes, .. } => (
             format!("{name} reports: {}.", codes.join(", ")),
             "",
-            format!("For the details: `ringdove doctor --endpoint {addr}`."),
+            format!("For the details: `ringdove doctor --endpoint {}`.", shell::quote(addr.to_string())),
         ),
         Problem::Moved { from, to, names } => (
             format!("This node has moved from {from} to {to}, and has not found {}.", listed(names)),

@@ -154,7 +154,7 @@ async fn cluster(context: &Asker, verbose: bool) -> Result<Whole, Problem> {
 /// Which node this is, how the cluster is, and where the rest is.
 pub(super) async fn front(context: &Asker) -> Result<Whole, Problem> {
     let status = status_text(&status(context).await?, WIDTH, Paint::Plain);
-    let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.advertise);
+    let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());
     let node = if *name == addr.to_string() { name.clone() } else { format!("{name} ({addr})") };
     Ok(text(format!("ringdove {version}, node {node}\n\n{status}{PATHS}")))
 }

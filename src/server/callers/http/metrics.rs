@@ -54,6 +54,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
     }
     if let Some(Answer::Members(all)) = all {
         members(&mut page, &all);
+        clocks(&mut page, context, &all);
     }
     notices(&mut page, context);
     credential_files(&mut page, context);
@@ -245,6 +246,8 @@ fn cluster(page: &mut Page, context: &NodeContext, status: &Status) {
     page.gauge("ringdove_failures_tolerated", help, &[(&[], status.survives)]);
     if let Some(ring) = context.ring() {
         page.gauge("ringdove_ring_epoch", "The epoch of the ring.", &[(&[], ring.epoch.0)]);
+        let help = "The protocol that the cluster has switched to; 0 before the first switch.";
+        page.gauge("ringdove_ring_protocol", help, &[(&[], ring.protocol)]);
         let moving = ring.partitions.iter().filter(|at| at.change.is_some() || at.goal.is_some());
         let help = "Partitions that are rebalancing, or wait for it.";
         page.gauge("ringdove_partitions_rebalancing", help, &[(&[], moving.count())]);
@@ -280,6 +283,20 @@ fn members(page: &mut Page, members: &[MemberLine]) {
         .collect();
     let samples: Vec<_> = heard.iter().map(|(labels, value)| (&labels[..], *value)).collect();
     page.gauge("ringdove_member_heard_seconds", "Seconds since a member was heard.", &samples);
+}
+
+/// How far the clock of each member is from this node's.
+fn clocks(page: &mut Page, context: &NodeContext, members: &[MemberLine]) {
+    let offsets = context.clock_offsets();
+    let measured = members.iter().filter_map(|member| {
+        let labels = [("member", member.name.as_str()), ("id", member.id.as_str())];
+        Some((labels, *offsets.get(&member.id.parse().ok()?)? as f64 / 1000.0))
+    });
+    let measured = Vec::from_iter(measured);
+    let samples = Vec::from_iter(measured.iter().map(|(labels, seconds)| (&labels[..], *seconds)));
+    let help =
+        "Seconds by which the clock of a member is ahead of this node's; negative if it is behind.";
+    page.gauge("ringdove_member_clock_offset_seconds", help, &samples);
 }
 
 /// The problems that this node has found in itself.

@@ -1,0 +1,88 @@
+//! The protocol switch and the reports about members, on real processes.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use ringdove::server::{Node, NodeConfig, NodeOptions};
+
+use super::process::{PATIENCE, Peer, directory, run};
+use super::tools::free_addr;
+
+fn metrics(peer: &Peer) -> String {
+    let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
+    stream
+        .write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+        .expect("sent");
+    let mut page = String::new();
+    stream.read_to_string(&mut page).expect("text");
+    page
+}
+
+/// Waits until `read` returns a text that has `part` in it.
+fn until_shown(part: &str, read: impl Fn() -> String) {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let text = read();
+        if text.contains(part) {
+            return;
+        }
+        assert!(Instant::now() < until, "{part:?} never appeared in {text}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// The format of a data directory, by which earlier releases decide whether to open it.
+fn format_of(data: &Path) -> u8 {
+    let note = std::fs::read(data.join("node.note")).expect("a node note");
+    note.windows(8).find_map(|bytes| bytes.strip_prefix(b"\xa6format")).expect("the field")[0]
+}
+
+#[test]
+fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
+    let dir = directory();
+    let addrs = [free_addr().to_string(), free_addr().to_string()];
+    let data = [dir.path().join("ann"), dir.path().join("bob")];
+    let start = |place: usize, more: &[&str]| {
+        let (data, name) = (data[place].to_str().expect("UTF-8"), ["ann", "bob"][place]);
+        let node = ["start", "--name", name, "--listen", &addrs[place], "--data", data];
+        Peer::listening(&[&node[..], &["--seeds", &addrs.join(",")], more].concat())
+    };
+    let (ann, bob) = (start(0, &["--hold-protocol"]), start(1, &[]));
+    bob.says("serving cluster ");
+    for command in ["status", "doctor", "members"] {
+        until_shown("ann runs with --hold-protocol", || bob.run(&[command]).out);
+    }
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [3, 3]);
+    assert!(metrics(&bob).contains("\nringdove_ring_protocol 0\n"));
+    until_shown("\nringdove_member_clock_offset_seconds{member=\"ann\"", || metrics(&bob));
+
+    assert_eq!(ann.stop(), 0);
+    let ann = start(0, &[]);
+    until_shown("\nringdove_ring_protocol 7\n", || metrics(&bob));
+    assert_eq!((ann.stop(), bob.stop()), (0, 0));
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [4, 4]);
+
+    let backup = dir.path().join("backup");
+    let paths = [&backup, &data[0]].map(|path| path.to_str().expect("UTF-8"));
+    run(&["backup", paths[0], "--data", paths[1]]).with(0);
+    assert_eq!(format_of(&backup), 4);
+}
+
+#[test]
+fn a_node_follows_its_advertised_name() {
+    let (dir, pages, listen) = (directory(), directory(), free_addr());
+    // The address that the name had when the node started.
+    let advertise = Some(([127, 0, 0, 2], listen.port()).into());
+    let pages = Some(pages.path().to_owned());
+    let config = NodeConfig { listen, advertise, pages, ..NodeConfig::new(dir.path()) };
+    let mut options = NodeOptions::default();
+    options.advertised_name = Some(format!("localhost:{}", listen.port()));
+    let node = Node::start_with(config, options).expect("it starts");
+    let endpoint = listen.to_string();
+    until_shown(&format!("\"addr\":\"{listen}\""), || {
+        run(&["members", "-o", "json", "--endpoint", &endpoint]).out
+    });
+    assert_eq!(node.addr(), listen);
+}
