@@ -29,6 +29,8 @@ tests:
       - {series: 'ringdove_members{job="ringdove-a", instance="a1", zone="x", reachable="up", state="normal"}', values: 2x30}
       - {series: 'ringdove_members{job="ringdove-a", instance="a1", zone="x", reachable="down", state="normal"}', values: 1x30}
       - {series: 'ringdove_hints_pending{job="ringdove-a", instance="a1", zone="x"}', values: 9x30}
+      - {series: 'ringdove_member_clock_offset_seconds{job="ringdove-a", instance="a1", zone="x", member="a2", id="2"}', values: -5x30}
+      - {series: 'ringdove_member_clock_offset_seconds{job="ringdove-b", instance="b1", member="b2", id="2"}', values: 0.2x30}
       - {series: 'up{job="ringdove-a", instance="a3"}', values: 0x30}
       - {series: 'up{job="node", instance="a3"}', values: 0x30}
       - {series: 'ringdove_members{job="ringdove-b", instance="b1", reachable="down", state="normal"}', values: 0x30}
@@ -40,6 +42,7 @@ tests:
           - {labels: '{alertname="RingdoveRingsDiffer", job="ringdove-a", cluster_id="a"}', value: 1}
           - {labels: '{alertname="RingdoveUnavailable", job="ringdove-a", cluster_id="a"}', value: 1}
           - {labels: '{alertname="RingdoveNoFailureTolerated", job="ringdove-a", cluster_id="a"}', value: 1}
+          - {labels: '{alertname="RingdoveClocksDiffer", job="ringdove-a", cluster_id="a"}', value: 1}
           - {labels: '{alertname="RingdoveNodeDown", job="ringdove-a"}', value: 1}
           - {labels: '{alertname="RingdoveHintsWait", job="ringdove-b"}', value: 1}
 

@@ -16,6 +16,10 @@ groups:
         expr: |
           ringdove_ring_epoch * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info
           or ignoring (cluster_id) ringdove_ring_epoch
+      - record: instance:ringdove_member_clock_offset_seconds:largest
+        expr: |
+          max without (member, id) (abs(ringdove_member_clock_offset_seconds)) * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) max without (member, id) (abs(ringdove_member_clock_offset_seconds))
 
       - alert: RingdoveNodeDown
         expr: up{job=~".*ringdove.*"} == 0
@@ -103,6 +107,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes at {{ $labels.instance }} end without a known outcome. Check its disk and network."
+      # One wrong clock shows in the offsets of every node, so the alert is for the cluster.
+      - alert: RingdoveClocksDiffer
+        expr: max by (job, cluster, cluster_id) (instance:ringdove_member_clock_offset_seconds:largest) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clocks in {{ $labels.job }} differ by {{ $value | humanizeDuration }}, so values expire early or late. `ringdove doctor` names the node; check its NTP."
       - alert: RingdoveNeedsOperator
         expr: ringdove_notices{grade="bad", code!~"certificate-expired|(secret|certificate)-unreadable"} > 0
         for: 5m
