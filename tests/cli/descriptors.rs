@@ -1,5 +1,7 @@
 //! A node that may open few files refuses clients, and not writes.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use ringdove::client::{Client, ClientError, ClientOptions};
@@ -30,6 +32,11 @@ fn clients_leave_a_node_with_few_descriptors_what_its_log_needs() {
     assert!(clients.len() > 10, "only {} clients were let in", clients.len());
     let ClientError::Unreachable { tried } = &refused else { panic!("{refused:?}") };
     assert!(tried[0].why.contains("clients are connected; try another node"), "{refused}");
+    let (mut redis, mut said) =
+        (TcpStream::connect(&peer.addr).expect("it listens"), String::new());
+    redis.write_all(b"PING\r\n").expect("it takes a command");
+    redis.read_to_string(&mut said).expect("it replies, and closes");
+    assert_eq!(said, "-ERR max number of clients reached\r\n");
     for client in &clients {
         rt::block_on(client.put(&key, "v").send()).expect("those that are in are served");
     }

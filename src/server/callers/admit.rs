@@ -62,6 +62,10 @@ impl Caller {
         };
         match self.front {
             Front::Native | Front::Tls => refuse(self.stream, Refused::new(why, words)).await,
+            // Client libraries match this text of Redis, and try again.
+            Front::Redis if matches!(reason, Reason::Busy) => {
+                tell(self.stream, "-ERR max number of clients reached\r\n").await
+            }
             Front::Redis => tell(self.stream, &format!("-ERR {words}\r\n")).await,
             Front::Http => tell(self.stream, &http_refusal(status, words)).await,
         }
