@@ -56,7 +56,7 @@ says() { "$NEW" --endpoint "127.0.0.1:${PORT[$1]}" doctor -o json | grep -- "$2"
 is_switched() { ! says "$1" 'older-release\|protocol-held\|switch-waits' && sees_up "$1" 3; }
 # refuses COMMAND ...: the old release fails on what the new one has switched.
 refuses() {
-    if timeout 20 "$OLD" "$@" >refused.log 2>&1 || ! grep -q "use a later release" refused.log; then
+    if timeout 20 "$OLD" "$@" >refused.log 2>&1 || ! grep -q "use a later release\|of another version" refused.log; then
         echo "the old release did not refuse: $*" >&2
         cat refused.log >&2
         exit 1

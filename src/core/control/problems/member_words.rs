@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use super::kinds::{Holdback, Problem};
-use super::words::Words;
 use crate::ring::Feature;
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;
@@ -13,8 +12,8 @@ use crate::wire::PROTOCOL_MAX;
 /// How many names a sentence lists.
 const NAMES_SHOWN: usize = 4;
 
-/// The words of a problem, if it is one of these.
-pub(super) fn words(problem: &Problem) -> Option<Words> {
+/// The fact, the effect and the remedy of a problem, if it is one of these.
+pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
     let (fact, effect, remedy) = match problem {
         Problem::SwitchWaits { why, names, off } => return Some(switch_waits(*why, names, off)),
         Problem::TooOld { name, addr, protocol } => (
@@ -44,10 +43,10 @@ pub(super) fn words(problem: &Problem) -> Option<Words> {
         ),
         _ => return None,
     };
-    Some(Words { fact, effect: effect.to_owned(), remedy })
+    Some([fact, effect.to_owned(), remedy])
 }
 
-fn switch_waits(why: Holdback, names: &[String], off: &[Feature]) -> Words {
+fn switch_waits(why: Holdback, names: &[String], off: &[Feature]) -> [String; 3] {
     let (listed, one) = (listed(names), names.len() == 1);
     let verb = |singular, plural| if one { singular } else { plural };
     let waits =
@@ -78,7 +77,7 @@ fn switch_waits(why: Holdback, names: &[String], off: &[Feature]) -> Words {
         ),
     };
     let effect = Vec::from_iter(off.iter().map(|feature| feature.while_off())).join(" ");
-    Words { fact, effect, remedy }
+    [fact, effect, remedy]
 }
 
 /// The first few names, and how many more there are.

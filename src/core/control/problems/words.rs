@@ -131,7 +131,10 @@ impl Problem {
             Problem::Paused => {
                 Words::fact("Rebalancing is paused.").remedy("To continue: `ringdove resume`.")
             }
-            _ => super::member_words::words(self).unwrap_or_else(|| self.words_on_nodes()),
+            _ => match super::member_words::words(self) {
+                Some([fact, effect, remedy]) => Words { fact, effect, remedy },
+                None => self.words_on_nodes(),
+            },
         }
     }
 
