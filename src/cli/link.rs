@@ -10,6 +10,7 @@ use super::exit::Exit;
 use super::trouble::Trouble;
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::key::Key;
+use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
 use crate::wire::{Answer, FailureCode, Question};
 
@@ -18,6 +19,14 @@ const CONNECT: Duration = Duration::from_secs(3);
 
 /// Connects to the first endpoint that answers.
 pub(crate) async fn connect(common: &Common) -> Result<Client, Trouble> {
+    connect_with(common, credentials(common)?).await
+}
+
+/// Connects like [`connect`], but with these credentials instead of those of the command line.
+pub(crate) async fn connect_with(
+    common: &Common,
+    credentials: Option<Credentials>,
+) -> Result<Client, Trouble> {
     let options = ClientOptions {
         name: common.writer.clone(),
         timeout: common.timeout,
@@ -37,7 +46,7 @@ pub(crate) async fn connect(common: &Common) -> Result<Client, Trouble> {
     }
     let endpoints: Vec<String> =
         common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    Ok(match credentials(common)? {
+    Ok(match credentials {
         Some(credentials) => Client::connect_with(&endpoints, options, credentials).await?,
         None => Client::connect(&endpoints, options).await?,
     })

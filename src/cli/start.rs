@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::addresses;
 use super::args::{Common, Format, StartArgs};
 use super::exit::Exit;
-use super::link::{connect, with_port};
+use super::link::{connect_with, with_port};
 use super::redacted::redacted;
 use super::screen::Screen;
 use super::settings::Settings;
@@ -19,6 +19,7 @@ use super::show::json_line;
 use super::trouble::Trouble;
 use super::words::{count, list};
 use crate::rt;
+use crate::security::Credentials;
 use crate::server::{Links, Node, NodeConfig, NodeOptions, SECURE, StartError, SyncMode};
 use crate::shell;
 use crate::storage::StoreError;
@@ -83,8 +84,10 @@ pub(crate) fn start(
     }
     let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
     let (name, format) = (options_of(&settings).advertised_name, screen.format);
-    let watch =
-        rt::spawn(async move { watch(asking, addresses::reached(at, name).await, format).await });
+    let credentials = node.own_credentials();
+    let watch = rt::spawn(async move {
+        watch(asking, credentials, addresses::reached(at, name).await, format).await
+    });
     let impatience = rt::spawn(end_at_once());
     let ended = node.run_until_signal();
     rt::block_on(impatience.cancel());
@@ -250,7 +253,14 @@ fn is_disk_full(error: &StartError) -> bool {
 }
 
 /// Reports which members the node waits for, and when it serves.
-async fn watch(mut common: Common, addr: SocketAddr, format: Format) {
+///
+/// It uses the secrets that the node has read, because a pipe cannot be read a second time.
+async fn watch(
+    mut common: Common,
+    credentials: impl Fn() -> Option<Credentials>,
+    addr: SocketAddr,
+    format: Format,
+) {
     common.endpoint = vec![addr.to_string()];
     let endpoint = shell::quote(addr.to_string());
     // Another terminal may have another working directory, and none of the node's variables.
@@ -262,7 +272,7 @@ async fn watch(mut common: Common, addr: SocketAddr, format: Format) {
     });
     let mut said = String::new();
     loop {
-        if let Ok(client) = connect(&common).await {
+        if let Ok(client) = connect_with(&common, credentials()).await {
             while let Ok(Answer::Status(status)) = client.ask(Question::Status).await {
                 let mut screen = Screen::standard(format);
                 if !status.cluster_id.is_empty() && status.waiting.is_empty() {

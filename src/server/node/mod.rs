@@ -257,6 +257,15 @@ impl Node {
         self.end(false);
     }
 
+    /// A function that gives the credentials with which this process can ask its node at any time.
+    #[cfg(feature = "cli")]
+    pub(crate) fn own_credentials(
+        &self,
+    ) -> impl Fn() -> Option<crate::security::Credentials> + use<> {
+        let secrets = Arc::clone(&self.context.secrets);
+        move || secrets.current().map(|protection| protection.secrets().clone().into())
+    }
+
     /// Has the files of the secrets and the certificate read now, and returns at once. Without
     /// this, a change takes effect within a few seconds.
     pub fn reload(&self) {

@@ -64,6 +64,21 @@ fn sighup_reloads_the_files_and_never_ends_a_node() {
 }
 
 #[test]
+fn a_secret_from_a_pipe_is_read_once() {
+    let home = directory();
+    let (home, copy) = (home.path(), home.path().join("copy"));
+    let secret = into_file(&["secret", "new"], &copy);
+    shell(home, "mkfifo pipe");
+    let pipe = home.join("pipe");
+    let writer =
+        std::thread::spawn(move || std::fs::write(pipe, secret).expect("the node reads it"));
+    let node = start_in(home, &["--secret-file", "pipe"]);
+    writer.join().expect("written");
+    node.run(&["put", "k", "v", "--secret-file", copy.to_str().expect("UTF-8")]).with(0);
+    assert_eq!(node.stop(), 0);
+}
+
+#[test]
 fn secrets_and_tokens_are_read_however_they_were_saved() {
     let home = directory();
     let (home, path) = (home.path(), home.path().join("file"));
