@@ -190,7 +190,8 @@ pub(crate) fn restored_text(
     let origin = checked.manifest.as_ref().map(|manifest| &manifest.origin);
     let node = origin.map_or("the node", called);
     format!(
-        "{node} restored in {}: {}, {}\nStart the node as usual: it rejoins its cluster with a new node ID.\n{}",
+        "{node} restored in {}: {}, {}\nStart the node as usual: it rejoins its cluster with a new node ID.\n\
+         It stays out while the member that it was still runs. To try a backup, restore it with --detach.\n{}",
         data.display(),
         count(checked.keys, "key", "keys"),
         size(written),

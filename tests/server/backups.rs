@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 
+use ringdove::control::ControlState;
 use ringdove::rt;
 use ringdove::server::{
     Node, NodeConfig, NodeOptions, StartError, back_up, restore, restore_detached, verify,
 };
+use ringdove::storage::Notes;
 use ringdove::wire::Level;
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
@@ -296,4 +298,29 @@ fn a_backup_that_is_copied_into_place_by_hand_counts_as_restored() {
     assert_eq!(cluster.read(1, "k"), ["v"]);
     node.stop();
     assert_eq!(verify(&cluster.path("copy")).unwrap().damage, []);
+}
+
+/// A backup copies the logs first and the ring last, so its ring may list retired actors that its logs still use.
+#[test]
+fn a_detached_backup_keeps_the_values_of_actors_that_were_retired_while_it_was_made() {
+    let mut cluster = Cluster::start(&[1]);
+    put(&cluster.client(0), "cart", "tea", Level::All);
+    cluster.back_up(0);
+    cluster.kill(0);
+    // Without its restore-detection file the node draws a new actor ID, and retires the old one.
+    let config = NodeConfig { pages: cluster.other_machine(), ..cluster.config(0) };
+    let node =
+        eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
+    eventually("the ring lists the actor", || {
+        let note = Notes::read(&cluster.path("n0"), "control").unwrap().unwrap();
+        let ring = ControlState::decode(&note).unwrap().ring.unwrap();
+        if ring.dead.is_empty() { Err("it lists none".to_owned()) } else { Ok(()) }
+    });
+    node.stop();
+    back_up(&cluster.path("n0"), &cluster.path("later")).unwrap();
+    restore_detached(&cluster.path("later"), &cluster.path("trial")).unwrap();
+    fs::remove_dir_all(cluster.path("trial/shard-0")).unwrap();
+    cluster.copy("backup-0/shard-0", "trial/shard-0");
+    let _trial = Node::start(cluster.beside("trial")).unwrap();
+    assert_eq!(cluster.read(1, "cart"), ["tea"]);
 }

@@ -37,6 +37,7 @@ const VERSION: u8 = 2;
 
 /// All messages of control machines over UDP. See the table at the top.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "one is decoded at a time, and none is stored")]
 pub enum Datagram {
     /// My identity, and my founding stage.
     Hello(Hello),
