@@ -113,8 +113,10 @@ cluster. Those that have expired already are counted and left out.
 If an import does not finish, run it again: no value is doubled. But values that were replaced or
 deleted since the first import come back.
 
-A backup holds the keys of one node. If the cluster had more members than replicas, import the backup
-of each member. A data directory is for a node that ran alone and then joined a cluster with a new data directory.";
+A backup holds the keys of one node. If the cluster had more members than replicas, import the
+backup of each member.
+
+A data directory is for a node that ran alone and then joined a cluster with a new directory.";
 
 /// `import`
 #[derive(Debug, Clone, Args)]
