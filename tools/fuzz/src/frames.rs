@@ -5,7 +5,8 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
-    Greeting, HEADER_BYTES, Header, Kind, Usual, WireError, decode, encode, split_raw,
+    Greeting, HEADER_BYTES, Header, Kind, Message, Renew, Usual, WireError, decode, encode,
+    split_raw,
 };
 
 use crate::memory;
@@ -35,6 +36,11 @@ pub(crate) fn check(bytes: &[u8]) {
         again.is_some() || Usual::read(header.kind, &body).is_none(),
         "a usual message is no message"
     );
+    if let Ok(Message::Put(put)) = decode(header, body).map(|frame| frame.message)
+        && let Some(renew) = Renew::of(&put)
+    {
+        assert_eq!(renew.into_put(put.clone()), put, "a renewal has two encodings");
+    }
     if let Some(again) = again
         && !is_packed(header.kind)
     {

@@ -31,7 +31,7 @@ fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn frames() -> Vec<Vec<u8>> {
-    frozen("vectors/wire", |_| true)
+    [frozen("vectors/wire", |_| true), frozen("vectors", |file| file.contains("renewal-"))].concat()
 }
 
 pub(crate) fn datagrams() -> Vec<Vec<u8>> {
