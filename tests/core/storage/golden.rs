@@ -7,6 +7,7 @@ use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{Body, MemoryDisk, Options, RealDisk, Store, SyncHandle, dump};
+use tempfile::TempDir;
 
 use crate::oracle::{State, state};
 use crate::settle;
@@ -111,8 +112,13 @@ fn a_torn_segment_in_words() {
     assert!(words.contains(" batch 3 of segment 1"), "what follows is shown:\n{words}");
 }
 
-/// The contents of the fixture of a version, whose files must be printed as they were then.
+/// The contents of the fixture of a version.
 pub fn fixture(version: u16) -> State {
+    state(&mut fixture_store(version).0)
+}
+
+/// Opens a copy of the fixture of a version, whose files must be printed as they were then.
+pub fn fixture_store(version: u16) -> (Store<RealDisk>, TempDir) {
     let kept =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../fixtures/storage-v{version}"));
     let files = std::fs::read_dir(kept).expect("the fixture").map(|file| file.expect("a file"));
@@ -125,9 +131,9 @@ pub fn fixture(version: u16) -> State {
     }
     golden(&format!("fixtures/storage-v{version}.dump"), &words);
     let disk = RealDisk::open(dir.path()).expect("nobody else has it");
-    let (mut store, opened) = Store::open(disk, TINY).expect("it opens");
+    let (store, opened) = Store::open(disk, TINY).expect("it opens");
     assert_eq!(opened.torn_bytes, 0);
-    state(&mut store)
+    (store, dir)
 }
 
 #[test]

@@ -3,10 +3,10 @@
 use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals};
 use ringdove::key::Key;
 use ringdove::ring::Token;
-use ringdove::storage::{Body, Counters, MemoryDisk, Store, dump, salvage};
+use ringdove::storage::{Body, Counters, Disk, MemoryDisk, Store, salvage};
 
 use crate::compaction::{compact_as, place, put, put_for, put_sized};
-use crate::golden::golden;
+use crate::golden::{fixture_store, golden};
 use crate::{SMALL, open, settle};
 
 fn key(name: &str) -> Key {
@@ -56,7 +56,7 @@ fn renewed() -> (MemoryDisk, Store<MemoryDisk>) {
 }
 
 #[track_caller]
-fn check(store: &Store<MemoryDisk>) {
+fn check<D: Disk>(store: &Store<D>) {
     for (name, counter, deadline) in KEYS {
         let slot = Token::of(&key(name)).slot();
         let entry = store.entry(slot, &key(name)).expect("it was renewed");
@@ -105,10 +105,10 @@ fn a_renewal_takes_memory_until_its_key_is_gone() {
 }
 
 #[test]
-fn records_with_renewals_in_words() {
-    let mut words = Vec::new();
+fn a_directory_of_format_4_opens() {
+    // If these bytes differ, this release writes another format.
     for (name, bytes) in renewed().0.contents() {
-        dump(&name, &bytes, &mut words).expect("memory has room");
+        golden(&format!("fixtures/storage-v4/{name}"), &bytes);
     }
-    golden("fixtures/storage-renewals.dump", &words);
+    check(&fixture_store(4).0);
 }

@@ -43,7 +43,7 @@ pub(crate) fn control_states() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn segments() -> Vec<Vec<u8>> {
-    let files = (1..=3).flat_map(|version| files(&format!("fixtures/storage-v{version}")));
+    let files = (1..=4).flat_map(|version| files(&format!("fixtures/storage-v{version}")));
     files.map(|file| fs::read(file).expect("a readable file")).collect()
 }
 
