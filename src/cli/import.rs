@@ -22,7 +22,7 @@ use super::screen::Screen;
 use super::show::json_line;
 use super::trouble::Trouble;
 use super::words::{count, grouped};
-use crate::causality::Value;
+use crate::causality::{Value, as_shown};
 use crate::client::{Client, ClientError};
 use crate::key::Key;
 use crate::rt;
@@ -145,18 +145,25 @@ fn read_shard(dir: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
     let slots: Vec<_> = store.occupied().collect();
     for slot in slots {
         let of_key = |((_, key), entry): (_, crate::causality::Entry<_>)| {
-            let places = entry.values().iter().map(|(_, place)| *place);
-            places.map(|place| (Key::clone(&key), place)).collect::<Vec<_>>()
+            (Key::clone(&key), entry.values().to_vec(), entry.renewals().clone())
         };
-        let places: Vec<_> = store.walk(slot, None).flat_map(of_key).collect();
-        for (key, place) in places {
-            let value = match store.read(place) {
-                Ok(ReadResult::Now(value)) => Ok((key, value)),
-                Ok(ReadResult::Later(_)) => Err(format!("{key}: not readable now")),
-                Err(why) => Err(format!("{key}: {why}")),
-            };
-            if values.send_blocking(value).is_err() {
-                return Ok(());
+        let entries: Vec<_> = store.walk(slot, None).map(of_key).collect();
+        for (key, places, renewals) in entries {
+            let (mut read, mut unreadable) = (Vec::new(), Vec::new());
+            for (dot, place) in places {
+                match store.read(place) {
+                    Ok(ReadResult::Now(value)) => read.push((dot, value)),
+                    Ok(ReadResult::Later(_)) => unreadable.push(format!("{key}: not readable now")),
+                    Err(why) => unreadable.push(format!("{key}: {why}")),
+                }
+            }
+            // A value's own deadline no longer counts once its TTL was changed.
+            let shown = as_shown(read, &renewals).into_iter();
+            let shown = shown.map(|(_, value)| Ok((key.clone(), value)));
+            for value in shown.chain(unreadable.into_iter().map(Err)) {
+                if values.send_blocking(value).is_err() {
+                    return Ok(());
+                }
             }
         }
     }

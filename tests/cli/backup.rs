@@ -148,8 +148,8 @@ fn a_backup_is_detached_or_imported_with_its_siblings_and_ttls() {
     let target = Peer::start(path("target").as_ref());
     target.run(&["put", "session", "bob"]).with(0);
     let told = target.run(&["import", &backup, "--skip-existing", "-o", "json"]).with(0).json();
-    let counts = ["written", "skipped", "expired"].map(|count| told[count].as_u64());
-    assert_eq!(counts, [Some(1); 3], "{told}");
+    let counts = ["imported", "written", "skipped", "expired"].map(|count| told[count].as_u64());
+    assert_eq!(counts, [2, 1, 1, 1].map(Some), "{told}");
     // A deleted key comes back, and nothing is doubled.
     for _ in 0..2 {
         target.run(&["delete", "session"]).with(0);

@@ -1,10 +1,13 @@
 //! A TTL survives every way in which a value travels, or the command says that it does not.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use ringdove::wire::{Failure, FailureCode, Message, ttl_of};
 use serde_json::Value;
 
 use super::played::{Port, written};
-use super::process::{Ended, Peer, directory, ringdove};
+use super::process::{Ended, Peer, directory, ringdove, run};
 
 const PAST: &str = "2001-01-01T00:00:00Z";
 /// In the middle of a day, so that the time which a copy takes never changes the date.
@@ -135,14 +138,29 @@ fn a_resolved_value_inherits_its_ttl() {
 }
 
 #[test]
-fn an_import_of_a_directory_keeps_deadlines() {
+fn imports_of_a_directory_and_of_its_backup_keep_deadlines_as_they_were_changed() {
     let dir = directory();
     let old = dir.path().join("old");
     let peer = Peer::start(&old);
-    peer.fed(&["put", "--lines", "-"], line("cart", &[("tea", LATER)]).as_bytes()).with(0);
+    let keys = ["cart", "longer", "kept"];
+    let lines = keys.map(|key| line(key, &[("tea", LATER)])).concat();
+    peer.fed(&["put", "--lines", "-"], lines.as_bytes()).with(0);
+    let last = LAST.parse::<jiff::Timestamp>().expect("a time").as_second();
+    let (mut redis, mut replies) = (TcpStream::connect(&peer.addr).expect("it listens"), [0; 8]);
+    write!(redis, "EXPIREAT longer {last}\r\nPERSIST kept\r\n").expect("sent");
+    redis.read_exact(&mut replies).expect("two replies");
+    assert_eq!(&replies, b":1\r\n:1\r\n");
     assert_eq!(peer.stop(), 0);
-    let peer = Peer::start(&dir.path().join("new"));
-    let summary = peer.run(&["import", old.to_str().expect("UTF-8"), "-o", "json"]).with(0).json();
-    assert_eq!((&summary["imported"], &summary["expired"]), (&1.into(), &0.into()));
-    assert_eq!(values(&peer, "cart"), ["tea 2201-06-15"]);
+
+    let backup = dir.path().join("backup");
+    let [old, backup] = [&old, &backup].map(|path| path.to_str().expect("UTF-8"));
+    run(&["backup", backup, "--data", old]).with(0);
+    for source in [old, backup] {
+        let new = directory();
+        let peer = Peer::start(new.path());
+        let summary = peer.run(&["import", source, "-o", "json"]).with(0).json();
+        assert_eq!((&summary["imported"], &summary["failed"]), (&3.into(), &0.into()), "{source}");
+        let imported = keys.map(|key| values(&peer, key).concat());
+        assert_eq!(imported, ["tea 2201-06-15", "tea 2301-06-15", "tea never"], "{source}");
+    }
 }

@@ -59,6 +59,7 @@ impl Work {
                     (ours, theirs) => ours == theirs,
                 };
                 self.ttls.differing.add(usize::from(!same));
+                self.imported.add(1);
                 continue;
             }
             let mut put = self.client.put(key, entry.values[index].clone()).blind().level(level);
@@ -72,7 +73,10 @@ impl Work {
                 put.writer.clone_from(writer);
             }
             match self.send_expiring(key, message, expiry, done).await {
-                How::Written => how = How::Written,
+                How::Written => {
+                    self.imported.add(1);
+                    how = How::Written;
+                }
                 How::Expired => expired += 1,
                 failed => return failed,
             }

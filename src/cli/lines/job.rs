@@ -17,7 +17,7 @@ use super::report::Summary;
 use super::request::{Line, Request, Work};
 use super::room::Room;
 use super::source::{Form, Pieces, Source};
-use super::ttls::Ttls;
+use super::ttls::{Counter, Ttls};
 use super::turns::Turns;
 use super::{AS_SAID, LineSource, NOTHING};
 use crate::cli::args::{Common, LinesArgs};
@@ -101,7 +101,7 @@ impl Job<'_> {
         let bucket = self.bucket.map(str::to_owned);
         let refusals = Refusals::new(self.common.timeout);
         let (stop, named) = (Arc::clone(&stop), summary.listed);
-        let ttls = Arc::new(Ttls::default());
+        let (ttls, imported) = (Arc::new(Ttls::default()), Arc::new(Counter::default()));
         let work = Work {
             client,
             bucket,
@@ -110,6 +110,7 @@ impl Job<'_> {
             refusals,
             named,
             ttls: Arc::clone(&ttls),
+            imported: Arc::clone(&imported),
         };
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();
@@ -119,6 +120,7 @@ impl Job<'_> {
         let started = Instant::now();
         let stopped = collect(&ended, screen, summary, &progress).await;
         progress.finish_and_clear();
+        summary.imported = summary.imported.map(|_| imported.get());
         summary.expired_siblings = ttls.expired_siblings.get();
         ttls.notes().iter().for_each(|note| screen.note(note));
         // Lines end in any order, and are reported in the order of the file.

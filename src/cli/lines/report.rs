@@ -34,6 +34,9 @@ pub(super) struct Summary {
     /// Lines that name a key without a value.
     #[serde(skip_serializing_if = "is_zero")]
     pub without_value: u64,
+    /// Values of an import that are in the cluster, as the import of a directory counts them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub imported: Option<u64>,
     /// Keys that have all values of their line already.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchanged: Option<u64>,
@@ -93,7 +96,7 @@ impl Summary {
 
     /// An empty summary for an import.
     pub(super) fn of_imports() -> Self {
-        Summary { unchanged: Some(0), ..Summary::of_writes() }
+        Summary { imported: Some(0), unchanged: Some(0), ..Summary::of_writes() }
     }
 
     /// An empty summary for an export.

@@ -8,7 +8,7 @@ use async_channel::{Receiver, Sender};
 
 use super::read_only::{ReadOnly, Refusals};
 use super::room::Place;
-use super::ttls::Ttls;
+use super::ttls::{Counter, Ttls};
 use super::turns::Turn;
 use crate::cli::expiry::{self, Expiry};
 use crate::cli::input::{Entry, Flaw};
@@ -87,6 +87,8 @@ pub(super) struct Work {
     /// Whether problems name the key, because the user does not know the line.
     pub named: bool,
     pub ttls: Arc<Ttls>,
+    /// Values of an import that are in the cluster.
+    pub imported: Arc<Counter>,
 }
 
 #[derive(Debug, Clone, Copy)]
