@@ -15,7 +15,6 @@ use ringdove::shard::{Effect, Shard};
 use ringdove::storage::MemoryDisk;
 use ringdove::wire::{Frame, Message, PeerMessage};
 
-use crate::checkers::Violation;
 use crate::history::{History, Kind, Op, OpId, Outcome};
 
 /// A renewal that some node minted.
@@ -36,13 +35,14 @@ pub(crate) struct Minted {
 pub(crate) struct Observed(pub(crate) BTreeMap<usize, Vec<Minted>>);
 
 impl Observed {
-    /// Notes the renewals that a shard holds after a step, and those that it sends.
+    /// Notes the renewals that a shard holds after a step, and those that it sends. Returns a complaint if it keeps
+    /// two renewals of one actor for one value.
     pub(crate) fn after_step(
         &mut self,
         history: &History,
         (shard, effects): (&Shard<MemoryDisk>, &[Effect]),
         now: Duration,
-    ) -> Option<Violation> {
+    ) -> Option<String> {
         for effect in effects {
             let Effect::Send(_, Frame { message: Message::Peer(PeerMessage::Store(store)), .. }) =
                 effect
@@ -65,9 +65,10 @@ impl Observed {
                     .any(|(other, _)| other.actor == dot.actor && other > dot)
             });
             if let Some((dot, _)) = twice {
-                let what =
-                    format!("{} has renewal {dot} beside a later one of its actor", place.name);
-                violation = Some(Violation::new("renewals grow", what));
+                violation = Some(format!(
+                    "{} has renewal {dot} beside a later one of its actor",
+                    place.name
+                ));
             }
         }
         violation

@@ -21,6 +21,7 @@ use ringdove::shard::{Effect, Event};
 use ringdove::wire::{Frame, Message, PeerMessage};
 
 use crate::Options;
+use crate::checkers::Violation;
 use crate::clients::Clients;
 use crate::closing::RetirementPlan;
 use crate::cluster::Cluster;
@@ -228,7 +229,7 @@ impl World {
                 stepped,
                 self.cluster.now,
             );
-            self.cluster.violations.extend(found);
+            self.cluster.violations.extend(found.map(|what| Violation::new("renewals grow", what)));
         }
         let doing = glimpse.as_ref().map(|(op, _)| *op);
         let (history, watch) = (&mut self.cluster.history, &mut self.cluster.watch);
