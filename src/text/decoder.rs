@@ -1,7 +1,7 @@
 //! Decodes text that arrives in pieces to UTF-8.
 //!
-//! A byte order mark tells the encoding and is not part of the text. UTF-16 is also recognised without one, because
-//! plain text has no zero bytes.
+//! A byte order mark tells the encoding and is not part of the text. UTF-16 and UTF-32 are also recognised without one,
+//! because plain text has no zero bytes.
 //!
 //! Invariant: bytes without a mark pass unchanged, so the caller decides whether they must be valid UTF-8. Memory
 //! does not grow with the input.
@@ -13,6 +13,10 @@ use super::refusal::NotText;
 
 /// The length of the longest byte order mark.
 const MARK_BYTES: usize = 4;
+/// The commands that convert UTF-32 with a mark, and without one in each byte order.
+const UTF_32: &str = "iconv -f UTF-32 -t UTF-8";
+const UTF_32_LITTLE: &str = "iconv -f UTF-32LE -t UTF-8";
+const UTF_32_BIG: &str = "iconv -f UTF-32BE -t UTF-8";
 
 #[derive(Debug, Clone, Copy)]
 enum Encoding {
@@ -94,8 +98,13 @@ fn sniff(front: &[u8], last: bool) -> Result<Option<(Encoding, usize)>, NotText>
     let may_be_marked = matches!(front, [0xef | 0xff | 0xfe | 0, ..] | [_, 0, ..] | [_] | []);
     // A program that writes one line to a pipe and waits for the answer must not wait for ever.
     let has_line = front.iter().take(FRONT_BYTES).any(|byte| matches!(byte, b'\n' | b'\r'));
+    let first_line = wide_line(front);
+    // In little-endian UTF-16 the second byte of the line end is still to come.
+    let lacks_half =
+        first_line.is_some_and(|line| line.len() % 2 == 0 && line.len() + 1 == front.len());
+    let has_line = has_line && !lacks_half;
     let enough =
-        (front.len() >= MARK_BYTES || !may_be_marked) && (has_line || front.len() >= FRONT_BYTES);
+        (front.len() >= MARK_BYTES || !may_be_marked) && (has_line || front.len() > FRONT_BYTES);
     if !enough && !last {
         return Ok(None);
     }
@@ -103,14 +112,47 @@ fn sniff(front: &[u8], last: bool) -> Result<Option<(Encoding, usize)>, NotText>
         return Err(NotText::Format(format));
     }
     Ok(Some(match front {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(NotText::Utf32),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(NotText::Utf32(UTF_32)),
         [0xef, 0xbb, 0xbf, ..] => (Encoding::Plain, 3),
         [0xff, 0xfe, ..] => (little, 2),
         [0xfe, 0xff, ..] => (big, 2),
         [1..=0xff, 0, 1..=0xff, 0, ..] => (little, 0),
         [0, 1..=0xff, 0, 1..=0xff, ..] => (big, 0),
-        _ => (Encoding::Plain, 0),
+        _ => match first_line {
+            Some(line) => (by_line_end(line, front.get(line.len() + 1))?, 0),
+            None => (Encoding::Plain, 0),
+        },
     }))
+}
+
+/// The bytes before the first CR or LF, if they have zeros or control bytes, as the wide encodings do.
+fn wide_line(front: &[u8]) -> Option<&[u8]> {
+    let end = front.iter().take(FRONT_BYTES).position(|byte| matches!(byte, b'\n' | b'\r'))?;
+    Some(&front[..end]).filter(|line| line.iter().any(|byte| *byte < b'\t'))
+}
+
+/// The encoding that the zeros around the end of a first line show. `next` follows its CR or LF.
+fn by_line_end(line: &[u8], next: Option<&u8>) -> Result<Encoding, NotText> {
+    let (quads, rest) = line.as_chunks::<4>();
+    // Letters in use lie in the first three planes of Unicode.
+    let are_letters = |letter: fn([u8; 4]) -> u32| {
+        !quads.is_empty() && quads.iter().all(|quad| (9..0x3_0000).contains(&letter(*quad)))
+    };
+    let (pairs, half) = line.as_chunks::<2>();
+    // A plain line with a binary value has zeros too, but its tab stands alone.
+    let has_units =
+        |tab: [u8; 2]| !pairs.contains(&[0, 0]) && (pairs.contains(&tab) || !line.contains(&b'\t'));
+    Ok(match (rest, half, next) {
+        ([], _, Some(0)) if are_letters(u32::from_le_bytes) => {
+            return Err(NotText::Utf32(UTF_32_LITTLE));
+        }
+        ([0, 0, 0], ..) if are_letters(u32::from_be_bytes) => {
+            return Err(NotText::Utf32(UTF_32_BIG));
+        }
+        (_, [], Some(0)) if has_units([b'\t', 0]) => Encoding::Utf16(u16::from_le_bytes),
+        (_, [0], _) if has_units([0, b'\t']) => Encoding::Utf16(u16::from_be_bytes),
+        _ => Encoding::Plain,
+    })
 }
 
 #[cfg(test)]
@@ -132,6 +174,24 @@ mod tests {
         }
         assert_eq!(byte_by_byte(&[0xfd, 1, 0, 0xff]), Ok(vec![0xfd, 1, 0, 0xff]));
         assert!(matches!(byte_by_byte(b"BZh91AY&SY\n"), Err(NotText::Format(_))));
+    }
+
+    #[test]
+    fn wide_encodings_without_a_mark_are_told_from_binary_values() {
+        for meant in ["ключ\tзначение\n", "Łódź\t1\r\nb\t2\r\n", "键\t值\n", "ключ\nдва\n"]
+        {
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                assert_eq!(byte_by_byte(&utf16(meant, unit)), Ok(meant.into()), "{meant}");
+            }
+            let utf32 = |unit: fn(u32) -> [u8; 4]| {
+                byte_by_byte(&meant.chars().flat_map(|it| unit(it.into())).collect::<Vec<u8>>())
+            };
+            assert_eq!(utf32(u32::to_le_bytes), Err(NotText::Utf32(UTF_32_LITTLE)), "{meant}");
+            assert_eq!(utf32(u32::to_be_bytes), Err(NotText::Utf32(UTF_32_BIG)), "{meant}");
+        }
+        for plain in [&b"ab\t\0xy\nc\t1\n"[..], b"key\tvalue\0\n", b"key\t\x01\x02\n"] {
+            assert_eq!(byte_by_byte(plain), Ok(plain.to_vec()));
+        }
     }
 
     #[test]

@@ -14,9 +14,9 @@ pub(crate) enum NotText {
     /// A line has bytes that UTF-8 does not allow.
     #[error("line {0} is not UTF-8; it may be Windows-1252 or Latin-1")]
     Line(u64),
-    /// Four bytes per character.
+    /// Four bytes per character, with the command that converts them.
     #[error("it is UTF-32")]
-    Utf32,
+    Utf32(&'static str),
     /// Half a character.
     #[error("line {0} has half a character of UTF-16")]
     Utf16(u64),
@@ -51,7 +51,7 @@ impl NotText {
             NotText::Line(_) => {
                 ("save it as UTF-8, or convert it", Some("iconv -f WINDOWS-1252 -t UTF-8"))
             }
-            NotText::Utf32 => ("save it as UTF-8, or convert it", Some("iconv -f UTF-32 -t UTF-8")),
+            NotText::Utf32(command) => ("save it as UTF-8, or convert it", Some(*command)),
             NotText::Utf16(_) => {
                 ("it is truncated or corrupt; copy it again, or save it as UTF-8", None)
             }
