@@ -37,6 +37,8 @@ pub(in crate::server) struct NodeSecrets {
     files: Mutex<Option<CredentialFiles>>,
     /// Names and addresses for its certificates.
     hosts: Vec<String>,
+    /// One more address for them, after the advertised name has led to a new one.
+    moved_to: Mutex<Option<IpAddr>>,
     current: RwLock<Option<Arc<Protection>>>,
     revoked: RwLock<Revocations>,
     /// Replaced with each change, which closes the channel and wakes all who wait on it.
@@ -56,6 +58,7 @@ impl Default for NodeSecrets {
         NodeSecrets {
             files: Mutex::default(),
             hosts: Vec::new(),
+            moved_to: Mutex::default(),
             current: RwLock::default(),
             revoked: RwLock::default(),
             changed: Mutex::new(async_channel::bounded(1)),
@@ -222,11 +225,18 @@ impl NodeSecrets {
         let _ = self.reloads.0.try_send(());
     }
 
+    /// Has the node's certificates made anew, so that they name this address too.
+    pub(in crate::server) fn move_to(&self, address: IpAddr) {
+        *lock(&self.moved_to) = Some(address);
+        self.reload();
+    }
+
     /// Keeps reading the files, and puts their changes in force.
     pub(in crate::server) async fn watch(&self) {
         let Some(mut files) = lock(&self.files).clone() else {
             return std::future::pending().await;
         };
+        let mut named = None;
         loop {
             if rt::timeout(READ_INTERVAL, self.reloads.1.recv()).await.is_ok() {
                 // An operator who asks for a reload expects to be told again what keeps it from working.
@@ -237,7 +247,8 @@ impl NodeSecrets {
                 (!read.secrets().are_same(files.secrets())).then_some("secrets"),
                 (read.certificate() != files.certificate()).then_some("certificate"),
             ];
-            if changes != [None, None]
+            let moved_to = *lock(&self.moved_to);
+            if (changes != [None, None] || moved_to != named)
                 && let Err(why) = self.put_in_force(&read)
             {
                 log::error!("the changed secrets or certificate cannot be used: {why}");
@@ -246,13 +257,16 @@ impl NodeSecrets {
             for what in changes.into_iter().flatten() {
                 log::info!(target: AUDIT, "reloaded the {what}");
             }
-            files = read;
+            (files, named) = (read, moved_to);
             self.report(files.clone());
         }
     }
 
     fn put_in_force(&self, files: &CredentialFiles) -> Result<(), String> {
-        let loaded = Protection::new(files.secrets(), &self.hosts, files.certificate())?;
+        let moved_to = lock(&self.moved_to).map(|address| address.to_string());
+        let moved_to = moved_to.filter(|address| !self.hosts.contains(address));
+        let hosts: Vec<String> = self.hosts.iter().cloned().chain(moved_to).collect();
+        let loaded = Protection::new(files.secrets(), &hosts, files.certificate())?;
         log::info!("the secrets in force are {:?}", loaded.ids());
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(earlier) = current.as_ref() {

@@ -41,6 +41,7 @@ pub(in crate::server) async fn follow(
                 "{name} leads to {addr} now; this node advertises that instead of {current}"
             );
             context.set_addr(addr);
+            context.secrets.move_to(addr.ip());
             context.control.advertised(addr);
         }
     }

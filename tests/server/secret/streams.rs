@@ -60,11 +60,12 @@ fn check_that_streams_end<S: Read + Write>(
     exchange(&mut redis, &format!("{login}PING\r\n"), "+PONG");
 
     end();
-    // The batch ends although its client sends nothing more.
+    // The batch and the upload end although their clients send nothing more.
     let said = rest(batch);
     assert!(said.contains(why), "{said}");
     assert_eq!(rest(redis), "");
-    exchange(&mut upload, "v", why);
+    let said = rest(upload);
+    assert!(said.contains(why), "{said}");
     exchange(&mut kept_alive, &head("GET /v1/kv/default", ""), why);
     assert!(get(&cluster.client(0), "after", Level::One).unwrap().values.is_empty());
 }

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_lite::FutureExt;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
@@ -23,6 +24,7 @@ use crate::http::{Whole, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::server::channels::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
 use crate::server::channels::context::NodeContext;
+use crate::server::channels::http_state::Held;
 use crate::server::channels::surroundings::wall_ms;
 use crate::show::{self, Volume};
 use crate::wire::{Answer, Message, Question};
@@ -119,7 +121,7 @@ async fn asked(
             query.end()?;
             check_unconditional(&head.headers)?;
             check_type(&head.headers, &["application/json"])?;
-            let (body, _held) = body.read(&context.http.room, CHANGES_BYTES).await?;
+            let (body, _held) = read_body(context, body, CHANGES_BYTES).await?;
             match route {
                 Route::Plan => plan(context, &body).await,
                 _ => apply(context, &body).await,
@@ -165,7 +167,7 @@ async fn write(
 ) -> Result<Whole, Problem> {
     let mut put = writes::put(key, query, &head.headers)?;
     let expiry = writes::expiry(&head.method, &head.headers)?;
-    let (value, _held) = body.read(&context.http.room, VALUE_BYTES_MAX).await?;
+    let (value, _held) = read_body(context, body, VALUE_BYTES_MAX).await?;
     if head.method == Method::PUT {
         put.value = Some(value);
     } else if !value.is_empty() {
@@ -227,4 +229,14 @@ async fn apply(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
         Err(Some(problem)) => Err(changes::refused(problem)),
         Err(None) => Err(changes::undecided("this node stopped before it could answer".to_owned())),
     }
+}
+
+/// Reads a whole body, unless the client's credentials end while it arrives.
+async fn read_body(
+    context: &Asker,
+    body: &mut Upload,
+    most: usize,
+) -> Result<(Bytes, Held), Problem> {
+    let lapse = async { Err(context.secrets.until(|_| context.lapse()).await) };
+    body.read(&context.http.room, most).or(lapse).await
 }
