@@ -120,12 +120,6 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}. `ringdove doctor` on that node names the remedy."
-      - alert: RingdoveClocksDiffer
-        expr: abs(ringdove_member_clock_offset_seconds) > 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "The clocks of {{ $labels.instance }} and {{ $labels.member }} differ by {{ $value | humanizeDuration }}, so values expire too early or too late. Check NTP on both."
       - alert: RingdoveLogSalvaged
         expr: ringdove_notices{code="log-salvaged"} > 0
         labels: {severity: warning}
