@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, NodeOptions, StartError};
+use ringdove::server::{Node, NodeConfig, NodeOptions, StartError, back_up, verify};
 use ringdove::storage::StoreError;
 use ringdove::wire::{Answer, Level, Question};
 
@@ -162,4 +162,74 @@ fn replicas_that_are_all_damaged_wait_and_one_intact_replica_is_enough() {
     damage(&cluster.data(0));
     (0..3).for_each(|node| cluster.start_node(node));
     (0..3).for_each(|node| cluster.is_repaired(node));
+}
+
+/// The value of the last write before a node stops.
+const LAST: &str = "the last value";
+
+impl Cluster {
+    /// Writes [`LAST`], ends a node, and flips a bit of that value in its log. Returns the node's configuration after a
+    /// reboot, when no restore-detection file tells how far the log went.
+    fn damage_last_batch(&mut self, node: usize, end: fn(Node)) -> NodeConfig {
+        self.fill();
+        put(&self.client(0), "last", LAST, Level::All);
+        end(self.nodes[node].take().unwrap());
+        let segment = self.data(node).join("shard-0/00000001.seg");
+        let mut bytes = fs::read(&segment).unwrap();
+        let at = bytes.windows(LAST.len()).position(|it| it == LAST.as_bytes()).unwrap();
+        bytes[at] ^= 1;
+        fs::write(&segment, &bytes).unwrap();
+        fs::create_dir(self.path("rebooted")).unwrap();
+        NodeConfig { pages: Some(self.path("rebooted")), ..self.config(node) }
+    }
+}
+
+#[test]
+fn a_damaged_last_batch_of_the_only_copy_waits_for_a_person() {
+    let mut alone = Cluster::start(&[1]);
+    let rebooted = alone.damage_last_batch(0, Node::stop);
+    let data = alone.data(0);
+    let before = fs::read(data.join("shard-0/00000001.seg")).unwrap();
+    for config in [alone.config(0), rebooted.clone()] {
+        let refused = Node::start(config).unwrap_err().to_string();
+        assert!(refused.contains("it was synced, as node.note says"), "{refused}");
+        assert!(refused.contains("has no other replica"), "{refused}");
+    }
+    assert_eq!(verify(&data).unwrap().damage.len(), 1, "the refused starts keep the evidence");
+    let refused = back_up(&data, &alone.path("backup")).unwrap_err().to_string();
+    assert!(refused.contains("does not match its checksum"), "{refused}");
+    alone.nodes[0] = Some(Node::start(NodeConfig { salvage: true, ..rebooted }).unwrap());
+    assert!(fs::read(data.join("shard-0.damaged-1/00000001.seg")).unwrap() == before);
+    alone.is_repaired(0);
+}
+
+#[test]
+fn a_member_repairs_a_damaged_last_batch_by_itself() {
+    let mut cluster = Cluster::start(&[1, 1]);
+    let rebooted = cluster.damage_last_batch(1, Node::stop);
+    cluster.nodes[1] = Some(Node::start(rebooted).unwrap());
+    assert_eq!(set_aside(&cluster.data(1)), ["shard-0.damaged-1"]);
+    cluster.is_repaired(1);
+    assert_eq!(values(&get(&cluster.client(1), "last", Level::All).unwrap()), [LAST]);
+}
+
+#[test]
+fn the_torn_tail_of_a_crash_or_of_a_restored_copy_is_cut() {
+    for (end, restored) in [(Node::kill as fn(Node), false), (Node::stop, true)] {
+        let mut alone = Cluster::start(&[1]);
+        let rebooted = alone.damage_last_batch(0, end);
+        alone.nodes[0] = Some(Node::start(NodeConfig { restored, ..rebooted }).unwrap());
+        assert_eq!(set_aside(&alone.data(0)), [""; 0]);
+        alone.is_repaired(0);
+    }
+}
+
+#[test]
+fn a_log_that_was_moved_away_is_no_damage() {
+    let mut alone = Cluster::start(&[1]);
+    alone.fill();
+    alone.nodes[0].take().unwrap().stop();
+    fs::rename(alone.data(0).join("shard-0"), alone.path("elsewhere")).unwrap();
+    Node::start(alone.config(0)).unwrap().stop();
+    assert_eq!(set_aside(&alone.data(0)), [""; 0]);
 }

@@ -145,7 +145,7 @@ fn a_copy_has_all_that_was_synced_before_it_began_whatever_the_node_does_meanwhi
             let before = synced.load(Ordering::Acquire);
             let to = home.path().join(format!("copy-{number}"));
             fs::create_dir(&to).expect("a new directory");
-            let copied = copy_log(&log, &to).expect("the log is whole");
+            let copied = copy_log(&log, &to, Batch(0)).expect("the log is whole");
             linked += copied.linked;
             for _ in 0..5 {
                 assert_eq!(check_log(&log, Batch(0)).expect("it can be read").damage, []);
@@ -240,7 +240,7 @@ fn a_log_without_some_inner_segments_is_copied_and_checked() {
         tidy(&mut store);
     }
     fs::create_dir(&to).expect("a new directory");
-    assert_eq!(copy_log(&log, &to).expect("it is whole").end, store.end());
+    assert_eq!(copy_log(&log, &to, Batch(0)).expect("it is whole").end, store.end());
     let names = segments(&to);
     assert!(names[1] == names::file_name(2) && names[2] > names::file_name(3), "{names:?}");
     let open = || Store::open(RealDisk::open(&to).expect("ours"), SMALL);
@@ -256,7 +256,7 @@ fn a_log_without_some_inner_segments_is_copied_and_checked() {
     assert_eq!(found, [(names[1].clone(), last)]);
     assert!(matches!(open(), Err(StoreError::Damaged { .. })));
     let again = tempfile::tempdir().expect("a directory");
-    assert!(matches!(copy_log(&to, again.path()), Err(StoreError::Damaged { .. })));
+    assert!(matches!(copy_log(&to, again.path(), Batch(0)), Err(StoreError::Damaged { .. })));
 }
 
 #[test]

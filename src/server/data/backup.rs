@@ -37,10 +37,10 @@ pub struct Coverage {
 
 /// Copies the data directory `data` into `dir`, which must be missing or empty.
 pub fn back_up(data: &Path, dir: &Path) -> Result<BackedUp, BackupError> {
-    let shards = decode_node(&note(data, NODE)?).map_err(foreign(data))?.shards;
+    let before = decode_node(&note(data, NODE)?).map_err(foreign(data))?;
     let mut writer = BackupWriter::begin(dir, origin(data)?)?;
-    for shard in 0..shards {
-        writer.log(&data.join(format!("shard-{shard}")))?;
+    for shard in 0..before.shards {
+        writer.log_synced_to(&data.join(format!("shard-{shard}")), before.synced(shard))?;
     }
     writer.note(CONTROL, &note(data, CONTROL)?)?;
     let node = decode_node(&note(data, NODE)?).map_err(foreign(data))?;

@@ -30,7 +30,7 @@ use super::node_note::{
 use crate::control::ControlState;
 use crate::ring::NodeId;
 use crate::storage::{
-    Life, LifeEnd, LogEnd, MANIFEST, Notes, PageError, RealDisk, RestoreFile, note_end,
+    Batch, Life, LifeEnd, LogEnd, MANIFEST, Notes, PageError, RealDisk, RestoreFile, note_end,
 };
 
 /// The space that is taken from a log for notes: the spare file, and a few small notes.
@@ -176,9 +176,24 @@ impl DataDirectory {
     }
 
     /// Records that a log is about to be replaced by its salvaged part, so that a start after a crash still knows.
-    pub(in crate::server) fn mark_salvaged(&mut self) -> Result<(), StartError> {
-        (self.note.salvaged, self.note.reached) = (true, Vec::new());
+    pub(in crate::server) fn mark_salvaged(&mut self, shard: u16) -> Result<(), StartError> {
+        self.note.salvaged = true;
+        // The new log numbers its batches anew. The other logs may be damaged too, and still need their entries.
+        if let Some(reached) = self.note.reached.get_mut(usize::from(shard)) {
+            *reached = 0;
+        }
         self.save_note()
+    }
+
+    /// The batch up to which a shard's log was synced when the node last started or stopped; 0 if that is unknown.
+    pub(in crate::server) fn synced(&self, shard: u16) -> Batch {
+        self.note.synced(shard)
+    }
+
+    /// Sets the synced batches that [`DataDirectory::begin`] records. On a full disk a log may end behind its synced
+    /// batch, and a power cut may still tear that end.
+    pub(in crate::server) fn set_synced(&mut self, logs: impl Iterator<Item = Batch>) {
+        self.note.reached = logs.map(|batch| batch.0).collect();
     }
 
     /// The address that the last process advertised, if it recorded one.
@@ -289,7 +304,6 @@ impl DataDirectory {
         self.note.life = life.life();
         self.note.starts += 1;
         self.note.used_by = halves(id.0);
-        self.note.reached = ends.iter().map(|end| end.batch.0).collect();
         if self.note.backup {
             // The files change from now on, so the manifest would call them damaged.
             match std::fs::remove_file(self.path.join(MANIFEST)) {
@@ -372,7 +386,7 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Records up to which batch each log is synced, so that `verify` can tell an incomplete copy of a stopped node.
+    /// Records up to which batch each log is synced, so that a damaged or missing end is not taken for a torn tail.
     pub(in crate::server) fn note_stop(&self, reached: Vec<u64>) {
         // A backup may have been restored in this place meanwhile, and its mark must stay.
         if self.notes.load(NODE).ok().flatten() != Some(encode_node(&self.current_note())) {

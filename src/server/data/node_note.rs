@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::pack::{pack, unpack};
 use crate::ring::PROTOCOL_UNSWITCHED;
-use crate::storage::LifeEnd;
+use crate::storage::{Batch, LifeEnd};
 use crate::wire::PROTOCOL_MAX;
 
 /// The names of the notes.
@@ -50,7 +50,7 @@ pub(in crate::server) struct NodeNote {
     /// The address that the last process advertised; `None` in directories of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::server) addr: Option<SocketAddr>,
-    /// The last batch of each log when the node last started or stopped. A copy whose logs end before is incomplete.
+    /// The last synced batch of each log when the node last started or stopped. A copy whose logs end before is incomplete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::server) reached: Vec<u64>,
     /// Whether the directory is a backup, which is complete only with its manifest.
@@ -62,6 +62,13 @@ pub(in crate::server) struct NodeNote {
     /// Whether the directory was restored from a backup, and no process has acted on that yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::server) restored: bool,
+}
+
+impl NodeNote {
+    /// The batch up to which a shard's log is known to be synced; 0 if the note does not say.
+    pub(in crate::server) fn synced(&self, shard: u16) -> Batch {
+        Batch(self.reached.get(usize::from(shard)).copied().unwrap_or(0))
+    }
 }
 
 /// A node ID as [`NodeNote::used_by`] has it.

@@ -63,6 +63,7 @@ impl Opening<'_> {
             self.state.set_predecessor(None);
         }
         self.directory.set_address(advertise);
+        self.directory.set_synced(prepared.iter().map(|one| one.store.synced()));
         Ok((prepared, page))
     }
 
@@ -184,8 +185,15 @@ fn open_shard(
     let dir = directory.shard(shard);
     let files = log_files(raise_limit(), directory.shards);
     RealDisk::finish_replacing(&dir)?;
-    let opened = Store::open(open_disk(&dir, config.sync, files)?, options);
+    // A copy that was made while its node ran may have a torn tail, and a node note from a later time.
+    let synced = if config.restored { Default::default() } else { directory.synced(shard) };
+    let opened = Store::open_synced_to(open_disk(&dir, config.sync, files)?, options, synced);
     let (store, opened) = opened.map_err(|why| StartError::Store { shard, why })?;
+    if let (end, synced) = (store.end().batch.0, directory.synced(shard).0)
+        && end < synced
+    {
+        log::warn!("shard {shard}: batches {} to {synced} of the log are missing", end + 1);
+    }
     log::info!(
         "shard {shard}: {} keys, {} batches read in {:?}, {} bytes of a torn tail cut",
         store.key_count(),

@@ -101,7 +101,7 @@ pub(super) fn salvage_shard(
             }
         }
     };
-    directory.mark_salvaged()?;
+    directory.mark_salvaged(shard)?;
     let kept = RealDisk::replace(&dir).map_err(failed)?;
     log::warn!(
         "shard {shard}: the log was salvaged: {saved}; the damaged log is kept in {}",

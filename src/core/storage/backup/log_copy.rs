@@ -31,7 +31,7 @@ use super::snapshot::{Snapshot, with_snapshot};
 use crate::storage::files::names::file_name;
 use crate::storage::files::private;
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::{FileName, LogEnd, StoreError};
+use crate::storage::{Batch, FileName, LogEnd, StoreError};
 
 /// Runs of zeros of this length are left out of a file.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -72,14 +72,21 @@ struct Kept {
 }
 
 /// Copies the log in `from` into `to`, an empty directory. All of it is durable then, but for the names.
-pub(in crate::storage) fn copy_log(from: &Path, to: &Path) -> Result<LogCopy, StoreError> {
+///
+/// The log is damaged if it ends before the batch `least`.
+pub(in crate::storage) fn copy_log(
+    from: &Path,
+    to: &Path,
+    least: Batch,
+) -> Result<LogCopy, StoreError> {
     let mut kept = BTreeMap::new();
-    with_snapshot(from, |snapshot| copy(snapshot, to, &mut kept))
+    with_snapshot(from, |snapshot| copy(snapshot, to, least, &mut kept))
 }
 
 fn copy(
     snapshot: &Snapshot,
     to: &Path,
+    least: Batch,
     kept: &mut BTreeMap<u32, Kept>,
 ) -> Result<LogCopy, StoreError> {
     let removed = &snapshot.start.removed;
@@ -88,6 +95,7 @@ fn copy(
     }
     kept.retain(|segment, _| !removed.contains(*segment));
     let mut scan = Scan::after(&snapshot.start);
+    scan.must_reach(least);
     let last = snapshot.segments.last().copied();
     for segment in snapshot.expected() {
         if let Some(run) = removed.before(segment) {

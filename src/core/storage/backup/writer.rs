@@ -16,7 +16,7 @@ use super::manifest::{MANIFEST, Manifest, Origin, Sum};
 use crate::storage::files::directory::{Directory, DirectoryError};
 use crate::storage::files::notes::note_file;
 use crate::storage::files::private;
-use crate::storage::{Notes, StoreError};
+use crate::storage::{Batch, Notes, StoreError};
 
 /// The file by which a process holds a directory.
 const LOCK: &str = "lock";
@@ -153,10 +153,15 @@ impl BackupWriter {
 
     /// Adds the log of the next shard, whose directory in the node's is `from`.
     pub fn log(&mut self, from: &Path) -> Result<(), BackupError> {
+        self.log_synced_to(from, Batch(0))
+    }
+
+    /// Like [`BackupWriter::log`], but the log is damaged if it ends before the batch `synced`.
+    pub fn log_synced_to(&mut self, from: &Path, synced: Batch) -> Result<(), BackupError> {
         let shard = format!("shard-{}", self.manifest.logs.len());
         let to = self.unfinished.join(&shard);
         private::make_directory(&to).map_err(failed(&to))?;
-        let copied = copy_log(from, &to);
+        let copied = copy_log(from, &to, synced);
         let copied = copied.map_err(|why| match why {
             StoreError::Io(why) if OfCopy::is(&why) => failed(&self.dir)(why),
             why => BackupError::Log { dir: from.to_owned(), why },

@@ -2,8 +2,8 @@
 //!
 //! The log ends at the first place where the next batch, by number, is not intact. Behind it is the *torn tail*:
 //! batches that no sync had covered yet, of which the disk kept some sectors and lost others. But if one of the headers
-//! there says that the missing batch was synced, it is *damage*. (So the log alone cannot tell damage to the very last
-//! batches, which no later header covers, from a torn tail.)
+//! there says that the missing batch was synced, it is *damage*. No later header covers the very last batches, so
+//! only the caller can tell their damage from a torn tail, if it has recorded how far the log was synced.
 //!
 //! Repair comes after everything was read. The tail is overwritten with zeros. Batches that no later header calls
 //! synced are written once more and synced, because after a failed sync the system may hold them in memory and believe
@@ -50,10 +50,11 @@ pub(in crate::storage) struct Recovered {
     pub(in crate::storage) unmended: Option<Mending>,
 }
 
-/// Reads a log, and repairs its end.
+/// Reads a log, and repairs its end. No batch up to `known_synced` is cut off as a torn tail.
 pub(in crate::storage) fn recover<D: Disk>(
     disk: &mut D,
     last_life: Option<u64>,
+    known_synced: Batch,
 ) -> Result<Recovered, StoreError> {
     let (start, differ) = Checkpoint::load(disk)?.unwrap_or_default();
     let (mut segments, left) = Segments::list(disk, start.removed.clone())?;
@@ -64,6 +65,10 @@ pub(in crate::storage) fn recover<D: Disk>(
     }
     if reading.last < start.made_after {
         return Err(reading.damage("the checkpoint"));
+    }
+    // A log that ends early with nothing behind it is an older copy, or was removed on purpose: there is nothing to cut.
+    if reading.last < known_synced && !reading.torn.is_empty() {
+        return Err(reading.damage("node.note"));
     }
     reading.ends.iter().for_each(|(segment, end)| segments.ends(*segment, *end));
     let torn_bytes = reading.torn.iter().map(|torn| torn.bytes.len() as u64).sum();

@@ -102,8 +102,18 @@ pub struct Store<D: Disk> {
 
 impl<D: Disk> Store<D> {
     /// Opens a directory, new or used, and reads all of it. Cuts a torn tail; refuses damage.
-    pub fn open(mut disk: D, options: Options) -> Result<(Self, Opened), StoreError> {
-        let recovered = recover(&mut disk, options.last_life)?;
+    pub fn open(disk: D, options: Options) -> Result<(Self, Opened), StoreError> {
+        Self::open_synced_to(disk, options, Batch(0))
+    }
+
+    /// Like [`Store::open`], for a log that the node note says was synced up to a batch. A broken batch up to that one is
+    /// damage, even if it is the last.
+    pub fn open_synced_to(
+        mut disk: D,
+        options: Options,
+        synced: Batch,
+    ) -> Result<(Self, Opened), StoreError> {
+        let recovered = recover(&mut disk, options.last_life, synced)?;
         let Recovered { index, segments, last, link, segment, offset, torn_bytes, .. } = recovered;
         let segment_bytes = options.segment_bytes;
         let staging = Staging::new(Batch(last.0 + 1), segment, offset, segment_bytes);
