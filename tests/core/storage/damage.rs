@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::ring::Slot;
-use ringdove::storage::{Disk, FileName, MemoryDisk, ReadResult, Store, StoreError};
+use ringdove::storage::{Disk, FileName, MemoryDisk, ReadResult, Store, StoreError, salvage};
 
 use crate::histories::step;
 use crate::oracle::{Writer, state};
@@ -51,8 +51,6 @@ fn every_bit_that_flips_in_a_synced_batch_is_damage_and_nothing_is_touched() {
                 let batch = starts.iter().rev().find(|start| **start as u64 * 8 <= bit);
                 assert_eq!((file.as_str(), Some(&(offset as usize))), (FIRST, batch));
             }
-            // Without its first four bytes it could be any file.
-            Err(StoreError::Foreign { .. }) if bit < 32 => {}
             other => panic!("bit {bit} flipped: {other:?}"),
         }
         assert_eq!(disk.contents(), before);
@@ -236,6 +234,40 @@ fn what_a_later_release_wrote_is_refused_by_name() {
     assert!(format.contains("a batch of format 2, which this release does not know"), "{format}");
     let kind = patch(48, 18);
     assert!(kind.contains("a record of kind 18, which this release does not know"), "{kind}");
+}
+
+#[test]
+fn a_segment_without_its_magic_bytes_is_salvaged_unless_it_is_foreign() {
+    let (disk, _) = written(4);
+    let (starts, whole) = (batches(&disk), disk.contents()[FIRST].clone());
+    let refused = |change: &dyn Fn(&mut [u8])| {
+        let (mut bytes, mut disk) = (whole.clone(), MemoryDisk::new(0));
+        change(&mut bytes);
+        bytes[1] ^= 16;
+        disk.create(FIRST, bytes.len() as u64).expect("there is room");
+        disk.write(FIRST, 0, &bytes).expect("it fits");
+        let error = open(&disk).map(|_| ()).expect_err("it is refused");
+        assert_eq!(disk.contents()[FIRST], bytes, "nothing was touched");
+        (error, disk)
+    };
+    let salvaged = |change: &dyn Fn(&mut [u8])| {
+        let (error, mut disk) = refused(change);
+        assert!(matches!(error, StoreError::Damaged { offset: 0, .. }), "{error}");
+        salvage(&mut disk, MemoryDisk::new(0), SMALL).expect("it is ours").batches
+    };
+    let behind_first = starts.len() as u64 - 1;
+    assert_eq!(salvaged(&|_| ()), behind_first);
+    assert_eq!(salvaged(&|bytes| bytes[..48].fill(0xaa)), behind_first, "the whole header");
+    assert_eq!(salvaged(&|bytes| bytes[starts[1]..].fill(0)), 0, "the only batch");
+    for start in [0, starts[2]] {
+        let (error, _) = refused(&|bytes| {
+            bytes[start + 4] = 2;
+            reseal(&mut bytes[start..]);
+        });
+        assert!(error.to_string().contains("a batch of format 2"), "{error}");
+    }
+    let (error, _) = refused(&|bytes| bytes.fill(b'x'));
+    assert!(matches!(error, StoreError::Foreign { .. }), "{error}");
 }
 
 /// Gives a batch the checksums of its current content.

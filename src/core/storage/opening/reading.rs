@@ -143,11 +143,7 @@ impl Reading {
         };
         let head = &bytes[..bytes.len().min(batch::HEADER_BYTES)];
         if offset == 0 && !head.starts_with(&batch::MAGIC) && !is_torn_magic(head) {
-            return Err(StoreError::Foreign {
-                file: file.to_owned(),
-                offset: 0,
-                what: "data that are not a segment".to_owned(),
-            });
+            return Err(without_magic(segment, file, bytes));
         }
         // A segment that lacks the next batch, behind another one that lacks it, is not the end of the log.
         if offset > 0 || segment == self.first {
@@ -252,6 +248,30 @@ impl Reading {
 /// overwrite with zeros.
 fn is_torn_magic(head: &[u8]) -> bool {
     head.iter().zip(batch::MAGIC).all(|(byte, magic)| *byte == 0 || *byte == magic)
+}
+
+/// The error for a file that does not begin like a batch. It is a damaged segment if its first header is intact but for
+/// the magic bytes, or if an intact header of this segment follows. Any other file may be somebody else's.
+fn without_magic(segment: u32, file: &str, bytes: &[u8]) -> StoreError {
+    let after_magic = bytes.get(batch::MAGIC.len()..batch::HEADER_BYTES).unwrap_or_default();
+    let first = [&batch::MAGIC, after_magic].concat();
+    let (mut offset, mut is_ours) = (0, false);
+    while offset < bytes.len() {
+        match batch::read_header(if offset == 0 { &first } else { &bytes[offset..] }) {
+            Ok(header) if header.segment == segment => {
+                is_ours = true;
+                // The search skips the inside of a batch, because a client's value may look like a batch.
+                offset += header.stride();
+            }
+            Err(NoBatch::Format(format)) => return foreign(file, offset, format),
+            Ok(_) | Err(_) => offset += ALIGNMENT,
+        }
+    }
+    if is_ours {
+        return damaged(file, 0, format!("{}; nothing was changed", why(&NoBatch::Header)));
+    }
+    let what = "data that are not a segment".to_owned();
+    StoreError::Foreign { file: file.to_owned(), offset: 0, what }
 }
 
 fn damaged(file: &str, offset: usize, why: String) -> StoreError {
