@@ -15,7 +15,9 @@ use super::step::{Begun, Options, Settings, Step, get, newest, read, value, writ
 use super::times::{Expiry, ExpiryOption, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
-use crate::wire::{Basis, Conditions, GetReply, Message, Put, Renew, check_writer, with_ttl};
+use crate::wire::{
+    Basis, Conditions, GetReply, Message, Put, PutReply, Renew, check_writer, with_ttl,
+};
 
 /// The write with its TTL. `old` describes the value before it. With a deadline in the past it deletes.
 pub fn with_expiry(
@@ -89,22 +91,46 @@ fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
 /// Gives a key a new expiry if the conditions hold. The reply is 1, or 0 if nothing changes.
 fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditions) -> Begun {
     let new = deadline(expiry, settings.now_ms);
-    if settings.has_renewals {
-        let renew = Renew { conditions, ..Renew::new(new, settings.read) };
-        let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
-        let reply = |answer| Ok(Reply::Number(written(answer)?.dot.is_some().into()));
-        return Ok(Step::Ask(put, Box::new(move |answer, _| reply(answer).map(Step::Done))));
+    let renew = Renew { conditions, ..Renew::new(new, settings.read) };
+    if settings.renews_here(&key) {
+        return ask_for(renew, settings, key, |put| Reply::Number(put.dot.is_some().into()));
     }
+    // A forwarded renewal may wait in a stalled replica until the client has gone on. So it names the values that
+    // are there now, and cannot change the TTL of one that is written later.
     Ok(Step::Ask(
         settings.get(key.key())?,
         Box::new(move |answer, settings| {
             let got = read(answer)?;
-            if !last_to_expire(&got)?.is_some_and(|old| conditions.hold(old.expires_at(), new)) {
+            if !conditions.hold_for(deadlines(&got)?, new) {
                 return Ok(Step::Done(Reply::Number(0)));
             }
-            rewrite(settings, key, got, expiry, Reply::Number(1))
+            if settings.switched_ring.is_none() {
+                return rewrite(settings, key, got, expiry, Reply::Number(1));
+            }
+            // If the values are gone by now, this command counts as done before the write that removed them.
+            let reply =
+                |put: PutReply| Reply::Number((put.dot.is_some() || put.siblings == 0).into());
+            ask_for(Renew { only: got.context, ..renew }, settings, key, reply)
         }),
     ))
+}
+
+/// Asks for a renewal, and makes the reply of its answer.
+fn ask_for(
+    renew: Renew,
+    settings: &mut Settings,
+    key: Key,
+    reply: impl FnOnce(PutReply) -> Reply + Send + 'static,
+) -> Begun {
+    let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
+    Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(reply).map(Step::Done))))
+}
+
+/// The deadline of each value of a key.
+fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply> {
+    // This refuses an answer that leaves values out.
+    newest(got)?;
+    Ok(got.values.iter().map(|(_, value)| value.meta.expires_at()))
 }
 
 /// Writes all values of a key once more, with another TTL, and then replies. A deadline in the past deletes them.
@@ -159,14 +185,14 @@ pub fn getex(settings: &mut Settings, arguments: &Arguments) -> Begun {
         Box::new(move |answer, settings| {
             let got = read(answer)?;
             let reply = value(&got)?;
-            let Some(old) = last_to_expire(&got)?.map(Meta::expires_at) else {
-                return Ok(Step::Done(reply));
-            };
-            let expiry = expiry?;
-            if old.is_none() && expiry == Expiry::Never {
+            if got.values.is_empty() {
                 return Ok(Step::Done(reply));
             }
-            if !settings.has_renewals {
+            let expiry = expiry?;
+            if expiry == Expiry::Never && deadlines(&got)?.all(|at| at.is_none()) {
+                return Ok(Step::Done(reply));
+            }
+            if settings.switched_ring.is_none() {
                 return rewrite(settings, key, got, expiry, reply);
             }
             // A value that was written after the read keeps its own TTL.
@@ -174,8 +200,7 @@ pub fn getex(settings: &mut Settings, arguments: &Arguments) -> Begun {
                 only: got.context,
                 ..Renew::new(deadline(expiry, settings.now_ms), settings.read)
             };
-            let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
-            Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+            ask_for(renew, settings, key, |_| reply)
         }),
     ))
 }

@@ -9,6 +9,9 @@
 //! command (`running`).
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::figures::Figures;
 use super::group::Group;
@@ -21,7 +24,7 @@ use super::running::{Finished, Running, Sender, value_bytes};
 use super::step::Settings;
 use super::table::{Footprint, begin};
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::ring::Token;
+use crate::ring::{Feature, Token, View};
 use crate::wire::Message;
 
 /// A request's number is its command's number and, in these low bits, its place within the command.
@@ -130,10 +133,16 @@ impl Session {
         self.settings.login = login;
     }
 
-    /// Whether the cluster changes TTLs by renewals now.
+    /// The node's view now, which says how TTLs are changed.
     #[inline]
-    pub fn set_renewals(&mut self, has_renewals: bool) {
-        self.settings.has_renewals = has_renewals;
+    pub fn set_view(&mut self, view: Option<&View>) {
+        let known = &mut self.settings.switched_ring;
+        // Called for each command, and the ring's reference count is shared between threads.
+        if known.as_ref().map(|(ring, _)| Arc::as_ptr(ring)) != view.map(|it| Arc::as_ptr(&it.ring))
+        {
+            let switched = view.filter(|view| view.ring.has(Feature::Renewals));
+            *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
+        }
     }
 
     /// For the next command that tells them.
@@ -221,7 +230,11 @@ impl Session {
         let footprint = Footprint::of(&arguments);
         let (keys, named) = (footprint.tokens(&arguments), footprint.key_count());
         let bytes = arguments.iter().map(|argument| argument.len()).sum();
-        let reads = if footprint.reads { named } else { 0 };
+        let renews_here =
+            |key: &Bytes| self.settings.key(key).is_ok_and(|key| self.settings.renews_here(&key));
+        let reads =
+            footprint.reads || footprint.renews && !arguments.get(1).is_some_and(renews_here);
+        let reads = if reads { named } else { 0 };
         let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes };
         // Each write of a key waits for the disks, so a run of them is written as its last one.
         if let Some(last) = self.commands.back_mut()

@@ -1,5 +1,7 @@
 //! The steps of a command: what it asks the cluster, and the reply that follows from the answers.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::figures::Figures;
@@ -8,6 +10,7 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
+use crate::ring::{MemberNumber, Ring, Token};
 use crate::wire::{
     Basis, Failure, FailureCode, Get, GetReply, Level, Message, Outcome, Put, PutReply,
 };
@@ -56,8 +59,8 @@ pub struct Settings {
     pub strict: bool,
     /// The node's clock, in milliseconds since 1970.
     pub now_ms: u64,
-    /// Whether the cluster changes TTLs by renewals.
-    pub has_renewals: bool,
+    /// The ring and this node's number in it, once the cluster changes TTLs by renewals.
+    pub switched_ring: Option<(Arc<Ring>, MemberNumber)>,
     /// What the node tells of itself.
     pub figures: Figures,
     /// Whether the client must log in.
@@ -82,11 +85,17 @@ impl Settings {
             write,
             strict: false,
             now_ms: 0,
-            has_renewals: false,
+            switched_ring: None,
             figures: Figures::default(),
             login: Login::default(),
             operation,
         }
+    }
+
+    /// Whether TTLs are changed by renewals, and this node is a replica of this key.
+    pub fn renews_here(&self, key: &Key) -> bool {
+        let slot = || Token::of(key).slot();
+        self.switched_ring.as_ref().is_some_and(|(ring, me)| ring.row(slot()).contains(me))
     }
 
     /// The key that a command names.

@@ -29,6 +29,8 @@ enum Kind {
     Writes,
     /// It reads its keys and then writes them.
     Changes,
+    /// It changes the TTL of its key, and reads the key first unless this node can renew it.
+    Renews,
     /// It uses the settings of the connection or the state of the node, so it runs alone.
     Connection,
     /// It depends on no other command.
@@ -50,7 +52,7 @@ impl Command {
     pub fn info(&self) -> Reply {
         let flags = match self.kind {
             Kind::Reads => vec![Reply::Simple("readonly")],
-            Kind::Writes | Kind::Changes => vec![Reply::Simple("write")],
+            Kind::Writes | Kind::Changes | Kind::Renews => vec![Reply::Simple("write")],
             Kind::Connection | Kind::Other => Vec::new(),
         };
         let (first, last, step) = self.keys;
@@ -91,11 +93,11 @@ pub const COMMANDS: [Command; 45] = [
     Command::new("TOUCH", -2, ALL, Kind::Reads, keys::exists),
     Command::new("STRLEN", 2, ONE, Kind::Reads, keys::strlen),
     Command::new("TYPE", 2, ONE, Kind::Reads, keys::type_of),
-    Command::new("EXPIRE", -3, ONE, Kind::Changes, expiry::expire),
-    Command::new("PEXPIRE", -3, ONE, Kind::Changes, expiry::expire),
-    Command::new("EXPIREAT", -3, ONE, Kind::Changes, expiry::expire),
-    Command::new("PEXPIREAT", -3, ONE, Kind::Changes, expiry::expire),
-    Command::new("PERSIST", 2, ONE, Kind::Changes, expiry::persist),
+    Command::new("EXPIRE", -3, ONE, Kind::Renews, expiry::expire),
+    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expiry::expire),
+    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expiry::expire),
+    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expiry::expire),
+    Command::new("PERSIST", 2, ONE, Kind::Renews, expiry::persist),
     Command::new("TTL", 2, ONE, Kind::Reads, expiry::ttl),
     Command::new("PTTL", 2, ONE, Kind::Reads, expiry::ttl),
     Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl),
@@ -174,6 +176,8 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> Begun {
 pub struct Footprint {
     /// Whether answers to it may have values.
     pub reads: bool,
+    /// Whether it changes a TTL, which takes a read on some nodes.
+    pub renews: bool,
     /// Whether it may change its keys.
     pub writes: bool,
     /// Whether it concerns all keys, or the connection.
@@ -195,7 +199,8 @@ impl Footprint {
         Footprint {
             reads: matches!(kind, Kind::Reads | Kind::Changes)
                 || command.name == "SET" && keys::set_reads(arguments),
-            writes: matches!(kind, Kind::Writes | Kind::Changes),
+            renews: kind == Kind::Renews,
+            writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Renews),
             is_global: command.keys == NONE && kind != Kind::Other,
             keys: (first as usize, keys as usize, step as usize),
         }

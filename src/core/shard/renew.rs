@@ -14,8 +14,8 @@ use super::core::Core;
 use super::core::reply::Asker;
 use super::core::steps::{Renewing, Requested};
 use super::get::Purpose;
-use crate::causality::{Dot, DotSet, Renewal, Seen, later};
-use crate::ring::{Feature, Token};
+use crate::causality::{Dot, DotSet, Renewal, Seen};
+use crate::ring::{Feature, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{Basis, Failure, FailureCode, Get, Message, Outcome, Put, PutReply, Renew};
@@ -24,8 +24,14 @@ use crate::wire::{Basis, Failure, FailureCode, Get, Message, Outcome, Put, PutRe
 const NOT_MINE: &str = "this node has no replica of the key any more, because data is rebalancing; the TTL is unchanged; try again";
 
 impl<D: Disk> Shard<D> {
+    /// The cluster as this shard sees it, once it has one.
+    #[inline]
+    pub fn view(&self) -> Option<&View> {
+        self.core.view.as_ref()
+    }
+
     /// Whether TTLs are changed by renewals. Until the ring is switched, some members would not know them.
-    pub fn has_renewals(&self) -> bool {
+    pub(super) fn has_renewals(&self) -> bool {
         self.core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Renewals))
     }
 
@@ -66,8 +72,7 @@ impl<D: Disk> Shard<D> {
         let meant = seen.dots().filter(|dot| only.as_ref().is_none_or(|only| only.contains(*dot)));
         let unexpired = meant.map(deadline_of).filter(|(_, at)| at.is_none_or(|at| at > began_ms));
         let (values, ends): (Vec<Dot>, Vec<Option<u64>>) = unexpired.unzip();
-        let old = ends.into_iter().reduce(later);
-        if !old.is_some_and(|old| renew.conditions.hold(old, renew.deadline)) {
+        if !renew.conditions.hold_for(ends.into_iter(), renew.deadline) {
             return core.reply(asker, token, unchanged(values.len()));
         }
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();

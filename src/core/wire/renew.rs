@@ -16,6 +16,7 @@
 use bytes::Bytes;
 
 use super::{Basis, Level, Put};
+use crate::causality::later;
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const TAG: u8 = 255;
@@ -47,6 +48,15 @@ impl Conditions {
             && (!self.later || order.is_gt())
             && (!self.earlier || order.is_lt())
     }
+
+    /// Whether a key whose values have these deadlines gets the `new` one. The latest deadline is the key's, except when
+    /// the TTL is to be removed: then each value counts, or one that has a TTL would still expire.
+    pub fn hold_for(self, mut old: impl Iterator<Item = Option<u64>>, new: Option<u64>) -> bool {
+        match new {
+            Some(_) => old.reduce(later).is_some_and(|old| self.hold(old, new)),
+            None => old.any(|old| self.hold(old, new)),
+        }
+    }
 }
 
 /// A new deadline for the values of a key.
@@ -55,7 +65,7 @@ impl Conditions {
 pub struct Renew {
     /// When they expire, in milliseconds since 1970; `None` if they do not. A time in the past deletes them.
     pub deadline: Option<u64>,
-    /// They are tested against the latest deadline of any value.
+    /// They are tested by [`Conditions::hold_for`].
     pub conditions: Conditions,
     /// How many replicas are asked for the values and their deadlines.
     pub read: Level,

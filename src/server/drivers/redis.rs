@@ -199,7 +199,7 @@ impl<D: Disk> Driver<D> {
         if Figures::are_asked_for(&arguments) {
             redis.session.set_figures(figures(&self.around, self.now.elapsed));
         }
-        redis.session.set_renewals(self.shard.has_renewals());
+        redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
         self.around.counters.client_frames.raise(1);

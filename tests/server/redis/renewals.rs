@@ -107,3 +107,32 @@ fn before_the_switch_rewriting_does_not_multiply_a_value() {
     assert!(after.iter().all(|dot| !before.contains(dot)), "nothing may be renewed yet");
     assert!(matches!(redis.ask("TTL session"), Reply::Number(900..=1000)));
 }
+
+/// With five nodes, the first is a replica of some of these keys and forwards the others.
+#[test]
+fn ttls_change_alike_through_replicas_and_other_nodes() {
+    let cluster = Cluster::start(&[1; 5]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for key in (0..16).map(|number| format!("session:{number}")) {
+        assert_eq!(redis.ask(&format!("SET {key} ann")).text(), "OK");
+        for (command, time, reply) in [
+            ("PERSIST", "", 0),
+            ("PEXPIREAT", "4000000000000 NX", 1),
+            ("PEXPIREAT", "3000000000000 GT", 0),
+            ("PEXPIRETIME", "", 4_000_000_000_000),
+            ("EXPIRE", "-1", 1),
+            ("EXPIRE", "10", 0),
+        ] {
+            let line = format!("{command} {key} {time}");
+            assert_eq!(redis.ask(line.trim_end()), Reply::Number(reply), "{line}");
+        }
+        for (command, time) in [("PERSIST", ""), ("GETEX", "PERSIST")] {
+            redis.ask(&format!("SET {key} ann"));
+            redis.ask(&format!("RD.SET {key} bob BLIND EX 1000"));
+            redis.ask(format!("{command} {key} {time}").trim_end());
+            let got = get(&cluster.client(0), &key, Level::Quorum).unwrap();
+            let ttls = Vec::from_iter(got.values.iter().map(|(_, it)| it.meta.ttl_ms));
+            assert_eq!(ttls, [None, None], "{command} {key}");
+        }
+    }
+}

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::super::parse::{Parsed, Parser};
 use super::*;
 use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 use crate::key::Key;
-use crate::wire::{GetReply, Outcome, PutReply, Source};
+use crate::rings::{member, ring_of};
+use crate::wire::{GetReply, Outcome, PutReply, Renew, Source};
 
 /// A session, its requests in flight, and the values that they read and write.
 struct Model {
@@ -196,4 +196,35 @@ fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
             assert!(session.tokens_ahead(&other, &mut tokens).1 <= other.len());
         }
     }
+}
+
+/// A session on one of four nodes whose ring has renewals, and keys of which that node is or is not a replica.
+fn with_renewals(is_replica: bool) -> (Model, Vec<String>) {
+    let ring = Arc::new(ring_of((1..=4).map(member)).with_all_features());
+    let view =
+        View { me: ring.members[0].number, ring, rolled_back: false, peers: BTreeMap::new() };
+    let mut model = Model::new();
+    model.session.set_view(Some(&view));
+    let fits =
+        |key: &String| view.owns(Token::of_parts("default", key.as_bytes()).slot()) == is_replica;
+    (model, (0..1_000).map(|number| format!("k{number}")).filter(fits).take(100).collect())
+}
+
+#[test]
+fn renewals_on_a_replica_do_not_wait_for_room_for_values() {
+    let (mut model, keys) = with_renewals(true);
+    keys.iter().for_each(|key| model.send(&format!("EXPIRE {key} 10")));
+    assert_eq!(model.in_flight.len(), 100);
+}
+
+#[test]
+fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
+    let (mut model, keys) = with_renewals(false);
+    model.send(&format!("EXPIRE {} 10", keys[0]));
+    let Some((number, Message::Get(_))) = model.in_flight.pop() else { panic!("no read") };
+    let Message::GetReply(reply) = got(Some("ann".into())) else { panic!("no reply") };
+    let reply = Message::GetReply(GetReply { context: "token".into(), ..reply });
+    model.session.answer(number, reply, 0, &mut model.in_flight, &mut model.out);
+    let Some((_, Message::Put(put))) = model.in_flight.pop() else { panic!("no renewal") };
+    assert_eq!(Renew::of(&put).map(|renew| renew.only), Some("token".into()));
 }
