@@ -8,7 +8,7 @@ use ringdove::server::{Node, NodeConfig, NodeOptions, StartError, back_up, verif
 use ringdove::storage::StoreError;
 use ringdove::wire::{Answer, Level, Question};
 
-use super::{Cluster, eventually, get, put, values};
+use super::{Cluster, eventually, free_addr, get, put, values};
 
 /// Flips a bit in the body of a log's first batch, which later ones say was synced. Returns the damaged segment.
 pub(super) fn damage(data: &Path) -> Vec<u8> {
@@ -105,6 +105,17 @@ fn a_member_salvages_its_log_keeps_the_newest_damaged_ones_and_reports_them() {
         none if none.is_empty() => Ok(()),
         advice => Err(format!("{advice:?}")),
     });
+}
+
+#[test]
+fn a_member_that_salvages_its_log_at_a_new_address_replaces_its_old_id() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    cluster.fill();
+    cluster.kill(2);
+    damage(&cluster.data(2));
+    cluster.addrs[2] = free_addr();
+    cluster.start_node(2);
+    cluster.is_repaired(2);
 }
 
 #[test]

@@ -22,7 +22,7 @@ use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
     plan_around,
 };
-use crate::ring::{Member, MemberNumber, Ring};
+use crate::ring::{MemberNumber, Ring};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::Card;
 
@@ -118,7 +118,8 @@ impl Deciding {
         let up = |number| members.is_up(number);
         let may_own = |number| members.may_own(number, core.me.now);
         let new = core.ready().filter(|card| ring.member_by_id(card.id).is_none());
-        let ring_changes: Vec<RingChange> = new.filter_map(|card| comes(ring, card, up)).collect();
+        let ring_changes: Vec<RingChange> =
+            new.filter_map(|card| comes(core, ring, card, up)).collect();
         let come = !ring_changes.is_empty() && !more_may_come(core, ring);
         let joined = come.then(|| apply_changes(ring, &ring_changes, may_own));
         if let Some(Ok(next)) = joined {
@@ -257,15 +258,18 @@ fn more_may_come(core: &Core, ring: &Ring) -> bool {
     lately(since.iter().max(), GATHER) && lately(since.iter().min(), GATHER_MOST)
 }
 
-/// How a ready node joins. If it has the name and address of a member, it is that member with a data directory that was
-/// wiped or is an old copy. It replaces that member once the old one is known to be down.
-fn comes(ring: &Ring, card: &Card, up: impl Fn(MemberNumber) -> bool) -> Option<RingChange> {
+/// How a ready node joins. If it replaces a member, it waits until that one is known to be down.
+fn comes(
+    core: &Core,
+    ring: &Ring,
+    card: &Card,
+    up: impl Fn(MemberNumber) -> bool,
+) -> Option<RingChange> {
     let new = newcomer(card);
-    let same = |member: &&Member| (&member.name, member.addr) == (&card.name, card.addr);
-    match ring.members.iter().filter(same).max_by_key(|member| member.number) {
+    match core.replaced_by(ring, card) {
         None => Some(RingChange::Admit(new)),
-        Some(old) if up(old.number) => None,
-        Some(old) => Some(RingChange::Succeed { old: old.number, new }),
+        Some(old) if up(old) => None,
+        Some(old) => Some(RingChange::Succeed { old, new }),
     }
 }
 

@@ -11,10 +11,11 @@ use super::deciding::has_left;
 use super::elsewhere::loopback;
 use super::leading::NoLeader;
 use super::membership::{Ignored, Membership};
-use super::problems::{Diagnosis, Found, Problem, Subject, same_names};
+use super::problems::{Diagnosis, Found, Problem, Subject};
 use super::register::Fork;
 use super::{Control, Phase, Severity, clocks, secrecy, unreadable, upgrade};
 use crate::ring::{Member, MemberNumber};
+use crate::wire::datagram::Card;
 
 /// A disk that will be full earlier than this is a problem.
 const SOON: Duration = Duration::from_secs(24 * 3600);
@@ -77,7 +78,9 @@ impl Control {
         let decides =
             !matches!(self.leading.leader(&self.core), Err(NoLeader::NoQuorum | NoLeader::Forked));
         let locked_out = &self.core.me.locked_out;
-        let diagnosis = Diagnosis { members, ring: &ring, decides, locked_out };
+        let present = self.succession.heard.present(&self.core);
+        let earlier = present.map(|(id, past, _)| (id, past.ids.as_slice())).collect();
+        let diagnosis = Diagnosis { members, ring: &ring, decides, locked_out, earlier };
         let mut found = self.forks(&diagnosis);
         if self.core.register.fork().is_some_and(Fork::is_forced) {
             // No other problem of a ring that was replaced can be mended.
@@ -102,7 +105,14 @@ impl Control {
             let is_told = replaced.contains(number)
                 || missed.contains(number)
                 || self.outdated.runs_at(known.addr);
-            found.extend(diagnosis.member(*number, known).filter(|_| !is_told));
+            let problem = match self.waiting_successor(&diagnosis, *number) {
+                Some(Card { name, addr, .. }) => {
+                    let (name, addr) = (name.clone(), *addr);
+                    Some(Problem::AwaitsAdmission { name, addr }.of_member(*number))
+                }
+                None => diagnosis.member(*number, known),
+            };
+            found.extend(problem.filter(|_| !is_told));
             // If no member can lead, that is told above.
             let cannot_lead = known.up && known.unable && decides && !known.rolled_back;
             found.extend(cannot_lead.then(|| {
@@ -159,7 +169,7 @@ impl Control {
         found.extend(partitions);
         found.extend(upgrade::problems(members));
         found.extend(diagnosis.shares());
-        found.extend(same_names(&ring));
+        found.extend(diagnosis.same_names());
         found.extend(diagnosis.zones());
         if let [_] = ring.members.as_slice() {
             found.push(Problem::OnlyCopy { addr: members.voice.addr }.of(Subject::Node));
@@ -216,7 +226,11 @@ impl Control {
                 Some(problem.of(Subject::Members(replaced.to_vec())))
             }
             Err(NoLeader::NoQuorum) => {
-                let left = members.filter(|member| diagnosis.is_up(member.number));
+                // A member whose successor waits is not gone: its data is still there.
+                let left = members.filter(|member| {
+                    diagnosis.is_up(member.number)
+                        || self.waiting_successor(diagnosis, member.number).is_some()
+                });
                 let left = left.map(|member| called(diagnosis.ring, member.number)).collect();
                 Some(Problem::NoQuorum { left }.of(Subject::Node))
             }
@@ -230,11 +244,17 @@ impl Control {
             return Vec::new();
         }
         let down = diagnosis.ring.members.iter().filter(|member| !diagnosis.is_up(member.number));
-        let anew = |member: &Member| {
-            self.core.ready().any(|card| (&card.name, card.addr) == (&member.name, member.addr))
-        };
+        let anew = |member: &Member| self.waiting_successor(diagnosis, member.number).is_some();
         let all = down.clone().all(anew);
         down.filter(|_| all).map(|member| member.number).collect()
+    }
+
+    /// The node that waits to be admitted in place of a member that is down.
+    fn waiting_successor(&self, diagnosis: &Diagnosis<'_>, number: MemberNumber) -> Option<&Card> {
+        let ring = &diagnosis.members.ring;
+        let mut waiting = self.core.ready().filter(|card| ring.member_by_id(card.id).is_none());
+        let successor = waiting.find(|card| self.core.replaced_by(ring, card) == Some(number));
+        successor.filter(|_| !diagnosis.is_up(number))
     }
 
     /// Members that may have forgotten votes.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::core::{Core, Phase};
 use super::event::Now;
+use super::register::{highest, quorum};
 use crate::ring::{Epoch, Member, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{Card, Hello, Past, Stage};
@@ -116,6 +117,31 @@ impl HeardNodes {
     pub(super) fn is_superseded(&self, core: &Core, id: NodeId) -> bool {
         self.present(core).any(|(_, past, _)| past.ids.contains(&id))
             || core.me.state.former.as_ref().is_some_and(|former| former.ids.contains(&id))
+    }
+
+    /// Whether the founders of `next` together remember every decision of the lineage before it. They do if every member
+    /// has a successor among them, and none of these has lost control state.
+    pub(super) fn forget_nothing(&self, core: &Core, next: &Ring) -> bool {
+        let last = core.me.state.former.as_ref().and_then(|former| former.ring.as_ref());
+        let Some(last) = last else { return false };
+        // The founders may continue from a newer ring than this node has. With the same highest number, that one had
+        // no other members.
+        let has_no_others = highest(next) == highest(last);
+        let stays = |id| last.member_by_id(id).is_some_and(|it| next.member(it.number).is_some());
+        // An ID that was given up earlier may not have been removed yet. No decision was made by such IDs alone.
+        let has_all = last.members.iter().all(|it| stays(it.id) || self.is_superseded(core, it.id))
+            && has_no_others
+            && quorum(last, stays);
+        // A founder that is a member already says that it is sure in any case.
+        let is_sure = |founder: &Member| {
+            self.present(core).any(|(id, past, member)| id == founder.id && past.sure && !member)
+        };
+        // They may also continue from a proposal that lost against the ring that this node has.
+        let keeps = last.settings.revoked.iter().all(|it| next.settings.revoked.contains(it));
+        last.lineage.checked_add(1) == Some(next.lineage)
+            && has_all
+            && keeps
+            && next.members.iter().all(is_sure)
     }
 
     pub(super) fn places(&self, core: &Core, base: &Ring) -> Places {

@@ -72,7 +72,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, NodeId, View};
+use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::wire::Recovering;
 use crate::wire::gossip::{Claim, Rank};
 
@@ -303,6 +303,11 @@ impl Control {
     /// This node's ID. It can change while a cluster is being founded, and when this node gives it up (`succession`).
     pub fn id(&self) -> NodeId {
         self.core.me.state.id
+    }
+
+    /// Whether this node helped to begin the lineage of this ring, and knows that no revocation was lost in that.
+    pub fn kept_revocations(&self, ring: &Ring) -> bool {
+        self.succession.complete == Some(ring.lineage)
     }
 
     /// The cluster as this node sees it, once there is a ring.

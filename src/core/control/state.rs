@@ -155,6 +155,9 @@ pub struct Former {
     /// The member that its data was copied from, if that must be gone before this node joins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predecessor: Option<Predecessor>,
+    /// The member whose own directory this is, unless it is a copy. This node replaces that member at any address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original: Option<NodeId>,
 }
 
 /// The member whose data a restored or copied directory has.
@@ -249,6 +252,24 @@ impl ControlState {
         self.former = Some(former);
     }
 
+    /// The same for a directory that is no copy, such as one whose log was salvaged. Nothing else can run as the member
+    /// that it was, so the node replaces that member whatever its name and address are now.
+    pub fn succeed_in_place(
+        &mut self,
+        file: Option<&ControlState>,
+        sure: bool,
+        random: &mut impl Rng,
+    ) {
+        let original = match &self.ring {
+            Some(ring) => ring.member_by_id(self.id).map(|member| member.id),
+            None => self.former.as_ref().and_then(|former| former.original),
+        };
+        self.succeed(file, sure, random);
+        if let Some(former) = &mut self.former {
+            former.original = original;
+        }
+    }
+
     /// What is remembered once the current ID is given up.
     fn given_up(&self, file: Option<&ControlState>, sure: bool) -> Former {
         let states = || file.into_iter().chain([self]);
@@ -271,7 +292,7 @@ impl ControlState {
         let sure = sure && states().all(|state| state.former.as_ref().is_none_or(|it| it.sure));
         let before = self.former.as_ref().map_or(0, |former| former.retired);
         let retired = self.ring.as_ref().map_or(before, |ring| ring.dead.count());
-        Former { ids, ring, sure, offered: false, vote: None, retired, predecessor: None }
+        Former { ids, ring, sure, retired, ..Former::default() }
     }
 
     /// Says how many retired actor IDs the data of a successor know of.

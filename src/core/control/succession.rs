@@ -56,6 +56,8 @@ pub(super) struct Succession {
     word: Option<BTreeSet<NodeId>>,
     /// A member of another lineage, and when it was heard.
     other: Option<(Card, Now)>,
+    /// The lineage that this node voted to found, if that is known to miss no decision of the one before.
+    pub(super) complete: Option<u16>,
     next_look: Now,
     next_told: Now,
 }
@@ -98,6 +100,7 @@ impl Succession {
                 sure,
                 calls,
                 vote,
+                original: false,
             });
         }
         if !core.is_successor() || self.is_held() {
@@ -119,7 +122,20 @@ impl Succession {
         told.truncate(MAX_IDS);
         let free = !former.offered && former.vote.is_none();
         let (sure, retired, calls) = (former.sure, former.retired, self.calls);
-        Some(Past { cluster, lineage, epoch, ring, ids: told, retired, free, sure, calls, vote })
+        let original = former.original.is_some_and(|id| told.first() == Some(&id));
+        Some(Past {
+            cluster,
+            lineage,
+            epoch,
+            ring,
+            ids: told,
+            retired,
+            free,
+            sure,
+            calls,
+            vote,
+            original,
+        })
     }
 
     /// A node says which members it was.
@@ -258,6 +274,7 @@ impl Succession {
     }
 
     fn vote_to_found(&mut self, core: &mut Core, ring: Ring) {
+        self.complete = self.heard.forget_nothing(core, &ring).then_some(ring.lineage);
         let (Some(former), Phase::Founding(founding)) =
             (&mut core.me.state.former, &mut core.phase)
         else {
@@ -293,6 +310,10 @@ impl Succession {
     fn see_to_vote(&mut self, core: &mut Core) {
         let (Some(former), Some(mine)) = (&core.me.state.former, &core.me.past) else { return };
         let Some(ring) = &former.vote else { return };
+        // A founder may be heard only after the vote.
+        if self.heard.forget_nothing(core, ring) {
+            self.complete = Some(ring.lineage);
+        }
         let heard = |id: NodeId| self.heard.nodes.get(&id);
         let others =
             || ring.members.iter().map(|member| member.id).filter(|id| *id != core.me.state.id);
@@ -361,12 +382,12 @@ impl Succession {
     fn give_up_id(&mut self, core: &mut Core) {
         let old = core.me.state.id;
         core.me.state.keep(core.register.kept());
-        core.me.state.succeed(None, true, &mut core.random);
+        core.me.state.succeed_in_place(None, true, &mut core.random);
         core.register = Register::new(core.me.state.id, core.me.life, core.me.state.kept());
         let mut founding = Founding::new(&core.me.state, core.me.now);
         founding.pending = Pending::NewId;
         core.phase = Phase::Founding(founding);
-        self.marks = None;
+        (self.marks, self.complete) = (None, None);
         let sentence = format!(
             "node ID {old} is retired, because too few members of its ring are left to change it; continuing \
              as {}",
@@ -416,10 +437,23 @@ impl Succession {
                 "{unnamed} answers; nothing was forced; name it among those left, or stop it"
             ));
         }
+        if let Some(Card { name, addr, .. }) = self.member_to_force(core, base) {
+            return Err(format!(
+                "{name} is still a member; nothing was forced; run the same command with --endpoint {addr}"
+            ));
+        }
         let epoch = Epoch(base.epoch.0 + 1);
         self.word = Some(left);
         self.next_look = core.me.now;
         Ok(epoch)
+    }
+
+    /// The member that an operator has to ask for a forced epoch, if successors cannot make one. Members keep their IDs
+    /// for as long as those that are down could give them a quorum again.
+    fn member_to_force(&self, core: &Core, base: &Ring) -> Option<&Card> {
+        let is_member = |it: &&Heard| it.member && base.member_by_id(it.card.id).is_some();
+        let member = self.heard.nodes.values().find(is_member)?;
+        quorum(base, |id| !self.heard.is_superseded(core, id)).then_some(&member.card)
     }
 
     /// What a successor waits for, as a sentence, and what an operator can do.
@@ -455,7 +489,7 @@ impl Succession {
         let left = Vec::from_iter(founders.keys().map(called)).join(",");
         let command = format!(
             "`ringdove force-epoch --endpoint {} --left {left} --others-are-gone`",
-            core.me.config.advertise
+            self.member_to_force(core, base).map_or(core.me.config.advertise, |card| card.addr)
         );
         if missing.is_empty() {
             let unsure = founders.values().any(|id| {

@@ -218,6 +218,9 @@ pub struct Past {
     pub calls: bool,
     /// The hash of the ring that it voted to found.
     pub vote: Option<u64>,
+    /// Whether it runs on the very directory of the first of `ids`, not on a copy, so that this member cannot return.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub original: bool,
 }
 
 /// The most earlier IDs that a node sends.

@@ -38,6 +38,11 @@ impl Revocations {
         self.numbers.binary_search(&number).is_ok()
     }
 
+    /// Does not count the lineage of this ring as a new one.
+    pub(super) fn trust_lineage(&mut self, ring: &Ring) {
+        self.lineage = Some(ring.lineage);
+    }
+
     /// Takes over what a ring lists.
     pub(super) fn follow(&mut self, ring: &Ring) -> Update {
         let is_new_lineage =

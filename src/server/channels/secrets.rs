@@ -175,6 +175,11 @@ impl NodeSecrets {
         *lock(&self.changed) = async_channel::bounded(1);
     }
 
+    /// Says that no revocation was lost when the lineage of this ring began.
+    pub(in crate::server) fn trust_lineage(&self, ring: &Ring) {
+        self.revoked.write().unwrap_or_else(PoisonError::into_inner).trust_lineage(ring);
+    }
+
     /// Takes over the tokens that a ring lists as revoked.
     pub(in crate::server) fn follow_ring(&self, ring: &Ring) {
         let has_secret = self.current().is_some();

@@ -310,6 +310,9 @@ impl ControlLoop {
             }
             Effect::Publish(view) => {
                 self.context.set_ring(Arc::clone(&view.ring));
+                if self.control.kept_revocations(&view.ring) {
+                    self.context.secrets.trust_lineage(&view.ring);
+                }
                 self.context.secrets.follow_ring(&view.ring);
                 for driver in self.context.drivers.iter() {
                     driver.publish(view.clone());

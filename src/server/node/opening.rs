@@ -135,7 +135,7 @@ impl Opening<'_> {
             copied.map(|it| Predecessor { found_from: original_runs.then_some(advertise), ..it });
         // A copy that has not joined yet is still a copy of the same member.
         let predecessor = state.predecessor().cloned().or(copied);
-        give_up_id(state, prepared, last);
+        give_up_id(state, prepared, last, is_copy || original_runs);
         state.set_predecessor(predecessor.clone());
         save(directory, state)?;
         Ok(predecessor)
@@ -221,9 +221,14 @@ pub(super) fn ends(prepared: &[Prepared]) -> Vec<LogEnd> {
 
 /// Handles the loss of synced data, which may include this node's votes: the node continues under a new ID, and replaces
 /// the old member with the data that it has.
-fn give_up_id(state: &mut ControlState, prepared: &[Prepared], last: LastState) {
+fn give_up_id(state: &mut ControlState, prepared: &[Prepared], last: LastState, is_copy: bool) {
     let old = state.id;
-    state.succeed(last.state.as_ref(), last.whole, &mut UnwrapErr(SysRng));
+    let (file, random) = (last.state.as_ref(), &mut UnwrapErr(SysRng));
+    if is_copy {
+        state.succeed(file, last.whole, random);
+    } else {
+        state.succeed_in_place(file, last.whole, random);
+    }
     let retired = prepared.iter().map(|one| one.store.dead().count()).max();
     state.data_know(retired.unwrap_or(0));
     state.go_on_alone(last.alone);

@@ -266,6 +266,7 @@ fn the_largest_datagrams_fit() {
         sure: true,
         calls: true,
         vote: Some(big),
+        original: true,
     });
     let protocols = Protocols::from([u16::MAX; 4]);
     let hello = Hello {

@@ -44,6 +44,7 @@ mod outages;
 mod planning;
 mod reports;
 mod restored;
+mod salvaged;
 mod traps;
 mod upgrades;
 mod voting;

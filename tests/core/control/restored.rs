@@ -3,7 +3,7 @@
 use ringdove::control::{Ask, ControlState, Predecessor};
 
 use super::changes::{ask, go_on_until};
-use super::net::{Net, addr, seconds};
+use super::net::{Net, addr, finding, seconds};
 
 fn copies(net: &Net, places: &[usize]) -> Vec<ControlState> {
     places.iter().map(|place| net.nodes[*place].disk.clone()).collect()
@@ -22,11 +22,15 @@ fn restored(net: &mut Net, mut state: ControlState) -> ControlState {
     state
 }
 
-fn are_one_cluster(net: &Net, places: &[usize]) -> bool {
+pub fn are_one_cluster(net: &Net, places: &[usize]) -> bool {
+    are_one_cluster_of(net, places, places.len())
+}
+
+fn are_one_cluster_of(net: &Net, places: &[usize], members: usize) -> bool {
     let rings: Vec<_> = places.iter().map(|place| net.ring_of(*place)).collect();
     let names_all = |place: &usize| {
         let view = net.nodes[*place].view.as_ref();
-        view.is_some_and(|view| view.ring.members.len() == places.len())
+        view.is_some_and(|view| view.ring.members.len() == members)
     };
     rings[0].is_some() && rings.iter().all(|ring| *ring == rings[0]) && places.iter().all(names_all)
 }
@@ -225,6 +229,25 @@ fn a_copy_of_a_dead_member_joins_at_another_address_if_it_has_seeds() {
     net.start(COPY);
     // The members know for how long the predecessor has been down, so nothing is waited for again.
     assert!(net.run_until(seconds(10.0), |net| net.ring_of(COPY).is_some()));
+}
+
+/// The old node may return, so only an operator replaces it.
+#[test]
+fn doctor_names_the_command_that_replaces_a_member_with_its_restored_copy() {
+    for name in ["n1", "other"] {
+        let mut net = with_copy(108, &[0, 1, 2]);
+        net.nodes[COPY].config.name = name.to_owned();
+        net.kill(0);
+        net.start(COPY);
+        assert!(net.run_until(seconds(60.0), |net| are_one_cluster_of(net, &[1, 2, COPY], 4)));
+        net.run(10.0);
+        let command = format!("apply replace {} {}`", net.nodes[0].disk.id, net.machine(COPY).id());
+        for place in [1, 2, COPY] {
+            let down = finding(&net, place, "down").expect("the old member stays");
+            assert!(down.next.contains(&command), "{name}, {place}: {down:?}");
+            assert_eq!(finding(&net, place, "same-name"), None);
+        }
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ use super::register::{Register, quorum};
 use super::seeds::Seeds;
 use super::since::Steps;
 use super::state::{ControlConfig, ControlState};
-use crate::ring::{MemberNumber, NodeId, Ring};
+use crate::ring::{Member, MemberNumber, NodeId, Ring};
 use crate::wire::Recovering;
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::Card;
@@ -52,6 +52,8 @@ pub(super) struct Joiner {
     pub(super) said: Now,
     /// The newest protocol of its release.
     pub(super) speaks: u16,
+    /// The member whose own directory it runs on, under a new ID.
+    pub(super) original: Option<NodeId>,
 }
 
 /// The phase that the machine is in.
@@ -212,6 +214,24 @@ impl Core {
         // An old node may have become ready just before the switch.
         let speaks = |joiner: &&Joiner| joiner.speaks >= self.protocol();
         self.joiners.values().filter(lately).filter(speaks).map(|joiner| &joiner.card)
+    }
+
+    /// The member that a ready node replaces: the one whose directory it runs on, or the one whose name and address it
+    /// has, with a directory that was wiped or is an old copy. That may be one that was removed while it was down.
+    pub(in crate::control) fn replaced_by(&self, ring: &Ring, card: &Card) -> Option<MemberNumber> {
+        let original = self.joiners.get(&card.id).and_then(|joiner| joiner.original);
+        let Phase::Member(members) = &self.phase else { return None };
+        let place = (&card.name, card.addr);
+        let is_replaced = |member: &&Member| {
+            // The ring has the address at which a member joined. It may have moved since.
+            let known = members.known.get(&member.number);
+            Some(member.id) == original
+                || (&member.name, member.addr) == place
+                || known.is_some_and(|known| (&known.name, known.addr) == place)
+        };
+        let member = ring.members.iter().filter(is_replaced).map(|member| member.number).max();
+        let away = || ring.away.iter().find(|away| Some(away.id) == original);
+        member.or_else(|| away().map(|away| away.number))
     }
 
     /// The protocol that this node's cluster has switched to, as far as this node knows or remembers; 0 if it has not.

@@ -77,7 +77,9 @@ impl Core {
         if before.is_some() || self.joiners.len() < JOINERS {
             let said = self.me.now;
             let (since, speaks) = (before.unwrap_or(said), hello.protocols.speaks);
-            let joiner = Joiner { card: card.clone(), since, said, speaks };
+            let past = hello.past.as_ref().filter(|past| past.original);
+            let original = past.and_then(|past| past.ids.first().copied());
+            let joiner = Joiner { card: card.clone(), since, said, speaks, original };
             self.joiners.insert(card.id, joiner);
         }
         if is_member {

@@ -58,7 +58,10 @@ impl Membership {
     pub fn ring_as_called(&self) -> Ring {
         let mut ring = Ring::clone(&self.ring);
         for member in &mut ring.members {
-            member.name = self.name_of(member.number);
+            // An ID that its node has given up was last heard under an earlier name, if the node has another now.
+            if !(member.leaving && self.ring.is_reborn(member)) {
+                member.name = self.name_of(member.number);
+            }
         }
         ring
     }

@@ -3,9 +3,10 @@
 //! Invariant: it advises nothing that was done already, and no change of the ring unless that could be decided.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use super::super::advice::{called, name};
-use crate::ring::{MemberNumber, Ring};
+use crate::ring::{MemberNumber, NodeId, Ring};
 
 /// What can be done about members that are down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub(in crate::control) struct Comeback {
     remove: Vec<String>,
     /// Whether that gives up data that only they have.
     lost: bool,
+    /// A member that can replace the one that is down: its address, and the IDs of the old and the new one.
+    heir: Option<Box<(SocketAddr, NodeId, NodeId)>>,
 }
 
 impl Comeback {
@@ -41,11 +44,22 @@ impl Comeback {
             start: sorted(back.map(|number| name(ring, *number))),
             remove: sorted(others.map(|number| called(ring, *number))),
             lost,
+            heir: None,
         }
+    }
+
+    /// For a member whose data has joined again as another member, which runs at `addr`.
+    pub fn replace(old: NodeId, new: NodeId, addr: SocketAddr) -> Self {
+        Comeback { heir: Some(Box::new((addr, old, new))), ..Comeback::default() }
     }
 
     /// As sentences.
     pub fn words(&self) -> String {
+        if let Some((addr, old, new)) = self.heir.as_deref() {
+            return format!(
+                "Unless it will return, let {addr} replace it: `ringdove apply replace {old} {new}`. Add --lost if its disk is gone."
+            );
+        }
         let (start, remove) = (self.start.join(", "), self.remove.join(" "));
         let (its, it_is, it) = match self.start.len() {
             0 | 1 => ("its disk is", "it is", "it"),
@@ -79,6 +93,6 @@ impl Comeback {
     /// One member that can be started, or removed.
     pub fn sample(name: &str, lost: bool) -> Self {
         let names = vec![name.to_owned()];
-        Comeback { start: names.clone(), remove: names, lost }
+        Comeback { start: names.clone(), remove: names, lost, heir: None }
     }
 }

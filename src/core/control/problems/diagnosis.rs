@@ -15,7 +15,7 @@ use crate::control::register::quorum;
 use crate::control::shares::{has_little, is_staged, shares};
 use crate::ring::planner::ideal;
 use crate::ring::preview::shares_zone;
-use crate::ring::{Member, MemberNumber, Partition, Ring};
+use crate::ring::{Member, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::gossip::Rank;
 
 /// The facts to examine.
@@ -26,6 +26,8 @@ pub(in crate::control) struct Diagnosis<'a> {
     pub decides: bool,
     /// Where silent nodes take connections, but do not have this node's secret.
     pub locked_out: &'a BTreeSet<SocketAddr>,
+    /// Nodes that were heard lately, this one included, with the IDs that their data had before.
+    pub earlier: Vec<(NodeId, &'a [NodeId])>,
 }
 
 impl Diagnosis<'_> {
@@ -53,6 +55,45 @@ impl Diagnosis<'_> {
         Comeback::of(self.ring, down, lost, self.decides)
     }
 
+    /// The later member that probably stands in for one that is down: it was restored from that member's backup, or has
+    /// its name. Only an operator knows whether the old one will return.
+    fn heir(&self, old: &Member) -> Option<&Member> {
+        if old.leaving || self.is_up(old.number) {
+            return None;
+        }
+        let was_old = |new: &Member| {
+            self.earlier.iter().any(|(id, earlier)| *id == new.id && earlier.contains(&old.id))
+        };
+        self.ring.members.iter().rfind(|new| {
+            let stays = new.since > old.since && !new.leaving && self.is_up(new.number);
+            stays && (new.name == old.name || was_old(new))
+        })
+    }
+
+    /// The advice to replace a member that is down, if it has an heir and the ring can be changed.
+    fn replacement(&self, old: &Member) -> Option<Comeback> {
+        let new = self.heir(old).filter(|_| self.decides)?;
+        let addr =
+            self.members.known.get(&new.number).map_or(self.members.voice.addr, |it| it.addr);
+        Some(Comeback::replace(old.id, new.id, addr))
+    }
+
+    /// Members with the same name. A leaving one does not count: it may be what another was before it lost its disk.
+    /// Nor does one that should be replaced.
+    pub fn same_names(&self) -> Vec<Found> {
+        let mut names: BTreeMap<&str, Vec<MemberNumber>> = BTreeMap::new();
+        let stays = |member: &&Member| !member.leaving && self.heir(member).is_none();
+        for member in self.ring.members.iter().filter(stays) {
+            names.entry(&member.name).or_default().push(member.number);
+        }
+        let double = names.into_iter().filter(|(_, members)| members.len() > 1);
+        let found = |(name, members): (&str, Vec<MemberNumber>)| {
+            let problem = Problem::SameName { name: name.to_owned(), count: members.len() as u32 };
+            problem.of(Subject::Members(members))
+        };
+        double.map(found).collect()
+    }
+
     /// Why a member cannot be used, if it cannot.
     pub fn member(&self, number: MemberNumber, known: &Known) -> Option<Found> {
         if known.usable() {
@@ -69,7 +110,8 @@ impl Diagnosis<'_> {
         let member = self.ring.member(number);
         let leaves = member.is_some_and(|member| member.leaving);
         let is_reborn = member.is_some_and(|member| self.ring.is_reborn(member));
-        let back = self.comeback(&[number], false);
+        let replacement = member.and_then(|member| self.replacement(member));
+        let back = replacement.unwrap_or_else(|| self.comeback(&[number], false));
         let problem = match known.rank() {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if self.locked_out.contains(&addr) => Problem::OtherSecret { name, addr },
@@ -150,18 +192,4 @@ impl Diagnosis<'_> {
         };
         Some(problem.of(Subject::Partitions(shared as u32, Vec::new())))
     }
-}
-
-/// Members with the same name. A leaving one does not count: it may be what another was before it lost its disk.
-pub(in crate::control) fn same_names(ring: &Ring) -> Vec<Found> {
-    let mut names: BTreeMap<&str, Vec<MemberNumber>> = BTreeMap::new();
-    for member in ring.members.iter().filter(|member| !member.leaving) {
-        names.entry(&member.name).or_default().push(member.number);
-    }
-    let double = names.into_iter().filter(|(_, members)| members.len() > 1);
-    let found = |(name, members): (&str, Vec<MemberNumber>)| {
-        let problem = Problem::SameName { name: name.to_owned(), count: members.len() as u32 };
-        problem.of(Subject::Members(members))
-    };
-    double.map(found).collect()
 }

@@ -89,6 +89,8 @@ pub(in crate::control) enum Problem {
     NoDataConnection { name: String, addr: SocketAddr },
     /// A member that leaves does not answer.
     LeavingDown { name: String },
+    /// A member runs under a new node ID, at this address, and has not been admitted yet.
+    AwaitsAdmission { name: String, addr: SocketAddr },
     /// A member rejoined with a new node ID; the old one leaves.
     Replaced { name: String },
     /// A member may have forgotten votes.
@@ -210,6 +212,7 @@ impl Problem {
             Problem::Unreachable { .. } => "unreachable",
             Problem::NoDataConnection { .. } => "no-data-connection",
             Problem::LeavingDown { .. } => "leaving-down",
+            Problem::AwaitsAdmission { .. } => "awaits-admission",
             Problem::Replaced { .. } => "replaced",
             Problem::VotesLost { .. } => "votes-lost",
             Problem::CannotLead { .. } => "cannot-lead",
@@ -242,6 +245,7 @@ impl Problem {
             | Problem::Unreachable { .. }
             | Problem::LeavingDown { .. }
             | Problem::MissedWrites { .. }
+            | Problem::AwaitsAdmission { .. }
             | Problem::Replaced { .. }
             | Problem::LeavingWithHints { .. }
             | Problem::LeftWhileDown { .. }

@@ -17,7 +17,7 @@ mod partitions;
 mod tests;
 mod words;
 
-pub(super) use diagnosis::{Diagnosis, same_names};
+pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem};
 pub use words::SECURE;
 

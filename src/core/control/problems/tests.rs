@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::comeback::Comeback;
 use super::kinds::{Holdback, Kept, Problem, Rejoin, Stall};
 use crate::control::notice::Severity;
-use crate::ring::{Epoch, Feature};
+use crate::ring::{Epoch, Feature, NodeId};
 use crate::wire::gossip::Disks;
 
 /// The most words of a fact, an effect and a remedy.
@@ -55,6 +55,12 @@ fn samples() -> Vec<Problem> {
         Problem::TwoRings { with: name.clone(), epoch: Epoch(3) },
         Problem::NoQuorum { left: some.clone() },
         Problem::QuorumReplaced { gone: some.clone(), left: some.clone() },
+        Problem::AwaitsAdmission { name: name.clone(), addr },
+        Problem::Down {
+            name: name.clone(),
+            addr,
+            back: Comeback::replace(NodeId(1), NodeId(2), addr),
+        },
         Problem::NoLeaderYet,
         Problem::Paused,
         Problem::Loopback { addr },

@@ -235,6 +235,10 @@ impl Problem {
             .remedy(format!("If this lasts, check that TCP passes to {addr}.")),
             Problem::LeavingDown { name } => Words::fact(format!("{name} is down and leaving."))
                 .effect("It is removed once its partitions have other replicas."),
+            Problem::AwaitsAdmission { name, addr } => Words::fact(format!(
+                "{name} ({addr}) runs under a new node ID, and waits to be admitted."
+            ))
+            .effect("That takes a majority of the members, in which it does not count."),
             Problem::Replaced { name } => {
                 Words::fact(format!("{name} rejoined with a new node ID."))
                     .effect("Its old ID is removed once its partitions have other replicas.")

@@ -36,7 +36,7 @@ pub enum RingChange {
     Admit(Newcomer),
     /// A node joins and replaces a member, with its weight.
     Succeed {
-        /// The old member, down.
+        /// The old member, which is down, or was removed while it was down.
         old: MemberNumber,
         /// Successor.
         new: Newcomer,
@@ -173,11 +173,7 @@ fn revoke(next: &mut Ring, tokens: &[u32], only: bool) -> Result<(), Refused> {
 fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
     match ring_change {
         RingChange::Admit(newcomer) => admit(next, newcomer),
-        RingChange::Succeed { old, new } => {
-            admit(next, new)?;
-            let new = MemberNumber(next.highest);
-            grant(next, &RingChange::Replace { old: *old, new })
-        }
+        RingChange::Succeed { old, new } => succeed(next, *old, new),
         RingChange::Leave(number) => {
             member(next, *number)?.leaving = true;
             undo_for(next, *number);
@@ -259,6 +255,25 @@ fn member(ring: &mut Ring, number: MemberNumber) -> Result<&mut Member, Refused>
         Some(member) => Ok(member),
         None => refused(format!("there is no member {number}"), "run `ringdove members`"),
     }
+}
+
+fn succeed(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Refused> {
+    if let Some(at) = next.away.iter().position(|away| away.number == old) {
+        next.away.remove(at);
+        return admit(next, new);
+    }
+    // A ring tells by name and address that a member has rejoined, so all earlier entries of the node move with it.
+    // Otherwise they would count as disks that may come back.
+    let before = member(next, old)?.clone();
+    let earlier =
+        |member: &&mut Member| member.number == old || member.leaving && member.became(&before);
+    for member in next.members.iter_mut().filter(earlier) {
+        member.name.clone_from(&new.name);
+        member.addr = new.addr;
+    }
+    admit(next, new)?;
+    let new = MemberNumber(next.highest);
+    grant(next, &RingChange::Replace { old, new })
 }
 
 fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
