@@ -174,3 +174,26 @@ fn a_certificate_that_is_invalid_or_unreadable_is_named_and_holds_up_no_secret()
         wait_for_finding(&client, code, false);
     }
 }
+
+#[test]
+fn the_certificate_follows_the_advertised_name_to_a_new_address() {
+    let (secret, directory) = (ClusterSecret::random(), tempfile::tempdir().unwrap());
+    let listen = crate::free_addr();
+    let config = NodeConfig {
+        listen,
+        advertise: Some(([127, 0, 0, 2], listen.port()).into()),
+        pages: Some(directory.path().to_owned()),
+        secret_file: Some(secrets_in(directory.path(), &[&secret], "")),
+        ..NodeConfig::new(directory.path().join("n"))
+    };
+    let mut options = ringdove::server::NodeOptions::default();
+    options.advertised_name = Some(format!("127.0.0.3:{}", listen.port()));
+    let _node = Node::start_with(config, options).unwrap();
+    let pem = authority_pem(&Secrets::from(secret));
+    eventually("the certificate names the new address", || {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()).unwrap();
+        let said = answer(tls_to(listen, roots, ServerName::try_from("127.0.0.3").unwrap()), LIVE);
+        said.starts_with("HTTP/1.1 200").then_some(()).ok_or(said)
+    });
+}
