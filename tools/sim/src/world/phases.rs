@@ -195,6 +195,7 @@ impl World {
         while self.cluster.goes_on() {
             self.run_until(self.cluster.now + TIDY_EVERY, |_| false);
             match residue(&self.cluster.ring, &self.cluster.nodes) {
+                None if self.will_ask_about_an_actor() && self.cluster.now <= deadline => {}
                 None if self.cluster.now > stragglers + TIDY_EVERY => return,
                 Some(why) if self.cluster.now > deadline && self.cluster.goes_on() => {
                     return self.cluster.violate("residue", format!("after {TIDY_WITHIN:?} {why}"));
@@ -202,6 +203,21 @@ impl World {
                 None | Some(_) => {}
             }
         }
+    }
+
+    /// Whether a clock names an actor ID in use that its member was not asked about yet. That happens once for each ID, and
+    /// causes a write. An ID may first be used for the delete of the last value that expires.
+    fn will_ask_about_an_actor(&self) -> bool {
+        if self.cluster.mix.closing.is_none() {
+            return false;
+        }
+        let dumps = self.cluster.dumps();
+        let clocks = || dumps.iter().flat_map(|dump| dump.clocks.values());
+        let mut live = self.cluster.nodes.iter().flat_map(|node| node.actors());
+        live.any(|actor| {
+            !self.closing.spared.contains(&actor)
+                && clocks().any(|clock| clock.rows().any(|(named, _)| named == actor))
+        })
     }
 
     /// Observes an idle cluster's traffic for long enough for a round with every peer.
