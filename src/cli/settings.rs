@@ -103,7 +103,7 @@ impl Settings {
         let (file, _) = read.unwrap_or_default();
         let path = |path: PathBuf| at_home(&path);
         let data = data_directory(args.data, file.data)?;
-        let usual = Limits::default();
+        let standard = Limits::default();
         let here = || format!("127.0.0.1:{DEFAULT_PORT}");
         Ok(Settings {
             listen: args.listen.or(file.listen).unwrap_or_else(here),
@@ -131,9 +131,9 @@ impl Settings {
             salvage: args.salvage,
             rejoin: args.rejoin,
             limits: Limits {
-                requests: file.limits.requests.map_or(usual.requests, |most| most as usize),
-                request_bytes: file.limits.request_bytes.unwrap_or(usual.request_bytes),
-                hint_bytes: file.limits.hint_bytes.unwrap_or(usual.hint_bytes),
+                requests: file.limits.requests.map_or(standard.requests, |most| most as usize),
+                request_bytes: file.limits.request_bytes.unwrap_or(standard.request_bytes),
+                hint_bytes: file.limits.hint_bytes.unwrap_or(standard.hint_bytes),
             },
             key_memory: file.limits.key_memory,
             empty_file,
@@ -302,10 +302,10 @@ mod tests {
             ..told
         };
         assert_eq!(settings(&typed, file).expect("well formed"), changed);
-        let usual = settings(&[], "\n# nothing yet\n").expect("nothing is fine");
-        assert!(usual.empty_file);
-        assert_eq!((usual.listen.as_str(), usual.copies), ("127.0.0.1:7400", 3));
-        assert_eq!((usual.sync, usual.limits), (SyncMode::Always, Limits::default()));
+        let standard = settings(&[], "\n# nothing yet\n").expect("nothing is fine");
+        assert!(standard.empty_file);
+        assert_eq!((standard.listen.as_str(), standard.copies), ("127.0.0.1:7400", 3));
+        assert_eq!((standard.sync, standard.limits), (SyncMode::Always, Limits::default()));
     }
 
     #[test]

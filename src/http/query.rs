@@ -59,8 +59,8 @@ impl Query {
     }
 
     /// Takes a number.
-    pub(crate) fn number(&mut self, name: &str, usual: u32) -> Result<u32, Problem> {
-        let Some(text) = self.take(name) else { return Ok(usual) };
+    pub(crate) fn number(&mut self, name: &str, standard: u32) -> Result<u32, Problem> {
+        let Some(text) = self.take(name) else { return Ok(standard) };
         text.parse().map_err(|_| wrong(name, &format!("{text:?} is not a number from 0")))
     }
 

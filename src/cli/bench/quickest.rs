@@ -89,8 +89,8 @@ impl Quickest {
             return fitting.next().map(|(_, found)| found);
         }
         let wait = |node: usize| {
-            let Node { under_way, usual, .. } = self.nodes[node];
-            (under_way + 1) as f64 * usual * usual
+            let Node { under_way, usual: standard, .. } = self.nodes[node];
+            (under_way + 1) as f64 * standard * standard
         };
         let first = fitting.min_by(|(one, _), (other, _)| wait(*one).total_cmp(&wait(*other)));
         first.map(|(_, found)| found)

@@ -143,12 +143,12 @@ impl DotSet {
 
 /// The bytes of a value whose writer had seen a set without gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct UsualValue<'a> {
+pub struct ValueRef<'a> {
     bytes: &'a [u8],
     expires_at: Option<u64>,
 }
 
-impl<'a> UsualValue<'a> {
+impl<'a> ValueRef<'a> {
     /// All of `bytes`, if they are such a value, whose writer had seen this.
     #[inline]
     pub fn read(bytes: &'a [u8], seen: Bases<'_>) -> Option<Self> {
@@ -157,14 +157,14 @@ impl<'a> UsualValue<'a> {
         let context = reader.take(seen.bytes.len()).ok()?;
         reader.run().ok()?;
         (context == seen.bytes && reader.rest().is_empty())
-            .then_some(UsualValue { bytes, expires_at })
+            .then_some(ValueRef { bytes, expires_at })
     }
 
     /// The bytes that [`UsualValue::put`] appended.
     #[inline]
     pub fn written(bytes: &'a [u8]) -> Self {
         let expires_at = expiry(&mut Reader::new(bytes)).expect("it was written as a value");
-        UsualValue { bytes, expires_at }
+        ValueRef { bytes, expires_at }
     }
 
     /// The same as [`Meta::expires_at`](super::Meta::expires_at).
@@ -293,13 +293,13 @@ mod tests {
             prop_assert_eq!(is_live(&bytes, 10), ttl.is_none_or(|ttl| ttl > 4));
             let context = encoded(&seen);
             let Some(seen) = Bases::read(&mut Reader::new(&context)) else { return Ok(()) };
-            let expires_at = UsualValue::read(&bytes, seen).map(|read| read.expires_at());
+            let expires_at = ValueRef::read(&bytes, seen).map(|read| read.expires_at());
             prop_assert_eq!(expires_at, Some(value.meta.expires_at()));
             let mut again = Vec::new();
-            UsualValue::put(&mut again, (5, 6, &lifetime::join(&value.meta.writer, ttl)), &context, b"tea");
+            ValueRef::put(&mut again, (5, 6, &lifetime::join(&value.meta.writer, ttl)), &context, b"tea");
             prop_assert_eq!(&again, &bytes);
             for len in 0..bytes.len() {
-                prop_assert_eq!(UsualValue::read(&bytes[..len], seen), None);
+                prop_assert_eq!(ValueRef::read(&bytes[..len], seen), None);
             }
         }
     }

@@ -100,7 +100,7 @@ fn unsealed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<&'a [u8]
 }
 
 /// The context in a token for this key, if it has no gaps.
-pub fn open_usual<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<Bases<'a>> {
+pub fn open_borrowed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<Bases<'a>> {
     let mut reader = Reader::new(unsealed(secret, key, token)?);
     let known = reader.byte() == Ok(VERSION);
     Bases::read(&mut reader).filter(|_| known && reader.rest().is_empty())

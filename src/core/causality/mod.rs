@@ -38,8 +38,8 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use bases::{Bases, UsualValue, is_live, show_deadline};
-pub use context::{ContextError, Secret, open_context, open_usual, put_token, seal_context};
+pub use bases::{Bases, ValueRef, is_live, show_deadline};
+pub use context::{ContextError, Secret, open_borrowed, open_context, put_token, seal_context};
 pub use dead::{Dead, ListedTwice, Resolve, Unresolved};
 pub use dot::{Actor, Dot};
 pub use dotset::DotSet;

@@ -10,9 +10,9 @@ pub struct Metrics {
     /// Reads that this shard coordinated.
     pub gets: u64,
     /// Frames of clients and members that were handled where they lay, because nothing about them was unusual.
-    pub usual: u64,
+    pub fast: u64,
     /// Writes and reads of such kinds that had to be handled as messages.
-    pub unusual: u64,
+    pub slow: u64,
     /// Requests forwarded to a replica.
     pub forwards: u64,
     /// Requests refused before any effect.

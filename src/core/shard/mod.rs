@@ -44,6 +44,7 @@ mod config;
 mod core;
 pub mod event;
 mod expiry;
+mod fast_path;
 mod forward;
 mod gather;
 mod get;
@@ -64,7 +65,6 @@ mod scrub;
 mod start_over;
 mod store;
 mod sync;
-mod usual;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -90,10 +90,10 @@ use sync::Sync;
 
 pub use config::ShardConfig;
 pub use event::{Effect, Event, Gathered, Now, Origin};
+pub use fast_path::Sender;
 pub use keys::merge_pages;
 pub use metrics::Metrics;
 pub use posts::{Posts, To};
-pub use usual::Sender;
 
 /// One shard of one node.
 ///

@@ -97,7 +97,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
             Due::Own(id) => {
-                self.puts.make_general(core, id);
+                self.puts.move_to_slow_path(core, id);
                 self.puts.own_failed(core, id);
             }
             Due::Answer(id) => core.answer_synced(id, durable),

@@ -42,7 +42,7 @@ impl<D: Disk> Shard<D> {
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
         if let Event::Client(_, frame) | Event::Peer(_, frame) = &event {
-            self.core.metrics.unusual += u64::from(frame.message.kind().may_be_usual());
+            self.core.metrics.slow += u64::from(frame.message.kind().may_take_fast_path());
         }
         match event {
             Event::View(view) => self.on_view(view),
@@ -92,7 +92,7 @@ impl<D: Disk> Shard<D> {
     fn on_peer(&mut self, from: MemberNumber, mut frame: Frame) {
         let head = Head::of(&frame);
         if frame.message.kind().part() == Part::Answers {
-            self.make_general(head.request);
+            self.move_to_slow_path(head.request);
         }
         let fits = frame.message.key().is_none_or(|key| Token::of(key).slot() == head.slot);
         if !self.core.known(from) || !self.core.mine(head.slot) || !fits {
@@ -356,10 +356,10 @@ impl<D: Disk> Shard<D> {
 
     /// How many requests wait, and how many bytes they hold.
     pub(super) fn held(&self) -> (usize, u64) {
-        let usual = self.puts.usual.len() + self.gets.usual.len();
+        let fast = self.puts.fast.len() + self.gets.fast.len();
         let requests = each_list!(self.len()).into_iter().sum::<usize>();
-        let bytes = self.puts.usual.bytes() + self.gets.usual.bytes();
-        (usual + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
+        let bytes = self.puts.fast.bytes() + self.gets.fast.bytes();
+        (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }
 
     /// All requests that wait, oldest first.

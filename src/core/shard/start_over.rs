@@ -58,7 +58,7 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key,
         let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
         (!left.is_empty()).then(|| (key, Delta::renew(left)))
     };
-    core.store.unusual_entries(slot).filter_map(of_key).collect()
+    core.store.complex_entries(slot).filter_map(of_key).collect()
 }
 
 /// Applies a delta again, as it was written: as if it had been on its way all the time.

@@ -12,7 +12,7 @@ use crate::key::Key;
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, Found};
-use crate::wire::{Decline, PeerMessage, Reason, Store, UsualStore};
+use crate::wire::{Decline, PeerMessage, Reason, Store, StoreRef};
 
 fn values_of(key: &Key, delta: &Delta<Value>) -> u64 {
     let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
@@ -51,14 +51,14 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
 }
 
 /// Joins the write of one value if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
-pub(super) fn store_usual<D: Disk>(
+pub(super) fn store_fast<D: Disk>(
     core: &mut Core<D>,
     from: MemberNumber,
     head: Head,
-    store: &UsualStore<'_>,
+    store: &StoreRef<'_>,
 ) -> bool {
     let Head { slot, token, epoch, .. } = head;
-    let UsualStore { key, seen, dot, value } = *store;
+    let StoreRef { key, seen, dot, value } = *store;
     let bytes = (key.len() + value.as_bytes().len()) as u64;
     let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
         && core.unsynced.len() < core.config.unsynced_max

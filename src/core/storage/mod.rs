@@ -64,7 +64,7 @@ pub use repair::dump::{dump, is_foreign};
 pub use repair::live::Live;
 pub use repair::salvage::{Salvaged, salvage};
 pub use store::compact::{CannotMove, Compacted};
+pub use store::fast_path::Found;
 pub use store::jobs::{SegmentJob, SegmentMade, SyncJob};
 pub use store::listed::Indexed;
-pub use store::usual::Found;
 pub use store::{Opened, Options, Store};

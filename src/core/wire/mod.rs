@@ -15,6 +15,7 @@ pub mod datagram;
 mod error;
 mod explanation;
 mod failure;
+mod fast_path;
 mod frame;
 pub mod gossip;
 mod handshake;
@@ -28,12 +29,12 @@ mod question;
 mod renew;
 mod resolve;
 mod ttl;
-mod usual;
 
 pub use codec::{decode, encode, encode_for, split};
 pub use error::WireError;
 pub use explanation::*;
 pub use failure::{Failure, FailureCode};
+pub use fast_path::*;
 pub use frame::{
     FLAG_FORWARDED, FLAG_OVERWRITES, FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact,
     peek, seal, slot_of, split_raw,
@@ -48,4 +49,3 @@ pub use plan::*;
 pub use question::*;
 pub use renew::{Conditions, Renew};
 pub use ttl::{BadWriter, check_writer, ttl_of, with_ttl, writer_of};
-pub use usual::*;

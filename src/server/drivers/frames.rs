@@ -67,7 +67,7 @@ impl<D: Disk> Driver<D> {
                 bytes = self.refuse_surplus(at, bytes);
             }
             if bytes.len() <= unprepared {
-                unprepared = bytes.len().saturating_sub(self.shard.expect(bytes).max(1));
+                unprepared = bytes.len().saturating_sub(self.shard.prefetch(bytes).max(1));
             }
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
@@ -86,7 +86,7 @@ impl<D: Disk> Driver<D> {
             };
             let Some(header) = header else { return connection.keep(bytes) };
             let (frame, rest) = bytes.split_at(header.frame_bytes());
-            if !self.usual_frame(at, &header, frame) {
+            if !self.fast_frame(at, &header, frame) {
                 self.frame(at, BytesMut::from(frame));
             }
             bytes = rest;

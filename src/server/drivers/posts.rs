@@ -22,13 +22,13 @@ use crate::wire::{self, Frame, Header};
 
 impl<D: Disk> Driver<D> {
     /// Handles a whole frame if it is usual. Its answers leave with [`Driver::send_posts`].
-    pub(in crate::server) fn usual_frame(
+    pub(in crate::server) fn fast_frame(
         &mut self,
         at: usize,
         header: &Header,
         frame: &[u8],
     ) -> bool {
-        if !header.kind.may_be_usual() || !wire::is_intact(header, frame) {
+        if !header.kind.may_take_fast_path() || !wire::is_intact(header, frame) {
             return false;
         }
         let id = self.sockets.connections.id(at);
@@ -37,7 +37,8 @@ impl<D: Disk> Driver<D> {
             Role::Client(waiting) => {
                 let reads = header.kind == wire::Kind::Get;
                 let role = if reads { security::Role::Read } else { security::Role::Write };
-                let key = || wire::Usual::read(header.kind, &frame[wire::HEADER_BYTES..])?.key();
+                let key =
+                    || wire::MessageRef::read(header.kind, &frame[wire::HEADER_BYTES..])?.key();
                 if !connection.access.covers(role, key, self.now.wall_ms) {
                     return false;
                 }
@@ -72,7 +73,7 @@ impl<D: Disk> Driver<D> {
     }
 
     fn take(&mut self, from: Sender, header: &Header, frame: &[u8]) -> bool {
-        self.shard.take(self.now, from, header, &frame[wire::HEADER_BYTES..])
+        self.shard.try_fast_path(self.now, from, header, &frame[wire::HEADER_BYTES..])
     }
 
     /// Copies the frames that the shard has written to the buffers of their sockets.

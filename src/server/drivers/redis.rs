@@ -165,7 +165,7 @@ impl<D: Disk> Driver<D> {
             if prepared == 0 {
                 let mut tokens = [Token(0); COMMANDS_AHEAD];
                 let (tokens, _) = redis.session.tokens_ahead(redis.input.ahead(), &mut tokens);
-                self.shard.store().expect(tokens);
+                self.shard.store().prefetch(tokens);
                 prepared = tokens.len().max(1);
             }
             prepared -= 1;

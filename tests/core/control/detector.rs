@@ -113,7 +113,7 @@ fn who_has_troubles_takes_its_time() {
         let mut net = Net::members(11, count, count);
         assert!(net.run_slices(5.0, all_up));
         net.run(5.0);
-        let usual = probes(&mut net, 0, 4.0);
+        let typical = probes(&mut net, 0, 4.0);
         if paused {
             net.nodes[0].paused = net.now + seconds(4.5);
             net.run(4.5);
@@ -124,10 +124,10 @@ fn who_has_troubles_takes_its_time() {
             tell(&mut net, 1, 0, vec![claims(0, claim)]);
         }
         let careful = probes(&mut net, 0, 4.0);
-        assert!(careful * 2 <= usual, "{careful} probes instead of {usual}; paused: {paused}");
+        assert!(careful * 2 <= typical, "{careful} probes instead of {typical}; paused: {paused}");
         net.run(60.0);
         let again = probes(&mut net, 0, 4.0);
-        assert!(again * 4 >= usual * 3, "{again} probes instead of {usual}; paused: {paused}");
+        assert!(again * 4 >= typical * 3, "{again} probes instead of {typical}; paused: {paused}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
-    Greeting, HEADER_BYTES, Header, Kind, Message, Renew, Usual, WireError, decode, encode,
+    Greeting, HEADER_BYTES, Header, Kind, Message, MessageRef, Renew, WireError, decode, encode,
     split_raw,
 };
 
@@ -33,7 +33,7 @@ pub(crate) fn check(bytes: &[u8]) {
         _ => comes_back(header, &body, |header, body| decode(header, body.clone()), encode),
     };
     assert!(
-        again.is_some() || Usual::read(header.kind, &body).is_none(),
+        again.is_some() || MessageRef::read(header.kind, &body).is_none(),
         "a usual message is no message"
     );
     if let Ok(Message::Put(put)) = decode(header, body).map(|frame| frame.message)

@@ -122,7 +122,7 @@ impl Fault {
     /// How many of [`Fault::ALL`] are drawn with the mix's first dice.
     const OLDER: usize = 16;
 
-    fn usual_weight(self) -> f64 {
+    fn typical_weight(self) -> f64 {
         match self {
             Fault::Split | Fault::Isolate | Fault::Kill | Fault::Power => 2.0,
             Fault::Heal => 3.0,
@@ -330,7 +330,7 @@ impl Mix {
         }
         for (fault, weight) in Fault::ALL.iter().zip(&mut self.faults) {
             if fault.of_disks() && (*fault == Fault::Restore || dice.chance(0.6)) {
-                *weight = fault.usual_weight() * dice.pick(&[1.0, 3.0]);
+                *weight = fault.typical_weight() * dice.pick(&[1.0, 3.0]);
             }
         }
     }
@@ -386,7 +386,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
             _ => 1.0,
         };
         if allowed && drawn {
-            often * fault.usual_weight() * dice.pick(&[0.3, 1.0, 1.0, 3.0])
+            often * fault.typical_weight() * dice.pick(&[0.3, 1.0, 1.0, 3.0])
         } else {
             0.0
         }

@@ -105,8 +105,8 @@ impl Nodes {
     pub fn metrics(&self) -> Metrics {
         let all = self.shards.iter().map(Shard::metrics);
         all.reduce(|sum, next| Metrics {
-            usual: sum.usual + next.usual,
-            unusual: sum.unusual + next.unusual,
+            fast: sum.fast + next.fast,
+            slow: sum.slow + next.slow,
             ..next
         })
         .expect("there are three")
@@ -134,7 +134,7 @@ impl Nodes {
         let mut ahead = 0;
         while let Some(header) = wire::peek(rest).expect("a frame") {
             if ahead == 0 {
-                ahead = self.shards[0].expect(rest);
+                ahead = self.shards[0].prefetch(rest);
             }
             ahead -= header.frame_bytes();
             let (frame, next) = rest.split_at(header.frame_bytes());
@@ -157,7 +157,7 @@ impl Nodes {
                 let mut ahead = 0;
                 while let Some(header) = wire::peek(rest).expect("a frame") {
                     if ahead == 0 {
-                        ahead = self.shards[to].expect(rest);
+                        ahead = self.shards[to].prefetch(rest);
                     }
                     ahead -= header.frame_bytes();
                     let (frame, next) = rest.split_at(header.frame_bytes());
@@ -192,7 +192,7 @@ impl Nodes {
         let (now, shard) = (self.now(), &mut self.shards[node]);
         let header = wire::peek(frame).expect("a frame").expect("all of it");
         assert!(wire::is_intact(&header, frame));
-        if shard.take(now, from, &header, &frame[wire::HEADER_BYTES..]) {
+        if shard.try_fast_path(now, from, &header, &frame[wire::HEADER_BYTES..]) {
             return self.send(node);
         }
         let message = wire::split(&mut frame.into()).expect("a frame").expect("all of it");

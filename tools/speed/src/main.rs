@@ -43,13 +43,10 @@ fn measure(nodes: &mut Nodes, kind: Kind, keys: u32, batches: u32) -> String {
     }
     let requests = f64::from(batches) * BATCH as f64;
     let each = took.as_secs_f64() / requests;
-    let unusual = (nodes.metrics().unusual - before.unusual) as f64 / requests;
+    let slow = (nodes.metrics().slow - before.slow) as f64 / requests;
     let allocations = allocations as f64 / requests;
     let steps = each / reference.as_secs_f64() * 1000.0;
-    format!(
-        "| {kind:?} | {keys} | {:.2} | {steps:.0} | {allocations:.3} | {unusual:.4} |",
-        each * 1e6
-    )
+    format!("| {kind:?} | {keys} | {:.2} | {steps:.0} | {allocations:.3} | {slow:.4} |", each * 1e6)
 }
 
 /// The part whose instructions `tools/speed/instructions` counts.

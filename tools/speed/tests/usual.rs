@@ -19,10 +19,10 @@ fn a_usual_request_builds_no_message_and_allocates_next_to_nothing() {
             allocations += allocation_counter::measure(|| nodes.serve()).count_total;
         }
         let after = nodes.metrics();
-        assert_eq!(after.unusual, before.unusual, "{kind:?}");
+        assert_eq!(after.slow, before.slow, "{kind:?}");
         // A read has a request, a question and an answer; a write has two questions, and two answers.
         let frames = if kind == Kind::Get { 3 } else { 5 };
-        assert_eq!(after.usual - before.usual, frames * BATCHES * BATCH as u64, "{kind:?}");
+        assert_eq!(after.fast - before.fast, frames * BATCHES * BATCH as u64, "{kind:?}");
         let each = allocations as f64 / (BATCHES * BATCH as u64) as f64;
         assert!(each < most, "{kind:?}: {each} allocations");
     }

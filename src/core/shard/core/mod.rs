@@ -156,6 +156,6 @@ impl<D: Disk> Core<D> {
 
     /// How many frames of reads and writes were handled.
     pub(super) fn request_frames(&self) -> u64 {
-        self.metrics.usual + self.metrics.unusual
+        self.metrics.fast + self.metrics.slow
     }
 }

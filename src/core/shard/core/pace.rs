@@ -38,7 +38,7 @@ pub(in crate::shard) struct Pace {
     filled_at: Duration,
     next_look: Duration,
     /// The usual wait of requests, in seconds.
-    usual: Option<f64>,
+    typical: Option<f64>,
     /// The usual wait of reads.
     reads: Option<f64>,
     /// The recent wait of requests during copying; `None` when there were none.
@@ -58,7 +58,7 @@ impl Pace {
             room: rate * SAVED,
             filled_at: Duration::ZERO,
             next_look: Duration::ZERO,
-            usual: None,
+            typical: None,
             reads: None,
             lately: None,
             copying: false,
@@ -75,7 +75,7 @@ impl Pace {
         if self.copying {
             self.lately = follow(self.lately, FOLLOWS.1);
         } else {
-            self.usual = follow(self.usual, FOLLOWS.0);
+            self.typical = follow(self.typical, FOLLOWS.0);
         }
     }
 
@@ -92,8 +92,9 @@ impl Pace {
     #[inline]
     pub(in crate::shard) fn late(&self, under_way: usize, patience: Duration) -> Duration {
         let crowd = CROWD.1.saturating_mul(u32::try_from(under_way / CROWD.0).unwrap_or(u32::MAX));
-        let usual = self.reads.map(|usual| Duration::from_secs_f64(usual * LATE.0).max(LATE.1));
-        usual.map_or(patience, |usual| (usual + crowd).min(patience))
+        let typical =
+            self.reads.map(|typical| Duration::from_secs_f64(typical * LATE.0).max(LATE.1));
+        typical.map_or(patience, |typical| (typical + crowd).min(patience))
     }
 
     /// Whether more may be copied now, when so many bytes are on their way.
@@ -127,7 +128,7 @@ impl Pace {
 
     /// Slows down when clients are slowed, else speeds up.
     fn look(&mut self) {
-        let bearable = self.usual.map(|usual| usual * BEARABLE.0 + BEARABLE.1);
+        let bearable = self.typical.map(|typical| typical * BEARABLE.0 + BEARABLE.1);
         let noticed = self.lately.take().zip(bearable).is_some_and(|(lately, most)| lately > most);
         let step = if noticed { STEPS.0 } else { STEPS.1 };
         self.rate = (self.rate * step).clamp(self.bounds.0, self.bounds.1);
@@ -159,22 +160,22 @@ mod tests {
     #[test]
     fn copies_make_way_for_clients_and_take_what_is_left() {
         let mut pace = Pace::new(MB, 64 * MB);
-        let usual = Duration::from_millis(3);
-        (0..200).for_each(|_| pace.answered(usual));
-        let free = pull(&mut pace, Duration::ZERO, 20, usual);
+        let typical = Duration::from_millis(3);
+        (0..200).for_each(|_| pace.answered(typical));
+        let free = pull(&mut pace, Duration::ZERO, 20, typical);
         assert!(free > 20e6, "{free}");
-        let noticed = pull(&mut pace, Duration::from_secs(20), 20, usual * 10);
+        let noticed = pull(&mut pace, Duration::from_secs(20), 20, typical * 10);
         assert!(noticed < free / 5.0 && noticed > 0.5e6, "{noticed} of {free}");
-        let again = pull(&mut pace, Duration::from_secs(40), 20, usual);
+        let again = pull(&mut pace, Duration::from_secs(40), 20, typical);
         assert!(again > noticed * 3.0, "{again} after {noticed}");
     }
 
     #[test]
     fn who_takes_many_times_as_long_as_usual_is_late() {
         let patience = Duration::from_secs(2);
-        let after = |usual: Duration| {
+        let after = |typical: Duration| {
             let mut pace = Pace::new(MB, MB);
-            (0..200).for_each(|_| pace.read(usual));
+            (0..200).for_each(|_| pace.read(typical));
             pace.late(0, patience)
         };
         assert_eq!(Pace::new(MB, MB).late(0, patience), patience, "nothing is known yet");

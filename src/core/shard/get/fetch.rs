@@ -12,7 +12,7 @@ use crate::shard::core::seats::reads_from;
 use crate::shard::core::steps::{Fetching, Then};
 use crate::shard::posts::To;
 use crate::storage::Disk;
-use crate::wire::{Decline, Fetch, Fetched, Header, Kind, PeerMessage, UsualFetch, UsualFetched};
+use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
 
 /// A member asks what this copy holds of a key.
 pub(in crate::shard) fn on_fetch<D: Disk>(
@@ -52,11 +52,11 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
 
 /// Answers a member that has the same value and its renewal, or no value, if nothing about that is unusual. Otherwise returns `false`, and
 /// nothing has changed.
-pub(in crate::shard) fn fetch_usual<D: Disk>(
+pub(in crate::shard) fn fetch_fast<D: Disk>(
     core: &mut Core<D>,
     from: MemberNumber,
     head: Head,
-    fetch: &UsualFetch<'_>,
+    fetch: &FetchRef<'_>,
 ) -> bool {
     let Head { slot, token, request, epoch } = head;
     let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
@@ -73,7 +73,7 @@ pub(in crate::shard) fn fetch_usual<D: Disk>(
     }
     let header = Header { slot, epoch: core.epoch(), request, token, ..Header::new(Kind::Fetched) };
     let frame = core.posts.write(header, |out| {
-        UsualFetched::put(out, fetch.have, |out| core.store.clock(slot).put_without_gaps(out))
+        FetchedRef::put(out, fetch.have, |out| core.store.clock(slot).put_without_gaps(out))
     });
     let Some(frame) = frame else { return false };
     core.post(To::Member(from), frame);

@@ -12,11 +12,11 @@
 
 mod answer;
 mod ask;
+mod fast_path;
 mod fetch;
 mod from_hints;
 mod hide;
 mod rows;
-mod usual;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -44,7 +44,7 @@ use rows::{ask_elsewhere, may_settle};
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
-pub(super) use fetch::{fetch_usual, on_fetch, send_fetched};
+pub(super) use fetch::{fetch_fast, on_fetch, send_fetched};
 
 /// What a read is for. Each has expired values deleted first.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ pub(super) struct GetRequest {
 pub(super) struct Gets {
     pub(super) waiting: Waiting<GetRequest>,
     /// Those that are usual so far.
-    pub(super) usual: Window<usual::Usual>,
+    pub(super) fast: Window<fast_path::FastGet>,
     /// Buffers of ended ones.
     buffers: Vec<Vec<u8>>,
 }
@@ -254,7 +254,7 @@ impl Gets {
 
     /// When the replica that a new read asks will be late.
     fn late<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
-        core.pace.late(self.usual.len() + self.waiting.len(), patience)
+        core.pace.late(self.fast.len() + self.waiting.len(), patience)
     }
 
     /// A replica answered with its copy.
@@ -300,7 +300,7 @@ impl Gets {
     pub(super) fn read_from(&self, going: &Going) -> bool {
         let old =
             |get: &GetRequest| get.own.values().iter().any(|(_, place)| going.has(place.segment));
-        self.usual.any(|get| get.reads_from(going)) || !self.waiting.ids(old).is_empty()
+        self.fast.any(|get| get.reads_from(going)) || !self.waiting.ids(old).is_empty()
     }
 
     /// The own copy of a slot starts over: reads that used it end.

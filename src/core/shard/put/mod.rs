@@ -16,6 +16,7 @@
 //! Not here: reasons to refuse a write (`plan`), replica sets that change meanwhile (`rows`), how acknowledgements are
 //! counted (`quorum`), when the own copy is durable (`unsynced`).
 
+mod fast_path;
 mod operations;
 mod plan;
 mod remembered;
@@ -23,7 +24,6 @@ mod rows;
 mod second;
 mod send;
 mod uncovered;
-mod usual;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -120,7 +120,7 @@ pub(super) struct PutRequest {
 pub(super) struct Puts {
     pub(super) waiting: Waiting<PutRequest>,
     /// Those that are usual so far.
-    pub(super) usual: Window<usual::Usual>,
+    pub(super) fast: Window<fast_path::FastPut>,
     /// Buffers of ended ones.
     buffers: Vec<Vec<u8>>,
     /// The latest ones, so that a retry is recognized.

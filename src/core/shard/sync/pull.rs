@@ -78,7 +78,7 @@ impl Sync {
 
     /// A page had so many bytes.
     pub(super) fn learn_page(&mut self, bytes: u64) {
-        self.usual_page = Some(self.usual_page.map_or(bytes, |usual| (usual * 7 + bytes) / 8));
+        self.usual_page = Some(self.usual_page.map_or(bytes, |fast| (fast * 7 + bytes) / 8));
     }
 
     /// Begins exchanges for queued slots, as many as may be under way.

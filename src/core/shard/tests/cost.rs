@@ -168,8 +168,8 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
         assert!(cluster.reply(request).is_some());
         cluster.wait(Duration::from_millis(100) - wait);
     };
-    let usual = Duration::from_millis(1);
-    (0..50).for_each(|_| write_at_two(&mut cluster, usual));
+    let fast = Duration::from_millis(1);
+    (0..50).for_each(|_| write_at_two(&mut cluster, fast));
     cluster.cut.insert((1, 2));
     let value = ".".repeat(10_000);
     let lacked = Vec::from_iter((0..600).map(|number| format!("k{number}")));

@@ -9,12 +9,12 @@ mod cost;
 mod differential;
 mod disks;
 mod failures;
+mod fast_path;
 mod keys;
 mod limits;
 mod steps;
 mod story;
 mod trace;
-mod usual;
 
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};

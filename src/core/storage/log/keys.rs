@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use super::batch::{self, HEADER_BYTES};
-use super::record::{EntryDots, Record, Records, Scribe, Stored, Usual};
+use super::record::{EntryDots, Record, Records, Scribe, SimpleRecord, Stored};
 use crate::causality::Actor;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::files::disk::Extract;
@@ -42,7 +42,7 @@ const FEW_BYTES: usize = 64 << 10;
 /// A record as [`Stretch::read`] finds it.
 pub(in crate::storage) enum Met<'a> {
     /// A usual one, whose value lies in the same segment.
-    Usual(Usual<'a>, Place),
+    Usual(SimpleRecord<'a>, Place),
     Other(Record),
 }
 
@@ -116,7 +116,7 @@ impl Rows {
         write(Scribe::new(&mut self.bytes, &mut Vec::new()));
     }
 
-    fn usual(&mut self, usual: &Usual<'_>, place: Place) {
+    fn usual(&mut self, usual: &SimpleRecord<'_>, place: Place) {
         let next = self.actors.len();
         let actor = *self.actors.entry(usual.dot.actor).or_insert(next);
         self.order.push((usual.slot.number() + 1, self.bytes.len()));
@@ -174,8 +174,8 @@ impl Stretch {
         for (at, header, body) in batch::run(bytes, self.before) {
             let mut records = Records::new(body, self.segment, (at + HEADER_BYTES) as u32);
             loop {
-                if let Some((usual, place)) = records.next_usual() {
-                    visit(Met::Usual(usual, place));
+                if let Some((simple, place)) = records.next_usual() {
+                    visit(Met::Usual(simple, place));
                     continue;
                 }
                 match records.next() {
@@ -199,7 +199,7 @@ impl Extract for Stretch {
     fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
         let mut rows = Rows::default();
         let (tail, end) = self.read(bytes, |met| match met {
-            Met::Usual(usual, place) => rows.usual(&usual, place),
+            Met::Usual(simple, place) => rows.usual(&simple, place),
             Met::Other(record) => rows.record(record),
         })?;
         let mut document = Vec::new();

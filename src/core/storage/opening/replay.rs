@@ -9,7 +9,7 @@ use crate::ring::Token;
 use crate::storage::files::names::key_file;
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::record::{BadRecord, Record, Records, Usual};
+use crate::storage::log::record::{BadRecord, Record, Records, SimpleRecord};
 use crate::storage::{Batch, HintHead, Place, StoreError};
 
 /// The number of records that are read before the first of them is applied.
@@ -75,9 +75,9 @@ impl Replay {
         loop {
             let room = (most - count).min(AHEAD as u32) as usize;
             while ahead.len() < room
-                && let Some(usual) = records.next_usual()
+                && let Some(simple) = records.next_usual()
             {
-                ahead.push(usual);
+                ahead.push(simple);
             }
             if !ahead.is_empty() {
                 count += ahead.len() as u32;
@@ -128,9 +128,9 @@ impl Replay {
 
     /// Applies the next record, if there is one.
     fn next(&mut self, records: &mut Records<'_>) -> Result<bool, Refused> {
-        if let Some((usual, place)) = records.next_usual() {
-            let token = Token::of_bytes(usual.key.whole(&mut self.key));
-            self.usual(token, &usual, place);
+        if let Some((simple, place)) = records.next_usual() {
+            let token = Token::of_bytes(simple.key.whole(&mut self.key));
+            self.usual(token, &simple, place);
             return Ok(true);
         }
         match records.next() {
@@ -143,18 +143,18 @@ impl Replay {
     }
 
     /// Applies records, and empties the list. The processor fetches the memory for all of them together.
-    fn all_usual(&mut self, records: &mut Vec<(Usual<'_>, Place)>) {
+    fn all_usual(&mut self, records: &mut Vec<(SimpleRecord<'_>, Place)>) {
         let mut tokens = [Token(0); AHEAD];
-        for (token, (usual, _)) in tokens.iter_mut().zip(records.iter()) {
-            *token = Token::of_bytes(usual.key.whole(&mut self.key));
+        for (token, (simple, _)) in tokens.iter_mut().zip(records.iter()) {
+            *token = Token::of_bytes(simple.key.whole(&mut self.key));
         }
         std::hint::black_box(self.index.touch(&tokens[..records.len()]));
-        for (token, (usual, place)) in tokens.into_iter().zip(records.drain(..)) {
-            self.usual(token, &usual, place);
+        for (token, (simple, place)) in tokens.into_iter().zip(records.drain(..)) {
+            self.usual(token, &simple, place);
         }
     }
 
-    fn usual(&mut self, token: Token, usual: &Usual<'_>, place: Place) {
+    fn usual(&mut self, token: Token, usual: &SimpleRecord<'_>, place: Place) {
         self.minted.dots(usual.slot, usual.new_dots().iter().copied());
         let key = usual.key.whole(&mut self.key);
         self.index.put_value(usual.slot, token, key, usual.new_dots(), (usual.dot, place));

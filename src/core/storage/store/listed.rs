@@ -38,9 +38,9 @@ impl Indexed<'_> {
 
 impl<D: Disk> Store<D> {
     /// The entries of a slot that have several values, renewals or a residual context.
-    pub fn unusual_entries(&self, slot: Slot) -> impl Iterator<Item = (Key, Entry<Place>)> + '_ {
-        let unusual = self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, Held::Other(_)));
-        unusual.map(|it| (it.key(), it.held.entry()))
+    pub fn complex_entries(&self, slot: Slot) -> impl Iterator<Item = (Key, Entry<Place>)> + '_ {
+        let slow = self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, Held::Other(_)));
+        slow.map(|it| (it.key(), it.held.entry()))
     }
 
     /// The keys of a slot in (token, key) order, from a token on.

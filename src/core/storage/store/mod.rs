@@ -8,6 +8,7 @@
 mod append;
 mod changes;
 pub(super) mod compact;
+pub(super) mod fast_path;
 pub(super) mod jobs;
 pub(super) mod listed;
 mod mend;
@@ -15,7 +16,6 @@ mod moved;
 mod read;
 mod room;
 mod stage;
-pub(super) mod usual;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -162,11 +162,11 @@ fn shards(page: &mut Page, figures: &[Option<Figures>]) {
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
     let counters: [(&str, &str, Option<u64>); 10] = [
-        ("usual_frames", "Frames about keys that took the short path.", sum(&|it| it.shard.usual)),
+        ("usual_frames", "Frames about keys that took the short path.", sum(&|it| it.shard.fast)),
         (
             "unusual_frames",
             "Frames about keys that something unusual kept off it.",
-            sum(&|it| it.shard.unusual),
+            sum(&|it| it.shard.slow),
         ),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
         (
@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     fn shard(disk: Disks) -> Option<Figures> {
-        let shard = crate::shard::Metrics { usual: 5, ..Default::default() };
+        let shard = crate::shard::Metrics { fast: 5, ..Default::default() };
         Some(Figures { shard, keys: 3, key_memory: 10, key_memory_max: 100, disk })
     }
 

@@ -236,13 +236,13 @@ fn stands(accusers: u16, prepare: impl Fn(&mut World)) -> Duration {
 /// it longer.
 #[test]
 fn a_suspicion_stands_as_long_as_it_may_be_wrong() {
-    let usual = stands(4, |_| {});
+    let typical = stands(4, |_| {});
     let few = stands(1, |_| {});
     let strained = stands(4, |world| world.members.detector.strained(8));
     let lossy = stands(4, |world| (0..50).for_each(|_| world.members.detector.lossy_now(1.0)));
     assert!(
-        usual < few && usual * 2 < strained && usual * 2 < lossy,
-        "{usual:?} {few:?} {strained:?} {lossy:?}"
+        typical < few && typical * 2 < strained && typical * 2 < lossy,
+        "{typical:?} {few:?} {strained:?} {lossy:?}"
     );
 }
 

@@ -55,7 +55,7 @@ use crate::ring::{Slot, Token};
 use crate::storage::{HintId, Place};
 
 pub(in crate::storage) use read::{Records, decode_value, is_intact};
-pub(in crate::storage) use short::Usual;
+pub(in crate::storage) use short::SimpleRecord;
 pub(in crate::storage) use write::{EntryDots, Scribe, Spot, put_value};
 
 const ENTRY: u8 = 1;

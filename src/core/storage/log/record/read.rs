@@ -3,7 +3,7 @@
 //! Invariant: no input makes this panic, or use more memory than its own size. Not here: the format, which is at the
 //! top of `record`.
 
-use super::short::{ShortKey, Source, Usual, is_short};
+use super::short::{ShortKey, SimpleRecord, Source, is_short};
 use super::{
     BadRecord, CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE,
     MARK, RECOVERING, REFUSED, RENEWALS, REPLACED, Record, START_OVER, Stored, THERE,
@@ -74,7 +74,8 @@ impl<'a> Records<'a> {
     /// Goes past the next record, of which only the front must be readable. Returns its slot, if it names one.
     pub(in crate::storage) fn pass(&mut self) -> Result<Option<Slot>, Malformed> {
         if self.is_short() {
-            return Usual::read(&mut self.reader, self.source).map(|(usual, _)| Some(usual.slot));
+            return SimpleRecord::read(&mut self.reader, self.source)
+                .map(|(simple, _)| Some(simple.slot));
         }
         let (kind, mut fields) = self.fields()?;
         if kind == HINT {
@@ -85,18 +86,18 @@ impl<'a> Records<'a> {
     }
 
     /// The next record and its value's place, if it is of the usual kind. Otherwise nothing is read, and the iterator gives it.
-    pub(in crate::storage) fn next_usual(&mut self) -> Option<(Usual<'a>, Place)> {
+    pub(in crate::storage) fn next_usual(&mut self) -> Option<(SimpleRecord<'a>, Place)> {
         let before = self.reader.clone();
-        let usual = if self.is_short() {
-            Usual::read(&mut self.reader, self.source).ok()
+        let simple = if self.is_short() {
+            SimpleRecord::read(&mut self.reader, self.source).ok()
         } else {
             self.fields().ok().and_then(|(kind, fields)| fields.usual(kind))
         };
-        let usual = usual.filter(|(_, place)| place.segment == self.source.segment);
-        if usual.is_none() {
+        let simple = simple.filter(|(_, place)| place.segment == self.source.segment);
+        if simple.is_none() {
             self.reader = before;
         }
-        usual
+        simple
     }
 
     fn is_short(&self) -> bool {
@@ -105,13 +106,13 @@ impl<'a> Records<'a> {
 
     /// The entry record that says the same as the next one, which has a short form.
     fn short(&mut self) -> Result<Record, Malformed> {
-        let (usual, place) = Usual::read(&mut self.reader, self.source)?;
-        let Usual { slot, dot, .. } = usual;
-        let key = to_key(usual.key.whole(&mut Vec::new()))?;
+        let (simple, place) = SimpleRecord::read(&mut self.reader, self.source)?;
+        let SimpleRecord { slot, dot, .. } = simple;
+        let key = to_key(simple.key.whole(&mut Vec::new()))?;
         let stored = if self.source.actors.is_some() { Stored::There } else { Stored::Here };
         let entry = Entry::from_parts(vec![(dot, stored(place))], DotSet::EMPTY);
-        let expiries = Vec::from_iter(usual.expires.map(|at| (dot, at)));
-        let (token, dots) = (Token::of(&key), usual.new_dots().to_vec());
+        let expiries = Vec::from_iter(simple.expires.map(|at| (dot, at)));
+        let (token, dots) = (Token::of(&key), simple.new_dots().to_vec());
         Ok(Record::Entry { slot, token, key, dots, deletes: Vec::new(), expiries, entry })
     }
 
@@ -185,7 +186,7 @@ struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// A usual record in the long form, as large values and earlier releases have it.
-    fn usual(mut self, kind: u8) -> Option<(Usual<'a>, Place)> {
+    fn usual(mut self, kind: u8) -> Option<(SimpleRecord<'a>, Place)> {
         if kind != ENTRY {
             return None;
         }
@@ -199,12 +200,12 @@ impl<'a> Fields<'a> {
         let values = self.reader.varint().ok()?;
         let (dot, stored) = (self.dot().ok()?, self.stored().ok()?);
         let is_new = added == Some(dot);
-        let usual = (extras, values) == (0, 1)
+        let simple = (extras, values) == (0, 1)
             && (dots == 0 || is_new)
             && residual.is_empty()
             && self.reader.rest().is_empty();
         let key = ShortKey::of(key);
-        usual.then_some((Usual { slot, key, is_new, dot, expires: None }, stored.place()))
+        simple.then_some((SimpleRecord { slot, key, is_new, dot, expires: None }, stored.place()))
     }
 
     fn entry(&mut self, kind: u8) -> Result<Record, BadRecord> {

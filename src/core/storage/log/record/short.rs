@@ -65,7 +65,7 @@ impl<'a> ShortKey<'a> {
 
 /// The usual record, without its value.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::storage) struct Usual<'a> {
+pub(in crate::storage) struct SimpleRecord<'a> {
     pub(in crate::storage) slot: Slot,
     pub(in crate::storage) key: ShortKey<'a>,
     /// Whether the value's dot is new in the slot.
@@ -85,7 +85,7 @@ pub(super) struct Source<'a> {
     pub(super) actors: Option<&'a [[u8; 8]]>,
 }
 
-impl<'a> Usual<'a> {
+impl<'a> SimpleRecord<'a> {
     /// The dots that the record adds to the slot's clock.
     pub(in crate::storage) fn new_dots(&self) -> &[Dot] {
         if self.is_new { std::slice::from_ref(&self.dot) } else { &[] }
@@ -155,7 +155,7 @@ impl<'a> Usual<'a> {
             _ => return Err(Malformed("a record that belongs in another kind of file")),
         };
         let (dot, is_new) = (Dot::new(Actor::from_bits(actor), counter), kind & IS_NEW != 0);
-        Ok((Usual { slot, key, is_new, dot, expires }, Place { segment, offset, len }))
+        Ok((SimpleRecord { slot, key, is_new, dot, expires }, Place { segment, offset, len }))
     }
 }
 

@@ -5,9 +5,9 @@
 use super::short::ShortKey;
 use super::{
     CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK,
-    RECOVERING, REFUSED, RENEWALS, REPLACED, START_OVER, THERE, Usual, VALUE_CRC_BYTES,
+    RECOVERING, REFUSED, RENEWALS, REPLACED, START_OVER, SimpleRecord, THERE, VALUE_CRC_BYTES,
 };
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, UsualValue, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
 use crate::fields::WriteFields;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -69,23 +69,24 @@ impl<'a> Scribe<'a> {
         let [(dot, body)] = entry.values() else { return false };
         let is_new = added == [*dot];
         let is_plain = entry.residual().is_empty() && entry.renewals().is_empty();
-        let is_usual = (is_new || added.is_empty()) && deletes.is_empty() && is_plain;
+        let is_simple = (is_new || added.is_empty()) && deletes.is_empty() && is_plain;
         let expires = expiries.first().map(|(_, at)| *at);
-        let usual = Usual { slot, key: ShortKey::of(key.as_bytes()), is_new, dot: *dot, expires };
-        let may_fit = |bytes: &[u8]| is_usual && bytes.len() <= u16::MAX.into();
+        let simple =
+            SimpleRecord { slot, key: ShortKey::of(key.as_bytes()), is_new, dot: *dot, expires };
+        let may_fit = |bytes: &[u8]| is_simple && bytes.len() <= u16::MAX.into();
         match body {
             Body::New(value) => {
-                may_fit(&value.bytes) && self.short(&usual, |out| put_value(out, value))
+                may_fit(&value.bytes) && self.short(&simple, |out| put_value(out, value))
             }
             Body::Moved(stored) => {
-                may_fit(stored) && self.short(&usual, |out| out.extend_from_slice(stored))
+                may_fit(stored) && self.short(&simple, |out| out.extend_from_slice(stored))
             }
             Body::Kept(_) => false,
         }
     }
 
-    fn short(&mut self, usual: &Usual<'_>, value: impl FnOnce(&mut Vec<u8>)) -> bool {
-        let Some(len) = usual.write(self.out, value).map(u32::from) else { return false };
+    fn short(&mut self, simple: &SimpleRecord<'_>, value: impl FnOnce(&mut Vec<u8>)) -> bool {
+        let Some(len) = simple.write(self.out, value).map(u32::from) else { return false };
         self.spots.push(Spot { offset: (self.out.len() - self.start) as u32 - len, len });
         true
     }
@@ -132,14 +133,17 @@ impl<'a> Scribe<'a> {
         slot: Slot,
         (token, key): (Token, &[u8]),
         dot: Dot,
-        value: UsualValue<'_>,
+        value: ValueRef<'_>,
     ) {
         let store = |out: &mut Vec<u8>| {
             out.put_u32_le(crc32c::crc32c(value.as_bytes()));
             out.extend_from_slice(value.as_bytes());
         };
         let expires = value.expires_at();
-        if self.short(&Usual { slot, key: ShortKey::of(key), is_new: true, dot, expires }, store) {
+        if self.short(
+            &SimpleRecord { slot, key: ShortKey::of(key), is_new: true, dot, expires },
+            store,
+        ) {
             return;
         }
         let (mut stored, expiry) = (Vec::new(), expires.map(|at| (dot, at)));

@@ -3,7 +3,7 @@
 //! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here: whether a write is usual,
 //! apart from the state of its key.
 
-use crate::causality::{Dot, Renewals, UsualValue, is_live, show_deadline};
+use crate::causality::{Dot, Renewals, ValueRef, is_live, show_deadline};
 use crate::ring::{Slot, Token};
 use crate::storage::index::held::Held;
 use crate::storage::index::ordered::Spot;
@@ -28,7 +28,7 @@ pub struct Found {
 impl<D: Disk> Store<D> {
     /// Has the processor fetch the memory that requests for these tokens will need. It waits for all of them together, and
     /// otherwise would for each.
-    pub fn expect(&self, tokens: &[Token]) {
+    pub fn prefetch(&self, tokens: &[Token]) {
         std::hint::black_box(self.index.touch(tokens));
     }
 
@@ -75,7 +75,7 @@ impl<D: Disk> Store<D> {
         (slot, token, key): (Slot, Token, &[u8]),
         found: Found,
         dot: Dot,
-        value: UsualValue<'_>,
+        value: ValueRef<'_>,
     ) {
         let places = self.staging.add(&self.segments, |scribe| {
             scribe.value(slot, (token, key), dot, value);
@@ -149,7 +149,7 @@ mod tests {
     fn a_usual_write_leaves_the_same_log_and_the_same_expiries() {
         let key = Key::new("default", b"ann").expect("a key");
         let (token, slot) = (Token::of(&key), Token::of(&key).slot());
-        let written = |is_usual: bool| {
+        let written = |is_fast: bool| {
             let disk = MemoryDisk::new(0);
             let options = Options { segment_bytes: 1024, ..Options::default() };
             let (mut store, _) = Store::open(disk.clone(), options).expect("it is empty");
@@ -158,14 +158,14 @@ mod tests {
                 let dot = Dot::new(Actor::new(1, 1), counter);
                 let meta = Meta { stamp: 70, ttl_ms, ..Meta::default() };
                 let value = Value { meta, bytes: "tea".into() };
-                if let Some(found) = store.find(slot, token, key.as_bytes()).filter(|_| is_usual) {
+                if let Some(found) = store.find(slot, token, key.as_bytes()).filter(|_| is_fast) {
                     let mut bytes = Vec::new();
                     value.encode(&mut bytes);
                     store.stage_value(
                         (slot, token, key.as_bytes()),
                         found,
                         dot,
-                        UsualValue::written(&bytes),
+                        ValueRef::written(&bytes),
                     );
                 } else {
                     let entry = Entry::from_parts(vec![(dot, Body::New(value))], DotSet::EMPTY);

@@ -62,27 +62,27 @@ fn frames() -> Vec<Vec<u8>> {
 fn usual_frames_are_read_where_they_lie() {
     for bytes in frames() {
         let header = peek(&bytes).expect("a frame").expect("all of it");
-        let usual = Usual::read(header.kind, &bytes[crate::wire::HEADER_BYTES..]);
+        let usual = MessageRef::read(header.kind, &bytes[crate::wire::HEADER_BYTES..]);
         let usual = usual.unwrap_or_else(|| panic!("{} is usual", header.kind));
         assert_eq!(usual.token().unwrap_or(header.token), header.token);
         match (usual, split(&mut bytes.as_slice().into()).expect("valid").expect("whole").message) {
-            (Usual::Put(usual), Message::Put(put)) => {
+            (MessageRef::Put(usual), Message::Put(put)) => {
                 assert_eq!(
                     (usual.key, Some(usual.value)),
                     (put.key.as_bytes(), put.value.as_deref())
                 );
                 assert_eq!((usual.operation, usual.writer), (put.operation, &*put.writer));
             }
-            (Usual::Store(usual), Message::Peer(PeerMessage::Store(store))) => {
+            (MessageRef::Store(usual), Message::Peer(PeerMessage::Store(store))) => {
                 assert_eq!(store.delta.dots().collect::<Vec<_>>(), [usual.dot]);
             }
-            (Usual::Fetch(usual), Message::Peer(PeerMessage::Fetch(fetch))) => {
+            (MessageRef::Fetch(usual), Message::Peer(PeerMessage::Fetch(fetch))) => {
                 assert_eq!(fetch.have, Vec::from_iter(usual.have.into_iter().chain(usual.renewal)));
             }
-            (Usual::Fetched(usual), Message::Peer(PeerMessage::Fetched(fetched))) => {
+            (MessageRef::Fetched(usual), Message::Peer(PeerMessage::Fetched(fetched))) => {
                 assert_eq!(fetched.entry.dots().collect::<Vec<_>>(), Vec::from_iter(usual.value));
             }
-            (Usual::Get(_), Message::Get(_)) | (Usual::Stored, _) => {}
+            (MessageRef::Get(_), Message::Get(_)) | (MessageRef::Stored, _) => {}
             (usual, message) => panic!("{usual:?} is no {message:?}"),
         }
     }
@@ -96,12 +96,15 @@ fn nothing_is_usual_that_is_no_message() {
         let is_message = |body: &[u8]| decode(header, body.to_vec().into()).is_ok();
         for at in 0..body.len() {
             let short = &body[..at];
-            assert!(Usual::read(header.kind, short).is_none() || is_message(short), "{short:?}");
+            assert!(
+                MessageRef::read(header.kind, short).is_none() || is_message(short),
+                "{short:?}"
+            );
             let mut other = body.clone();
             for byte in 0..=u8::MAX {
                 other[at] = byte;
                 assert!(
-                    Usual::read(header.kind, &other).is_none() || is_message(&other),
+                    MessageRef::read(header.kind, &other).is_none() || is_message(&other),
                     "{other:?}"
                 );
             }

@@ -21,7 +21,7 @@ use crate::shard::core::replicas::Others;
 use crate::shard::core::reply::Asker;
 use crate::shard::posts::To;
 use crate::storage::{Disk, Going, Place};
-use crate::wire::{Header, Kind, Level, UsualFetch, UsualFetched, UsualGet};
+use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level};
 
 /// How many buffers of ended reads are used again, and up to which size.
 const BUFFERS: usize = 1024;
@@ -29,7 +29,7 @@ const BUFFER_BYTES: usize = 1024;
 
 /// A usual read that waits for the other replica.
 #[derive(Debug)]
-pub(in crate::shard) struct Usual {
+pub(in crate::shard) struct FastGet {
     read: Read,
     level: Level,
     timeout: Duration,
@@ -56,7 +56,7 @@ struct Read {
     renewal: Option<Box<(Dot, Renewal)>>,
 }
 
-impl Usual {
+impl FastGet {
     #[inline]
     fn key_and_clock(&self) -> (&[u8], Bases<'_>) {
         let (key, clock) = self.bytes.split_at(self.key as usize);
@@ -76,12 +76,12 @@ impl Usual {
 
 impl Gets {
     /// Reads a key if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
-    pub(in crate::shard) fn read_usual<D: Disk>(
+    pub(in crate::shard) fn read_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         asker: Asker,
         token: Token,
-        get: &UsualGet<'_>,
+        get: &GetRef<'_>,
     ) -> bool {
         let slot = token.slot();
         let others = core.replicas.others(slot).filter(|others| others.count_for(get.level));
@@ -129,7 +129,7 @@ impl Gets {
         &mut self,
         core: &mut Core<D>,
         read: Read,
-        get: &UsualGet<'_>,
+        get: &GetRef<'_>,
         others: Others,
         bytes: Vec<u8>,
     ) {
@@ -139,7 +139,7 @@ impl Gets {
         let (slot, epoch) = (token.slot(), others.since);
         let header = Header { slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
         let frame = core.posts.write(header, |out| {
-            UsualFetch { key, have, renewal }.put(out);
+            FetchRef { key, have, renewal }.put(out);
             Some(())
         });
         let first = others.members()[0];
@@ -148,12 +148,12 @@ impl Gets {
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
         let late = self.late(core, timeout / core.config.patience_divisor);
-        while let Some(first) = self.usual.crowded(id) {
-            self.make_general(core, first);
+        while let Some(first) = self.fast.crowded(id) {
+            self.move_to_slow_path(core, first);
         }
         let (level, key, wake) = (get.level, key.len() as u32, read.began + late);
-        let usual = Usual { read, level, timeout, others, late, bytes, key };
-        self.usual.insert(id, wake, key, usual);
+        let fast = FastGet { read, level, timeout, others, late, bytes, key };
+        self.fast.insert(id, wake, key, fast);
     }
 
     /// The other replica answers a usual read. `false` if it has another value, or there is no such read.
@@ -162,9 +162,9 @@ impl Gets {
         core: &mut Core<D>,
         id: u64,
         from: MemberNumber,
-        fetched: &UsualFetched<'_>,
+        fetched: &FetchedRef<'_>,
     ) -> bool {
-        let Some(get) = self.usual.get_mut(id) else { return false };
+        let Some(get) = self.fast.get_mut(id) else { return false };
         // A replica that lacks the renewal is repaired, which the slow path does.
         let same = fetched.value == get.read.value.map(|(dot, _)| dot)
             && get.read.renewal.as_ref().is_none_or(|renewal| fetched.clock.names(renewal.0));
@@ -176,7 +176,7 @@ impl Gets {
         if !answer(core, &get.read, key, context) {
             return false;
         }
-        if let Some((get, _)) = self.usual.remove(id) {
+        if let Some((get, _)) = self.fast.remove(id) {
             self.keep(get.bytes);
         }
         true
@@ -190,8 +190,8 @@ impl Gets {
     }
 
     /// Goes on with a usual read as with any other. Nothing happens if there is no such read.
-    pub(in crate::shard) fn make_general<D: Disk>(&mut self, core: &Core<D>, id: u64) {
-        let Some((get, wake)) = self.usual.remove(id) else { return };
+    pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
+        let Some((get, wake)) = self.fast.remove(id) else { return };
         let (me, Read { asker, token, began, began_ms, answered, value, renewal }) =
             (core.me(), get.read);
         let (key, clock) = get.bytes.split_at(get.key as usize);

@@ -10,7 +10,7 @@ use crate::causality::lifetime;
 use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
-use crate::shard::usual::GENERAL_ONLY;
+use crate::shard::fast_path::GENERAL_ONLY;
 use crate::wire::{Basis, Frame, Get, Level, Message, Put, Renew};
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is added.
@@ -110,8 +110,8 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     cluster.heal();
     cluster.settle();
     let slot = Token::of(&Key::new("default", b"k").expect("a key")).slot();
-    let usual = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().usual).sum();
-    (cluster.trace, usual)
+    let fast = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().fast).sum();
+    (cluster.trace, fast)
 }
 
 /// Plays a history on both paths and compares them. Returns how many frames were usual.
@@ -139,9 +139,9 @@ fn the_short_path_and_the_general_one_do_the_same() {
     const THREADS: usize = 4;
     let seeds = 0..if histories::all() { 60 } else { 4 };
     let play = |first| seeds.clone().skip(first).step_by(THREADS).map(on_both_paths).sum::<u64>();
-    let usual: u64 = std::thread::scope(|scope| {
+    let fast: u64 = std::thread::scope(|scope| {
         let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));
         threads.into_iter().map(|thread| thread.join().expect("both paths did the same")).sum()
     });
-    assert!(usual > 500, "{usual} frames were usual");
+    assert!(fast > 500, "{fast} frames were usual");
 }

@@ -7,7 +7,7 @@
 //! read here says the same there. Not here: the formats (`body`), and what a replica does with the messages (`shard`).
 
 use super::{Kind, Level, NAME_BYTES_MAX};
-use crate::causality::{Bases, Dot, UsualValue, lifetime};
+use crate::causality::{Bases, Dot, ValueRef, lifetime};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::Token;
@@ -20,7 +20,7 @@ const REPLACES: u8 = 2 + 8;
 
 /// A client writes a value in the place of what is there, or of what it has seen.
 #[derive(Debug, Clone, Copy)]
-pub struct UsualPut<'a> {
+pub struct PutRef<'a> {
     /// How many replicas must have it.
     pub level: Level,
     /// Whether hints do not count.
@@ -41,7 +41,7 @@ pub struct UsualPut<'a> {
 
 /// A client reads a key, whatever it may have seen before.
 #[derive(Debug, Clone, Copy)]
-pub struct UsualGet<'a> {
+pub struct GetRef<'a> {
     /// How many replicas must answer.
     pub level: Level,
     /// The time that the client waits, or 0.
@@ -52,7 +52,7 @@ pub struct UsualGet<'a> {
 
 /// A coordinator sends a write of one value.
 #[derive(Debug, Clone, Copy)]
-pub struct UsualStore<'a> {
+pub struct StoreRef<'a> {
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
     /// All that the writer had seen.
@@ -60,12 +60,12 @@ pub struct UsualStore<'a> {
     /// The write.
     pub dot: Dot,
     /// The value as it is stored.
-    pub value: UsualValue<'a>,
+    pub value: ValueRef<'a>,
 }
 
 /// A coordinator asks for a copy, and has one value of the key or none.
 #[derive(Debug, Clone, Copy)]
-pub struct UsualFetch<'a> {
+pub struct FetchRef<'a> {
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
     /// The value that the coordinator has.
@@ -76,7 +76,7 @@ pub struct UsualFetch<'a> {
 
 /// A copy with no value that the coordinator lacks.
 #[derive(Debug, Clone, Copy)]
-pub struct UsualFetched<'a> {
+pub struct FetchedRef<'a> {
     /// The clock of the key's slot.
     pub clock: Bases<'a>,
     /// The only value of the key there.
@@ -85,42 +85,42 @@ pub struct UsualFetched<'a> {
 
 /// A usual message.
 #[derive(Debug, Clone, Copy)]
-pub enum Usual<'a> {
+pub enum MessageRef<'a> {
     /// See [`UsualPut`].
-    Put(UsualPut<'a>),
+    Put(PutRef<'a>),
     /// See [`UsualGet`].
-    Get(UsualGet<'a>),
+    Get(GetRef<'a>),
     /// See [`UsualStore`].
-    Store(UsualStore<'a>),
+    Store(StoreRef<'a>),
     /// A replica has a write on its disk.
     Stored,
     /// See [`UsualFetch`].
-    Fetch(UsualFetch<'a>),
+    Fetch(FetchRef<'a>),
     /// See [`UsualFetched`].
-    Fetched(UsualFetched<'a>),
+    Fetched(FetchedRef<'a>),
 }
 
 impl Kind {
     /// Whether a message of this kind can be usual.
     #[inline]
-    pub fn may_be_usual(self) -> bool {
+    pub fn may_take_fast_path(self) -> bool {
         let of_keys = matches!(self, Kind::Put | Kind::Get | Kind::Store | Kind::Fetch);
         of_keys || matches!(self, Kind::Stored | Kind::Fetched)
     }
 }
 
-impl<'a> Usual<'a> {
+impl<'a> MessageRef<'a> {
     /// The message of a frame whose checksum was right. `None` if it is not usual, or malformed.
     #[inline(always)]
     pub fn read(kind: Kind, body: &'a [u8]) -> Option<Self> {
         let reader = Reader::new(body);
         match kind {
-            Kind::Put => UsualPut::read(reader).map(Usual::Put),
-            Kind::Get => UsualGet::read(reader).map(Usual::Get),
-            Kind::Store => UsualStore::read(reader).map(Usual::Store),
-            Kind::Stored if body.is_empty() => Some(Usual::Stored),
-            Kind::Fetch => UsualFetch::read(reader).map(Usual::Fetch),
-            Kind::Fetched => UsualFetched::read(reader).map(Usual::Fetched),
+            Kind::Put => PutRef::read(reader).map(MessageRef::Put),
+            Kind::Get => GetRef::read(reader).map(MessageRef::Get),
+            Kind::Store => StoreRef::read(reader).map(MessageRef::Store),
+            Kind::Stored if body.is_empty() => Some(MessageRef::Stored),
+            Kind::Fetch => FetchRef::read(reader).map(MessageRef::Fetch),
+            Kind::Fetched => FetchedRef::read(reader).map(MessageRef::Fetched),
             _ => None,
         }
     }
@@ -135,11 +135,11 @@ impl<'a> Usual<'a> {
     #[inline]
     pub fn key(&self) -> Option<&'a [u8]> {
         match self {
-            Usual::Put(UsualPut { key, .. })
-            | Usual::Get(UsualGet { key, .. })
-            | Usual::Store(UsualStore { key, .. })
-            | Usual::Fetch(UsualFetch { key, .. }) => Some(key),
-            Usual::Stored | Usual::Fetched(_) => None,
+            MessageRef::Put(PutRef { key, .. })
+            | MessageRef::Get(GetRef { key, .. })
+            | MessageRef::Store(StoreRef { key, .. })
+            | MessageRef::Fetch(FetchRef { key, .. }) => Some(key),
+            MessageRef::Stored | MessageRef::Fetched(_) => None,
         }
     }
 }
@@ -161,7 +161,7 @@ fn dot(reader: &mut Reader<'_>) -> Option<Dot> {
     (counter > 0).then(|| Dot::new(crate::causality::Actor::from_bits(actor), counter))
 }
 
-impl<'a> UsualPut<'a> {
+impl<'a> PutRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let level = level(&mut reader)?;
@@ -176,25 +176,25 @@ impl<'a> UsualPut<'a> {
             _ => return None,
         };
         // The general path refuses a value that would never live.
-        let usual = lifetime::split(writer).1 != Some(0);
+        let message = lifetime::split(writer).1 != Some(0);
         let (strict, value) = (options & STRICT != 0, reader.rest());
-        let put = UsualPut { level, strict, timeout_ms, operation, writer, key, context, value };
-        usual.then_some(put)
+        let put = PutRef { level, strict, timeout_ms, operation, writer, key, context, value };
+        message.then_some(put)
     }
 }
 
-impl<'a> UsualGet<'a> {
+impl<'a> GetRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let level = level(&mut reader)?;
         let timeout_ms = reader.u32_le().ok()?;
         let floor = reader.run().ok()?;
         let key = key(reader.rest())?;
-        floor.is_empty().then_some(UsualGet { level, timeout_ms, key })
+        floor.is_empty().then_some(GetRef { level, timeout_ms, key })
     }
 }
 
-impl<'a> UsualStore<'a> {
+impl<'a> StoreRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         // The reason: a client writes.
@@ -205,8 +205,8 @@ impl<'a> UsualStore<'a> {
         let seen = Bases::read(&mut reader)?;
         let (flags, values) = (reader.byte().ok()?, reader.byte().ok()?);
         let dot = dot(&mut reader)?;
-        let value = UsualValue::read(reader.rest(), seen)?;
-        ((flags, values) == (0, 1)).then_some(UsualStore { key, seen, dot, value })
+        let value = ValueRef::read(reader.rest(), seen)?;
+        ((flags, values) == (0, 1)).then_some(StoreRef { key, seen, dot, value })
     }
 
     /// Appends the front of the body, which [`decode`](super::decode) reads as a [`Store`](super::Store). The value must
@@ -222,7 +222,7 @@ impl<'a> UsualStore<'a> {
     }
 }
 
-impl<'a> UsualFetch<'a> {
+impl<'a> FetchRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let key = key(reader.run().ok()?)?;
@@ -233,7 +233,7 @@ impl<'a> UsualFetch<'a> {
             _ => return None,
         };
         // Whether it must be on the disk before the answer.
-        (reader.rest() == [0]).then_some(UsualFetch { key, have, renewal })
+        (reader.rest() == [0]).then_some(FetchRef { key, have, renewal })
     }
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetch`](super::Fetch).
@@ -247,7 +247,7 @@ impl<'a> UsualFetch<'a> {
     }
 }
 
-impl<'a> UsualFetched<'a> {
+impl<'a> FetchedRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         // Whether the replica is catching up.
@@ -262,13 +262,13 @@ impl<'a> UsualFetched<'a> {
             1 => Some((dot(&mut reader)?, reader.byte().ok()?)),
             _ => return None,
         };
-        let usual = residual == (0, 0) && reader.rest().is_empty();
+        let message = residual == (0, 0) && reader.rest().is_empty();
         let value = match value {
             Some((_, 1..)) => return None,
             Some((dot, 0)) => Some(dot),
             None => None,
         };
-        usual.then_some(UsualFetched { clock, value })
+        message.then_some(FetchedRef { clock, value })
     }
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetched`](super::Fetched), with a clock that

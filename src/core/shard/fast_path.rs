@@ -26,14 +26,14 @@ use std::time::Duration;
 use super::Shard;
 use super::core::reply::{Asker, Head};
 use super::event::{Effect, Event, Now, Origin};
-use super::get::fetch_usual;
+use super::get::fetch_fast;
 use super::posts::To;
-use super::store::store_usual;
+use super::store::store_fast;
 use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};
 use crate::rules;
 use crate::storage::Disk;
-use crate::wire::{self, FailureCode, Frame, Header, Kind, Message, Usual};
+use crate::wire::{self, FailureCode, Frame, Header, Kind, Message, MessageRef};
 
 /// The sender of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,28 +69,28 @@ thread_local! {
 impl<D: Disk> Shard<D> {
     /// Handles a frame whose checksum was right, if nothing about it is unusual. Its answers are among the
     /// [`Shard::posts`]. Otherwise returns `false`: nothing has changed, and [`Shard::handle`] must get the message.
-    pub fn take(&mut self, now: Now, from: Sender, header: &Header, body: &[u8]) -> bool {
-        if !header.kind.may_be_usual() {
+    pub fn try_fast_path(&mut self, now: Now, from: Sender, header: &Header, body: &[u8]) -> bool {
+        if !header.kind.may_take_fast_path() {
             return false;
         }
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
-        let usual = Usual::read(header.kind, body).filter(|_| is_on());
-        let taken = usual.is_some_and(|usual| match from {
-            Sender::Client(origin) => {
-                usual.token().is_some_and(|token| self.request(Asker::Client(origin), token, usual))
-            }
-            Sender::Member(member) => self.member_frame(member, header, usual),
+        let message = MessageRef::read(header.kind, body).filter(|_| is_on());
+        let taken = message.is_some_and(|message| match from {
+            Sender::Client(origin) => message
+                .token()
+                .is_some_and(|token| self.request(Asker::Client(origin), token, message)),
+            Sender::Member(member) => self.member_frame(member, header, message),
         });
         if taken {
-            self.core.metrics.usual += 1;
+            self.core.metrics.fast += 1;
             self.go_on_with_ready();
         }
         taken
     }
 
     /// Prepares for the frames at the front of `bytes`, which will be handled next. Returns how many bytes they have.
-    pub fn expect(&self, bytes: &[u8]) -> usize {
+    pub fn prefetch(&self, bytes: &[u8]) -> usize {
         let (mut end, mut keys) = (0, 0);
         let (mut tokens, mut places) = ([Token(0); FRAMES_AHEAD], [None; FRAMES_AHEAD]);
         for place in &mut places {
@@ -102,21 +102,21 @@ impl<D: Disk> Shard<D> {
             match header.kind {
                 Kind::Stored => {}
                 Kind::Fetched => {
-                    *place = self.gets.usual.get(header.request).and_then(|get| get.place())
+                    *place = self.gets.fast.get(header.request).and_then(|get| get.place())
                 }
                 // The token of a client's frame may be wrong, and then this was of no use.
                 _ => (tokens[keys], keys) = (header.token, keys + 1),
             }
         }
-        self.core.store.expect(&tokens[..keys]);
+        self.core.store.prefetch(&tokens[..keys]);
         self.core.store.expect_values(&places);
         end
     }
 
-    fn request(&mut self, asker: Asker, token: Token, usual: Usual<'_>) -> bool {
-        let (key, value) = match &usual {
-            Usual::Put(put) => (put.key, put.value),
-            Usual::Get(get) => (get.key, &[][..]),
+    fn request(&mut self, asker: Asker, token: Token, message: MessageRef<'_>) -> bool {
+        let (key, value) = match &message {
+            MessageRef::Put(put) => (put.key, put.value),
+            MessageRef::Get(get) => (get.key, &[][..]),
             _ => return false,
         };
         match self.admit(token, key.len() + value.len()) {
@@ -128,34 +128,39 @@ impl<D: Disk> Shard<D> {
             Err(_) => return false,
         }
         let core = &mut self.core;
-        match usual {
-            Usual::Put(put) => self.puts.write_usual(core, asker, token, &put),
-            Usual::Get(get) => self.gets.read_usual(core, asker, token, &get),
+        match message {
+            MessageRef::Put(put) => self.puts.write_fast(core, asker, token, &put),
+            MessageRef::Get(get) => self.gets.read_fast(core, asker, token, &get),
             _ => false,
         }
     }
 
-    fn member_frame(&mut self, from: MemberNumber, header: &Header, usual: Usual<'_>) -> bool {
+    fn member_frame(
+        &mut self,
+        from: MemberNumber,
+        header: &Header,
+        message: MessageRef<'_>,
+    ) -> bool {
         let Header { slot, token, request, epoch, .. } = *header;
-        let fits = usual.token().is_none_or(|found| found == token && token.slot() == slot);
+        let fits = message.token().is_none_or(|found| found == token && token.slot() == slot);
         if !self.core.known(from) || !self.core.mine(slot) || !fits {
             return false;
         }
         self.core.silent.heard(from);
         let newest = self.newest_ring_of(from, slot, epoch);
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
-        match usual {
-            Usual::Put(_) | Usual::Get(_) => {
-                self.request(Asker::Member(from, request), token, usual)
+        match message {
+            MessageRef::Put(_) | MessageRef::Get(_) => {
+                self.request(Asker::Member(from, request), token, message)
             }
-            Usual::Store(store) => store_usual(core, from, head, &store),
-            Usual::Fetch(fetch) => fetch_usual(core, from, head, &fetch),
-            Usual::Stored => {
+            MessageRef::Store(store) => store_fast(core, from, head, &store),
+            MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),
+            MessageRef::Stored => {
                 // Most writes have been answered when the last replica has them.
                 self.puts.stored_usual(core, request, from)
                     || !self.puts.waiting.has(request) && !self.hints.deliveries.has(request)
             }
-            Usual::Fetched(fetched) => {
+            MessageRef::Fetched(fetched) => {
                 let folded = |(actor, _)| core.store.clock(slot).covers_all_of(actor);
                 let is_behind =
                     epoch < newest || epoch < core.epoch() && fetched.clock.rows().any(folded);
@@ -165,28 +170,28 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Goes on with a usual request as with any other, if this is the ID of one.
-    pub(super) fn make_general(&mut self, id: u64) {
-        self.puts.make_general(&self.core, id);
-        self.gets.make_general(&self.core, id);
+    pub(super) fn move_to_slow_path(&mut self, id: u64) {
+        self.puts.move_to_slow_path(&self.core, id);
+        self.gets.move_to_slow_path(&self.core, id);
     }
 
     /// The same for all usual requests.
     pub(super) fn make_all_general(&mut self) {
-        let ids = [self.puts.usual.all(), self.gets.usual.all()].concat();
-        ids.into_iter().for_each(|id| self.make_general(id));
+        let ids = [self.puts.fast.all(), self.gets.fast.all()].concat();
+        ids.into_iter().for_each(|id| self.move_to_slow_path(id));
     }
 
     /// The same for those that have waited too long. Returns whether there are any.
     pub(super) fn make_late_general(&mut self) -> bool {
         let now = self.core.now.elapsed;
-        let late = [self.puts.usual.due(now), self.gets.usual.due(now)].concat();
-        late.iter().for_each(|id| self.make_general(*id));
+        let late = [self.puts.fast.due(now), self.gets.fast.due(now)].concat();
+        late.iter().for_each(|id| self.move_to_slow_path(*id));
         !late.is_empty()
     }
 
     /// When a usual request may have waited too long.
     pub(super) fn next_late(&self) -> Option<Duration> {
-        [self.puts.usual.next(), self.gets.usual.next()].into_iter().flatten().min()
+        [self.puts.fast.next(), self.gets.fast.next()].into_iter().flatten().min()
     }
 
     /// Handles one event, and adds the resulting effects. For drivers that have messages and not bytes; it costs more than
@@ -214,13 +219,13 @@ impl<D: Disk> Shard<D> {
             Event::Peer(member, frame) => (Sender::Member(*member), frame),
             _ => return false,
         };
-        if !frame.message.kind().may_be_usual() {
+        if !frame.message.kind().may_take_fast_path() {
             return false;
         }
         let mut bytes = Vec::with_capacity(FRAME_BYTES);
         let header = wire::encode(frame, &mut bytes).and_then(|()| wire::peek(&bytes));
         let Ok(Some(header)) = header else { return false };
-        self.take(now, from, &header, &bytes[wire::HEADER_BYTES..])
+        self.try_fast_path(now, from, &header, &bytes[wire::HEADER_BYTES..])
     }
 
     fn as_effect(&self, to: To, frame: &[u8]) -> Effect {

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{PutRequest, Puts, Seat};
-use crate::causality::{Bases, Dot, DotSet, UsualValue, open_usual, put_token};
+use crate::causality::{Bases, Dot, DotSet, ValueRef, open_borrowed, put_token};
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
@@ -20,7 +20,7 @@ use crate::shard::core::written::stored;
 use crate::shard::posts::To;
 use crate::shard::quorum::Acks;
 use crate::storage::{Disk, Found};
-use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, UsualPut, UsualStore};
+use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};
 
 /// Keys and values up to this size are copied; larger ones are shared.
 const BYTES_MAX: usize = 16 << 10;
@@ -30,7 +30,7 @@ const BUFFER_BYTES: usize = 1024;
 
 /// A usual write under way.
 #[derive(Debug)]
-pub(in crate::shard) struct Usual {
+pub(in crate::shard) struct FastPut {
     asker: Asker,
     token: Token,
     dot: Dot,
@@ -67,7 +67,7 @@ struct Plan {
 fn plan<D: Disk>(
     core: &Core<D>,
     token: Token,
-    put: &UsualPut<'_>,
+    put: &PutRef<'_>,
     seen: &mut Vec<u8>,
 ) -> Option<Plan> {
     let (slot, bytes) = (token.slot(), put.key.len() + put.value.len());
@@ -83,7 +83,7 @@ fn plan<D: Disk>(
     let fits = match put.context {
         None => clock.put_without_gaps(seen),
         Some(context) => {
-            let context = open_usual(core.secret(), put.key, context)?;
+            let context = open_borrowed(core.secret(), put.key, context)?;
             seen.extend_from_slice(context.as_bytes());
             context.is_below(clock) && found.value.is_none_or(|(old, _)| context.names(old))
         }
@@ -96,7 +96,7 @@ fn plan<D: Disk>(
 fn store<D: Disk>(
     core: &mut Core<D>,
     (id, token): (u64, Token),
-    put: &UsualPut<'_>,
+    put: &PutRef<'_>,
     Plan { others, found, dot, .. }: &Plan,
     seen: &[u8],
 ) -> Range<usize> {
@@ -105,13 +105,13 @@ fn store<D: Disk>(
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
     let (mut value_at, stamp) = (0, core.now.wall_ms);
     let frame = core.posts.write(header, |out| {
-        UsualStore::put_head(out, put.key, seen, *dot);
+        StoreRef::put_head(out, put.key, seen, *dot);
         value_at = out.len();
-        UsualValue::put(out, (put.operation, stamp, put.writer), seen, put.value);
+        ValueRef::put(out, (put.operation, stamp, put.writer), seen, put.value);
         Some(())
     });
     let frame = frame.expect("a small value fits into a frame");
-    let value = UsualValue::written(&core.posts.bytes(&frame)[value_at - frame.start..]);
+    let value = ValueRef::written(&core.posts.bytes(&frame)[value_at - frame.start..]);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
     core.staged();
     frame
@@ -130,12 +130,12 @@ fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u
 
 impl Puts {
     /// Writes a value if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
-    pub(in crate::shard) fn write_usual<D: Disk>(
+    pub(in crate::shard) fn write_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         asker: Asker,
         token: Token,
-        put: &UsualPut<'_>,
+        put: &PutRef<'_>,
     ) -> bool {
         if put.operation != 0 && self.operations.knows(put.operation) {
             return false;
@@ -155,7 +155,7 @@ impl Puts {
         &mut self,
         core: &mut Core<D>,
         (asker, token): (Asker, Token),
-        put: &UsualPut<'_>,
+        put: &PutRef<'_>,
         plan: &Plan,
         seen: &[u8],
     ) {
@@ -186,7 +186,7 @@ impl Puts {
         }
         core.metrics.puts += 1;
         let timeout = core.config.timeout(put.timeout_ms);
-        let usual = Usual {
+        let fast = FastPut {
             asker,
             token,
             dot,
@@ -204,11 +204,11 @@ impl Puts {
             bytes,
             frame: frame_len,
         };
-        while let Some(first) = self.usual.crowded(id) {
-            self.make_general(core, first);
+        while let Some(first) = self.fast.crowded(id) {
+            self.move_to_slow_path(core, first);
         }
         let wake = began + timeout / core.config.patience_divisor;
-        self.usual.insert(id, wake, size as u32, usual);
+        self.fast.insert(id, wake, size as u32, fast);
         core.when_synced(Due::Own(id));
     }
 
@@ -218,7 +218,7 @@ impl Puts {
         core: &mut Core<D>,
         id: u64,
     ) -> bool {
-        let Some(put) = self.usual.get_mut(id) else { return false };
+        let Some(put) = self.fast.get_mut(id) else { return false };
         if !std::mem::replace(&mut put.own, true) {
             put.owners += 1;
             self.settle_usual(core, id);
@@ -233,7 +233,7 @@ impl Puts {
         id: u64,
         from: MemberNumber,
     ) -> bool {
-        let Some(put) = self.usual.get_mut(id) else { return false };
+        let Some(put) = self.fast.get_mut(id) else { return false };
         let bit = put.others.place(from).map_or(0, |place| 1 << place);
         if put.stored & bit != bit {
             put.stored |= bit;
@@ -244,10 +244,10 @@ impl Puts {
     }
 
     fn settle_usual<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
-        if self.usual.get_mut(id).is_none_or(|put| put.owners < put.needed) {
+        if self.fast.get_mut(id).is_none_or(|put| put.owners < put.needed) {
             return;
         }
-        let Some((mut put, _)) = self.usual.remove(id) else { return };
+        let Some((mut put, _)) = self.fast.remove(id) else { return };
         core.pace.answered(core.now.elapsed.saturating_sub(put.began));
         let (to, header) = core.answer_to(put.asker, put.token, Kind::PutReply);
         let frame = core.posts.write(header, |out| {
@@ -268,8 +268,8 @@ impl Puts {
     }
 
     /// Goes on with a usual write as with any other. Nothing happens if there is no such write.
-    pub(in crate::shard) fn make_general<D: Disk>(&mut self, core: &Core<D>, id: u64) {
-        let Some((put, patience_at)) = self.usual.remove(id) else { return };
+    pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
+        let Some((put, patience_at)) = self.fast.remove(id) else { return };
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame as usize);
         let (key, delta) = stored(frame, core.store.dead());
