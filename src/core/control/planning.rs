@@ -219,14 +219,14 @@ pub(super) fn ring_changes(
 pub(super) fn basis(ring: &Ring) -> String {
     let members: Vec<_> =
         ring.members.iter().map(|m| (m.id, &m.zone, m.weight, m.leaving)).collect();
-    let row = |partition: &Partition| {
-        let mut row = partition.goal.clone().unwrap_or_else(|| partition.heading());
-        row.sort_unstable();
-        (partition.first, row)
+    let replica_set = |partition: &Partition| {
+        let mut replica_set = partition.goal.clone().unwrap_or_else(|| partition.heading());
+        replica_set.sort_unstable();
+        (partition.first, replica_set)
     };
-    let rows: Vec<_> = ring.partitions.iter().map(row).collect();
+    let replica_sets: Vec<_> = ring.partitions.iter().map(replica_set).collect();
     let mut hasher = SipHasher24::new();
-    hasher.write(&pack(&(members, rows, &ring.settings, ring.paused)));
+    hasher.write(&pack(&(members, replica_sets, &ring.settings, ring.paused)));
     format!("{:08x}", hasher.finish() as u32)
 }
 
@@ -344,7 +344,7 @@ fn shown(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool) -> P
         links: preview.links.iter().map(link).collect(),
         partitions: preview.partitions.0 as u32,
         partitions_after: preview.partitions.1 as u32,
-        rows: preview.rows as u32,
+        rows: preview.replica_sets as u32,
         rows_at_risk: preview.at_risk as u32,
         zones_shared: preview.zones_shared as u32,
         under_way: under_way as u32,

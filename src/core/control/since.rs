@@ -18,8 +18,8 @@ impl Steps {
         let moving =
             |at: &&Partition| at.change.is_some() || at.goal.is_some() || !at.former.is_empty();
         let since = |at: &Partition| {
-            let row = (at.first, at.since);
-            (row, before.get(&row).copied().unwrap_or(now))
+            let replica_set = (at.first, at.since);
+            (replica_set, before.get(&replica_set).copied().unwrap_or(now))
         };
         self.0 = ring.partitions.iter().filter(moving).map(since).collect();
     }

@@ -95,7 +95,7 @@ impl Settings {
     /// Whether TTLs are changed by renewals, and this node is a replica of this key.
     pub fn renews_here(&self, key: &Key) -> bool {
         let slot = || Token::of(key).slot();
-        self.switched_ring.as_ref().is_some_and(|(ring, me)| ring.row(slot()).contains(me))
+        self.switched_ring.as_ref().is_some_and(|(ring, me)| ring.replica_set(slot()).contains(me))
     }
 
     /// The key that a command names.

@@ -31,13 +31,13 @@ impl Ring {
             return refuse("partitions must ascend");
         }
         for partition in &self.partitions {
-            let mut row = partition.row.clone();
-            row.sort_unstable();
-            row.dedup();
-            if row.is_empty() || row.len() != partition.row.len() {
+            let mut replica_set = partition.row.clone();
+            replica_set.sort_unstable();
+            replica_set.dedup();
+            if replica_set.is_empty() || replica_set.len() != partition.row.len() {
                 return refuse("a replica set must have distinct members");
             }
-            if row.iter().any(|number| self.member(*number).is_none()) {
+            if replica_set.iter().any(|number| self.member(*number).is_none()) {
                 return refuse("a replica set names a node that is not a member");
             }
             self.check_change(partition)?;

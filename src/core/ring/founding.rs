@@ -21,8 +21,9 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
     let count = (members.len() * PARTITIONS_PER_MEMBER).min(usize::from(SLOTS));
     let mut first = 0;
     let partitions = (0..count).map(|index| {
-        let row = row(index, &members, usize::from(settings.copies));
-        let partition = Partition::settled(Slot::new(first).expect("below the last slot"), row);
+        let replica_set = replica_set(index, &members, usize::from(settings.copies));
+        let partition =
+            Partition::settled(Slot::new(first).expect("below the last slot"), replica_set);
         first += slots(index, count, members.len());
         partition
     });
@@ -61,8 +62,9 @@ fn share_a_zone(members: &[Member]) -> bool {
 /// The same ring with the planner's replica sets. No data have to move yet.
 fn planned(ring: Ring) -> Ring {
     let Some(target) = plan(&ring, |_| true) else { return ring };
-    let rows = target.partitions.into_iter().map(|at| Partition::settled(at.first, at.row));
-    Ring { partitions: rows.collect(), ..ring }
+    let replica_sets =
+        target.partitions.into_iter().map(|at| Partition::settled(at.first, at.replica_set));
+    Ring { partitions: replica_sets.collect(), ..ring }
 }
 
 /// How many slots partition `index` of `count` has. The remainder goes, one slot each, to the partitions of whole
@@ -77,7 +79,7 @@ fn slots(index: usize, count: usize, members: usize) -> u16 {
 
 /// The replica set of partition `index`. In each round of as many partitions as members, seat k goes round the members
 /// once, at a distance from seat 0 that changes each round, so that a member shares partitions with many others.
-fn row(index: usize, members: &[Member], copies: usize) -> Vec<MemberNumber> {
+fn replica_set(index: usize, members: &[Member], copies: usize) -> Vec<MemberNumber> {
     let (round, place, size) = (index / members.len(), index % members.len(), members.len());
     let copies = copies.min(size);
     let mut distances: Vec<usize> = vec![0];
@@ -106,9 +108,9 @@ mod tests {
             assert_eq!(ring.partitions.len(), usize::from(count) * PARTITIONS_PER_MEMBER);
             let mut slots: BTreeMap<MemberNumber, usize> = BTreeMap::new();
             for slot in Slot::all() {
-                let row = ring.row(slot);
-                assert_eq!(row.len(), usize::from(count.min(3)));
-                row.iter().for_each(|owner| *slots.entry(*owner).or_default() += 1);
+                let replica_set = ring.replica_set(slot);
+                assert_eq!(replica_set.len(), usize::from(count.min(3)));
+                replica_set.iter().for_each(|owner| *slots.entry(*owner).or_default() += 1);
             }
             let ideal = f64::from(SLOTS) * f64::from(count.min(3)) / f64::from(count);
             for held in slots.values() {

@@ -31,8 +31,15 @@ pub struct Partition {
 
 impl Partition {
     /// A partition without any change so far.
-    pub fn settled(first: Slot, row: Vec<MemberNumber>) -> Self {
-        Partition { first, row, since: Epoch(0), change: None, goal: None, former: Vec::new() }
+    pub fn settled(first: Slot, replica_set: Vec<MemberNumber>) -> Self {
+        Partition {
+            first,
+            row: replica_set,
+            since: Epoch(0),
+            change: None,
+            goal: None,
+            former: Vec::new(),
+        }
     }
 
     /// Whether a member is a replica, was one before a change that is not settled, or will become one.
@@ -53,15 +60,15 @@ impl Partition {
 
     /// Its replica set after the change under way, if any.
     pub fn heading(&self) -> Vec<MemberNumber> {
-        let mut row = self.row.clone();
+        let mut replica_set = self.row.clone();
         match &self.change {
             Some(Change::Prepare { incoming, outgoing: Some(outgoing) }) => {
-                row.iter_mut().filter(|it| *it == outgoing).for_each(|it| *it = *incoming);
+                replica_set.iter_mut().filter(|it| *it == outgoing).for_each(|it| *it = *incoming);
             }
-            Some(Change::Prepare { incoming, outgoing: None }) => row.push(*incoming),
+            Some(Change::Prepare { incoming, outgoing: None }) => replica_set.push(*incoming),
             Some(Change::Settle { .. } | Change::Cover { .. }) | None => {}
         }
-        row
+        replica_set
     }
 
     /// The new replica, which copies and has no vote yet.

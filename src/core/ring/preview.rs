@@ -18,7 +18,7 @@ pub struct Preview {
     /// Partitions, old and new: a cut moves nothing.
     pub partitions: (usize, usize),
     /// Partitions with a replica change.
-    pub rows: usize,
+    pub replica_sets: usize,
     /// How many of these have so few live replicas that one more failure during the change stops quorums.
     pub at_risk: usize,
     /// Partitions with two replicas in one zone afterwards.
@@ -74,30 +74,30 @@ pub fn preview(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool
         shares.insert(member, Share { member, before, after, copies, sends, leaves });
     }
     let mut links: BTreeMap<(MemberNumber, MemberNumber), u32> = BTreeMap::new();
-    let (mut rows, mut at_risk, mut zones_shared) = (0, 0, 0);
+    let (mut replica_sets, mut at_risk, mut zones_shared) = (0, 0, 0);
     for (at, partition) in planned.partitions.iter().enumerate() {
         let slots = planned.slots_of(at).count() as u32;
-        let row = ring.row(partition.first);
+        let replica_set = ring.replica_set(partition.first);
         let end = partition.goal.clone().unwrap_or_else(|| partition.heading());
         let mut add = |members: &[MemberNumber], field: fn(&mut Share) -> &mut u32| {
             for member in members {
                 shares.get_mut(member).into_iter().for_each(|share| *field(share) += slots);
             }
         };
-        add(row, |share| &mut share.before);
+        add(replica_set, |share| &mut share.before);
         add(&end, |share| &mut share.after);
         zones_shared += usize::from(shares_zone(planned, &end));
         let comes: Vec<MemberNumber> =
-            end.iter().copied().filter(|owner| !row.contains(owner)).collect();
-        let goes = || row.iter().copied().filter(|owner| !end.contains(owner));
+            end.iter().copied().filter(|owner| !replica_set.contains(owner)).collect();
+        let goes = || replica_set.iter().copied().filter(|owner| !end.contains(owner));
         if comes.is_empty() && goes().next().is_none() {
             continue;
         }
-        rows += 1;
-        let living = row.iter().filter(|owner| lives(**owner)).count();
-        at_risk += usize::from(living <= row.len() / 2 + 1);
+        replica_sets += 1;
+        let living = replica_set.iter().filter(|owner| lives(**owner)).count();
+        at_risk += usize::from(living <= replica_set.len() / 2 + 1);
         for to in comes {
-            let Some(from) = source(&shares, row, goes(), &lives, partition.first) else {
+            let Some(from) = source(&shares, replica_set, goes(), &lives, partition.first) else {
                 continue;
             };
             *links.entry((from, to)).or_default() += slots;
@@ -113,7 +113,7 @@ pub fn preview(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool
         members: shares.into_values().collect(),
         links: links.into_iter().map(link).collect(),
         partitions: (ring.partitions.len(), planned.partitions.len()),
-        rows,
+        replica_sets,
         at_risk,
         zones_shared,
     }
@@ -122,22 +122,23 @@ pub fn preview(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool
 /// The source of a copy: the outgoing replica, if it is up, else the live replica that sends least so far.
 fn source(
     shares: &BTreeMap<MemberNumber, Share>,
-    row: &[MemberNumber],
+    replica_set: &[MemberNumber],
     mut goes: impl Iterator<Item = MemberNumber>,
     lives: impl Fn(MemberNumber) -> bool,
     first: Slot,
 ) -> Option<MemberNumber> {
     let sends = |owner: &MemberNumber| shares.get(owner).map_or(0, |share| share.sends);
-    let living = row.iter().copied().filter(|owner| lives(*owner));
+    let living = replica_set.iter().copied().filter(|owner| lives(*owner));
     let turn = |owner: &MemberNumber| owner.0.wrapping_add(first.number());
     goes.find(|owner| lives(*owner))
         .or_else(|| living.min_by_key(|owner| (sends(owner), turn(owner))))
 }
 
 /// Whether two of these are in one zone.
-pub fn shares_zone(ring: &Ring, row: &[MemberNumber]) -> bool {
+pub fn shares_zone(ring: &Ring, replica_set: &[MemberNumber]) -> bool {
     let zone = |owner: &MemberNumber| ring.member(*owner).map_or("", |member| &member.zone);
-    let mut zones: Vec<&str> = row.iter().map(zone).filter(|zone| !zone.is_empty()).collect();
+    let mut zones: Vec<&str> =
+        replica_set.iter().map(zone).filter(|zone| !zone.is_empty()).collect();
     let named = zones.len();
     zones.sort_unstable();
     zones.dedup();
@@ -186,6 +187,9 @@ mod tests {
         let shown = preview(&ring, &planned, |_| true);
         assert_eq!(shown.zones_shared, planned.partitions.len());
         assert!(shown.members[0].leaves && shown.members[0].after == 0);
-        assert_eq!(shown.rows, planned.partitions.iter().filter(|p| p.goal.is_some()).count());
+        assert_eq!(
+            shown.replica_sets,
+            planned.partitions.iter().filter(|p| p.goal.is_some()).count()
+        );
     }
 }

@@ -123,17 +123,17 @@ impl Ring {
     }
 
     /// The members that should hold a slot.
-    pub fn row(&self, slot: Slot) -> &[MemberNumber] {
+    pub fn replica_set(&self, slot: Slot) -> &[MemberNumber] {
         &self.partition(slot).row
     }
 
     /// The other members in the order in which they stand in for a key's down replicas: by rendezvous hash (Thaler,
     /// Ravishankar 1998), so that every coordinator picks the same ones. Leaving members take no new hints.
     pub fn fallbacks(&self, token: Token) -> Vec<MemberNumber> {
-        let row = self.row(token.slot());
+        let replica_set = self.replica_set(token.slot());
         let others =
             self.members.iter().filter(|member| !member.leaving).map(|member| member.number);
-        let mut others: Vec<_> = others.filter(|number| !row.contains(number)).collect();
+        let mut others: Vec<_> = others.filter(|number| !replica_set.contains(number)).collect();
         others.sort_by_key(|number| (rendezvous(token.slot(), *number), *number));
         others
     }

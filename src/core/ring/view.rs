@@ -43,7 +43,7 @@ pub struct View {
 impl View {
     /// Whether this node owns a slot.
     pub fn owns(&self, slot: Slot) -> bool {
-        self.ring.row(slot).contains(&self.me)
+        self.ring.replica_set(slot).contains(&self.me)
     }
 
     /// The name of a member, or its number when the ring does not know it.

@@ -60,7 +60,7 @@ pub struct ShardConfig {
     /// A member that declined a hint is left alone for this long.
     pub hint_retry: Duration,
     /// A replica whose ring has another replica set than this node's is asked again after this long.
-    pub row_retry: Duration,
+    pub replica_set_retry: Duration,
 
     /// The mean time between two rounds of slot sync. Each is drawn between half and one and a half.
     pub sync_interval: Duration,
@@ -128,7 +128,7 @@ impl Default for ShardConfig {
             hints_in_flight_max: 64,
             hint_timeout: Duration::from_secs(5),
             hint_retry: Duration::from_secs(1),
-            row_retry: Duration::from_millis(100),
+            replica_set_retry: Duration::from_millis(100),
             sync_interval: Duration::from_secs(1),
             seat_interval: Duration::from_millis(200),
             clocks_max: 1_024,

@@ -69,7 +69,7 @@ fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
     let Some(view) = core.view.as_ref().filter(|view| view.owns(token.slot())) else {
         return false;
     };
-    let replicas = view.ring.row(token.slot());
+    let replicas = view.ring.replica_set(token.slot());
     let mut live = replicas.iter().filter(|owner| view.is_up(**owner));
     if live.clone().count() < Level::Quorum.needed(replicas.len()) {
         return false;

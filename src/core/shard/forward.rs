@@ -88,7 +88,8 @@ impl Forwards {
     /// key waits for its answer, however long that takes, so that they take effect in order.
     fn replicas<D: Disk>(&self, core: &Core<D>, token: Token) -> VecDeque<MemberNumber> {
         let view = core.view.as_ref().expect("admitted only with a ring");
-        let up = view.ring.row(token.slot()).iter().copied().filter(|owner| view.is_up(*owner));
+        let up =
+            view.ring.replica_set(token.slot()).iter().copied().filter(|owner| view.is_up(*owner));
         let now = core.now.elapsed;
         let has_silent = up.clone().any(|owner| core.silent.has(owner, now));
         let mut replicas: VecDeque<MemberNumber> = core.silent.last(now, up);
@@ -199,14 +200,15 @@ impl Forwards {
         self.waiting.remove(id);
         core.metrics.unknowns += 1;
         let Request::Put(put) = forward.what else { return };
-        let row = core.view.as_ref().map_or(0, |view| view.ring.row(forward.token.slot()).len());
+        let replica_set =
+            core.view.as_ref().map_or(0, |view| view.ring.replica_set(forward.token.slot()).len());
         let reply = PutReply {
             outcome: Outcome::Unknown,
             dot: None,
             context: Bytes::new(),
             owners: 0,
             fallbacks: 0,
-            needed: u8::try_from(put.level.needed(row)).unwrap_or(u8::MAX),
+            needed: u8::try_from(put.level.needed(replica_set)).unwrap_or(u8::MAX),
             siblings: 0,
         };
         core.reply(forward.asker, forward.token, Message::PutReply(reply));

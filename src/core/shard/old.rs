@@ -42,10 +42,10 @@ impl Going {
 
     /// Whether enough replicas have it: all of them. A leaving node does not wait for those that are down if a majority
     /// has it.
-    fn is_covered(&self, view: &View, row: &[MemberNumber]) -> bool {
-        let having = row.iter().filter(|owner| self.by.contains(owner)).count();
-        let leaves = view.leaves() && having > row.len() / 2;
-        row.iter().all(|owner| self.by.contains(owner) || leaves && !view.is_up(*owner))
+    fn is_covered(&self, view: &View, replica_set: &[MemberNumber]) -> bool {
+        let having = replica_set.iter().filter(|owner| self.by.contains(owner)).count();
+        let leaves = view.leaves() && having > replica_set.len() / 2;
+        replica_set.iter().all(|owner| self.by.contains(owner) || leaves && !view.is_up(*owner))
     }
 }
 
@@ -74,7 +74,7 @@ impl OldCopies {
         view: &View,
     ) -> BTreeSet<MemberNumber> {
         let peers = self.strays(core, view).flat_map(|(slot, going)| {
-            view.ring.row(slot).iter().copied().filter(|peer| !going.by.contains(peer))
+            view.ring.replica_set(slot).iter().copied().filter(|peer| !going.by.contains(peer))
         });
         peers.filter(|peer| view.is_up(*peer)).collect()
     }
@@ -151,7 +151,7 @@ impl OldCopies {
             let wanted = |(slot, going): &(&Slot, &Going)| {
                 slot.shard(classes) == class
                     && !going.by.contains(&peer)
-                    && view.ring.row(**slot).contains(&peer)
+                    && view.ring.replica_set(**slot).contains(&peer)
                     && view.ring.partition(**slot).settling().is_none()
                     && !core.store.clock(**slot).is_empty()
             };
@@ -228,7 +228,8 @@ impl OldCopies {
     /// The slots whose data all replicas have, although the copy here is still there.
     pub(super) fn held_back<D: Disk>(&self, core: &Core<D>, view: &View) -> Vec<Slot> {
         let covered = self.slots.iter().filter(|(slot, going)| {
-            going.is_covered(view, view.ring.row(**slot)) && !core.store.clock(**slot).is_empty()
+            going.is_covered(view, view.ring.replica_set(**slot))
+                && !core.store.clock(**slot).is_empty()
         });
         covered.map(|(slot, _)| *slot).collect()
     }
@@ -253,7 +254,8 @@ impl OldCopies {
             let has_all = core.store.clock(*slot).is_within(clock) || !holds(Rule::DropCovered);
             if let Some(going) = self.slots.get_mut(slot).filter(|_| has_all) {
                 going.by.insert(from);
-                covered.extend(going.is_covered(view, view.ring.row(*slot)).then_some(*slot));
+                covered
+                    .extend(going.is_covered(view, view.ring.replica_set(*slot)).then_some(*slot));
             }
         }
         Some(covered)

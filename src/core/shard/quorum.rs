@@ -78,14 +78,14 @@ impl Acks {
 
     /// The replica set has changed, and perhaps how many must have the write. A hint on a current replica is no copy,
     /// and a member that joined the set again counts only when it has settled.
-    pub(super) fn change_row(
+    pub(super) fn change_replica_set(
         &mut self,
-        row: &[MemberNumber],
+        replica_set: &[MemberNumber],
         settling: Option<MemberNumber>,
         needed: usize,
     ) {
-        self.owners.retain(|owner| row.contains(owner) && Some(*owner) != settling);
-        self.fallbacks.retain(|fallback, _| !row.contains(fallback));
+        self.owners.retain(|owner| replica_set.contains(owner) && Some(*owner) != settling);
+        self.fallbacks.retain(|fallback, _| !replica_set.contains(fallback));
         self.needed = needed;
     }
 

@@ -103,7 +103,7 @@ impl<D: Disk> Shard<D> {
         if !self.usable(from, &mut frame) {
             return;
         }
-        if self.core.is_of_another_row(&frame) {
+        if self.core.is_of_another_epoch(&frame) {
             return self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing));
         }
         let core = &mut self.core;

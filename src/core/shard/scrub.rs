@@ -225,7 +225,7 @@ impl Scrub {
             core.unreadable.remove(&key);
             return;
         };
-        let others = view.ring.row(slot).iter().copied().filter(|owner| *owner != view.me);
+        let others = view.ring.replica_set(slot).iter().copied().filter(|owner| *owner != view.me);
         let unheard = others.clone().filter(|owner| !view.ring.lost.contains(owner)).collect();
         let heal = Heal { slot, key, rotten, asked: view.me, spare: others.collect(), unheard };
         let id = core.ids.draw();

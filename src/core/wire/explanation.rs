@@ -105,7 +105,7 @@ impl Explanation {
         missing: Vec<String>,
     ) -> Self {
         let token = Token::of(key);
-        let owners = view.ring.row(token.slot()).to_vec();
+        let owners = view.ring.replica_set(token.slot()).to_vec();
         let values = answers.values().flat_map(|inspected| {
             let hinted = inspected.hints.iter().flat_map(|(_, delta)| &delta.values);
             inspected.entry.dots().chain(hinted.map(|(dot, _)| *dot))

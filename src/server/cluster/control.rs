@@ -419,7 +419,9 @@ fn reply(context: &NodeContext, origin: Origin, message: Message) {
 
 /// Whether every partition has a quorum of replicas to which data can be sent.
 fn reaches_quorums(view: &View) -> bool {
-    let up = |row: &[MemberNumber]| row.iter().filter(|owner| view.is_up(**owner)).count();
+    let up = |replica_set: &[MemberNumber]| {
+        replica_set.iter().filter(|owner| view.is_up(**owner)).count()
+    };
     view.ring.partitions.iter().all(|partition| up(&partition.row) > partition.row.len() / 2)
 }
 

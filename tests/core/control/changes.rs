@@ -117,8 +117,9 @@ pub fn number(net: &Net, name: &str) -> MemberNumber {
 
 /// The number of slots that a member holds.
 pub fn held(ring: &Ring, number: MemberNumber) -> usize {
-    let rows = (0..ring.partitions.len()).filter(|at| ring.partitions[*at].row.contains(&number));
-    rows.map(|at| ring.slots_of(at).count()).sum()
+    let replica_sets =
+        (0..ring.partitions.len()).filter(|at| ring.partitions[*at].row.contains(&number));
+    replica_sets.map(|at| ring.slots_of(at).count()).sum()
 }
 
 #[test]
@@ -470,8 +471,8 @@ fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
     // Its partitions go to its new node ID. Nothing else moves, whatever the weights.
     let new = aborted.members.last().expect("a member").number;
     for at in &aborted.partitions {
-        let owners = |row: &[MemberNumber]| {
-            let heirs = row.iter().map(|owner| if *owner == old { new } else { *owner });
+        let owners = |replica_set: &[MemberNumber]| {
+            let heirs = replica_set.iter().map(|owner| if *owner == old { new } else { *owner });
             BTreeSet::from_iter(heirs)
         };
         let goal = at.goal.as_ref().map(|goal| BTreeSet::from_iter(goal.iter().copied()));

@@ -179,10 +179,10 @@ fn annotate(name: &str, bytes: &[u8]) -> String {
     let (header, body) = bytes.split_at(12);
     let mut text =
         format!("# {name}\n{}  # magic, version, crc32c\n# MessagePack\n", HEXLOWER.encode(header));
-    for row in body.chunks(16) {
+    for replica_set in body.chunks(16) {
         let letter = |byte: &u8| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' };
-        let seen: String = row.iter().map(letter).collect();
-        writeln!(text, "{:<32}  # {seen}", HEXLOWER.encode(row)).expect("a string grows");
+        let seen: String = replica_set.iter().map(letter).collect();
+        writeln!(text, "{:<32}  # {seen}", HEXLOWER.encode(replica_set)).expect("a string grows");
     }
     text
 }

@@ -187,11 +187,11 @@ impl Net {
             Member { number, id, name, addr, zone, weight: 1, since, leaving: false }
         };
         // One partition is enough for these tests.
-        let row = (1..=count.min(3)).map(|n| MemberNumber(n as u16)).collect();
+        let replica_set = (1..=count.min(3)).map(|n| MemberNumber(n as u16)).collect();
         let members: Vec<Member> = (0..count).map(member).collect();
         let settings = Settings::default();
         let ring = Ring {
-            partitions: vec![Partition::settled(Slot::all().next().expect("slot 0"), row)],
+            partitions: vec![Partition::settled(Slot::all().next().expect("slot 0"), replica_set)],
             ..found(ClusterId(7), Secret([1; 16]), members[..1].to_vec(), settings)
         };
         let ring = Ring { members, ..ring }.with_all_features();

@@ -43,9 +43,9 @@ fn who_joins_while_two_of_five_are_down_gets_what_can_move() {
     }
     let down = ["n4", "n5"].map(|name| number(&net, name));
     let stuck = |at: &Partition| down.iter().all(|number| at.row.contains(number));
-    let rows = &ring(&net, 0).partitions;
-    assert!(rows.iter().filter(|at| !is_there(at)).count() >= Limits::default().copies);
-    assert!(rows.iter().all(|at| is_there(at) || stuck(at)), "who can move has moved");
+    let replica_sets = &ring(&net, 0).partitions;
+    assert!(replica_sets.iter().filter(|at| !is_there(at)).count() >= Limits::default().copies);
+    assert!(replica_sets.iter().all(|at| is_there(at) || stuck(at)), "who can move has moved");
     // `doctor` names the wait and a remedy.
     let findings = net.machine(1).doctor();
     let told = findings.iter().find(|it| it.what.contains("n6 must reach 2 replicas"));
@@ -251,8 +251,8 @@ fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
     (0..3).for_each(|place| goes_down(&mut net, place));
     change(&mut net, 6, &[leave("n4", false)]).expect("decided");
     let leaver = ring(&net, 6).members.iter().find(|it| it.leaving).expect("n4").number;
-    let has_rows = |ring: &Ring| ring.partitions.iter().any(|at| at.is_party(leaver));
-    go_on_until(&mut net, 6, |ring| !has_rows(ring));
+    let has_replica_sets = |ring: &Ring| ring.partitions.iter().any(|at| at.is_party(leaver));
+    go_on_until(&mut net, 6, |ring| !has_replica_sets(ring));
     // Others exchange data meanwhile.
     let weight = Proposed::Weight { member: "n5".to_owned(), weight: 3 };
     change(&mut net, 6, &[weight]).expect("decided");

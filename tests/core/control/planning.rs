@@ -54,8 +54,8 @@ fn members_that_are_down_put_rows_at_risk_and_send_nothing() {
 fn owned(net: &Net, place: usize) -> Vec<(String, u32, u32)> {
     let shown = net.machine(place).ring_shown();
     let slots = |name: &String| {
-        let rows = shown.partitions.iter().filter(|at| at.owners.contains(name));
-        rows.map(|at| u32::from(at.slots)).sum::<u32>()
+        let replica_sets = shown.partitions.iter().filter(|at| at.owners.contains(name));
+        replica_sets.map(|at| u32::from(at.slots)).sum::<u32>()
     };
     shown
         .members

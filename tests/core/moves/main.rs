@@ -37,12 +37,12 @@
 #[path = "../../../src/core/histories.rs"]
 mod histories;
 mod outcomes;
-mod rows;
+mod replica_sets;
 mod rules;
 mod world;
 
 use outcomes::Outcomes;
-use rows::{Level, Set, enough, majority};
+use replica_sets::{Level, Set, enough, majority};
 use rules::{RULES, Rule};
 use world::{Shape, World};
 

@@ -12,7 +12,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use crate::outcomes::Outcomes;
-use crate::rows::{Level, Name, Row, Set, Step, enough, majority};
+use crate::replica_sets::{Level, Name, ReplicaSet, Set, Step, enough, majority};
 use crate::rules::Rule;
 
 /// Writes, by number.
@@ -133,7 +133,7 @@ pub struct World {
     /// All nodes ever; one that lost its disk stays here, and never answers again.
     nodes: Vec<Node>,
     gone: Set,
-    rows: Vec<Row>,
+    replica_sets: Vec<ReplicaSet>,
     /// Operations that have not ended.
     flying: Vec<usize>,
     operations: Vec<Operation>,
@@ -163,7 +163,7 @@ impl World {
             broken,
             nodes,
             gone: Set::default(),
-            rows: vec![Row::whole(Set::first(first))],
+            replica_sets: vec![ReplicaSet::whole(Set::first(first))],
             flying: vec![],
             operations: vec![],
             acknowledged: 0,
@@ -192,7 +192,7 @@ impl World {
     }
 
     fn latest(&self) -> usize {
-        self.rows.len() - 1
+        self.replica_sets.len() - 1
     }
 
     fn step(&mut self) {
@@ -248,8 +248,10 @@ impl World {
         };
         let seen = if self.rng.random_bool(0.7) { self.clients[client] } else { 0 };
         let epoch = self.coordinators[client];
-        let row = &self.rows[epoch];
-        let asked = row.incoming().map_or(row.owners, |incoming| row.owners.with(incoming));
+        let replica_set = &self.replica_sets[epoch];
+        let asked = replica_set
+            .incoming()
+            .map_or(replica_set.owners, |incoming| replica_set.owners.with(incoming));
         let mut rest: Vec<Name> = asked.names().collect();
         rest.shuffle(&mut self.rng);
         self.flying.push(self.operations.len());
@@ -300,16 +302,16 @@ impl World {
 
     /// Whether a replica counts in this epoch and at this level.
     fn counts(&self, name: Name, epoch: usize, level: Level) -> bool {
-        let (node, row) = (&self.nodes[usize::from(name)], &self.rows[epoch]);
-        if node.doubt || !row.owners.has(name) {
+        let (node, replica_set) = (&self.nodes[usize::from(name)], &self.replica_sets[epoch]);
+        if node.doubt || !replica_set.owners.has(name) {
             return false;
         }
         if !self.rule(Rule::Settled) {
             return true;
         }
-        let gains = match &row.step {
+        let gains = match &replica_set.step {
             Step::Settle { incoming, before } => {
-                *incoming == name && before[0].len() < row.owners.len()
+                *incoming == name && before[0].len() < replica_set.owners.len()
             }
             Step::Whole | Step::Prepare { .. } | Step::Cover { .. } => false,
         };
@@ -330,7 +332,7 @@ impl World {
         asked.joined = if asked.answers == 0 { state } else { join(asked.joined, state) };
         asked.answers += 1;
         let Operation { kind, client, epoch, needs, answers, joined, .. } = asked.clone();
-        let owners = self.rows[epoch].owners;
+        let owners = self.replica_sets[epoch].owners;
         if answers < level.of(owners.len()) {
             return;
         }
@@ -378,18 +380,19 @@ impl World {
         let node = &mut self.nodes[usize::from(name)];
         while node.epoch < epoch {
             node.epoch += 1;
-            let row = &self.rows[node.epoch];
-            if !row.owners.has(name) {
+            let replica_set = &self.replica_sets[node.epoch];
+            if !replica_set.owners.has(name) {
                 node.counts = false;
                 continue;
             }
             let owes = |sets: &[Set]| {
                 let own = Set::default().with(name);
                 let pairs = sets.iter().map(|set| (*set, own.and(*set))).collect();
-                let left = sets.iter().copied().fold(Set::default(), Set::or).minus(row.owners);
+                let left =
+                    sets.iter().copied().fold(Set::default(), Set::or).minus(replica_set.owners);
                 Debt { epoch: node.epoch, sets: pairs, left, clean: own }
             };
-            match &row.step {
+            match &replica_set.step {
                 Step::Settle { incoming, before } if *incoming == name => {
                     let before = if every { &before[..] } else { &before[..1] };
                     node.counts = false;
@@ -406,8 +409,9 @@ impl World {
     fn pull(&mut self) {
         let comes = |name: &Name| {
             let node = &self.nodes[usize::from(*name)];
-            let row = &self.rows[node.epoch];
-            row.incoming() == Some(*name) || (row.owners.has(*name) && !node.debts.is_empty())
+            let replica_set = &self.replica_sets[node.epoch];
+            replica_set.incoming() == Some(*name)
+                || (replica_set.owners.has(*name) && !node.debts.is_empty())
         };
         let names: Vec<Name> = (0..self.nodes.len() as Name).filter(comes).collect();
         let Some(name) = names.choose(&mut self.rng).copied() else { return };
@@ -417,7 +421,7 @@ impl World {
         }
         let Some(node) = self.node(name).cloned() else { return };
         let sets = node.debts.iter().flat_map(|debt| &debt.sets).map(|(set, _)| *set);
-        let from = sets.fold(self.rows[node.epoch].owners, Set::or);
+        let from = sets.fold(self.replica_sets[node.epoch].owners, Set::or);
         let from: Vec<Name> = from.without(name).names().collect();
         let Some(from) = from.choose(&mut self.rng).copied() else { return };
         let Some(source) = self.node(from).cloned() else { return };
@@ -431,81 +435,108 @@ impl World {
         for debt in node.debts.iter_mut().filter(|debt| source.epoch >= debt.epoch || !after) {
             debt.pay(from, clean);
         }
-        let owner = self.rows[node.epoch].owners.has(name);
+        let owner = self.replica_sets[node.epoch].owners.has(name);
         node.counts |= owner && node.debts.last().is_some_and(|debt| debt.enough(rule));
     }
 
     // The set.
 
     fn lead(&mut self) {
-        let row = self.rows[self.latest()].clone();
+        let replica_set = self.replica_sets[self.latest()].clone();
         let spare: Vec<Name> = (0..self.nodes.len() as Name)
-            .filter(|name| !self.gone.has(*name) && !row.owners.has(*name))
+            .filter(|name| !self.gone.has(*name) && !replica_set.owners.has(*name))
             .collect();
         let spare = *spare.choose(&mut self.rng).expect("more nodes than seats");
-        let next = match &row.step {
-            Step::Whole => self.start(&row, spare),
-            Step::Prepare { incoming, outgoing } => self.switch(&row, *incoming, *outgoing),
-            Step::Settle { incoming, before } => self.settle(&row, *incoming, before, spare),
-            Step::Cover { lost, before } => self.cover(&row, *lost, *before, spare),
+        let next = match &replica_set.step {
+            Step::Whole => self.start(&replica_set, spare),
+            Step::Prepare { incoming, outgoing } => self.switch(&replica_set, *incoming, *outgoing),
+            Step::Settle { incoming, before } => {
+                self.settle(&replica_set, *incoming, before, spare)
+            }
+            Step::Cover { lost, before } => self.cover(&replica_set, *lost, *before, spare),
         };
-        self.rows.extend(next);
+        self.replica_sets.extend(next);
     }
 
     /// Begins a change: a move, a gain or a loss, of gone replicas first.
-    fn start(&mut self, row: &Row, spare: Name) -> Option<Row> {
-        let len = row.owners.len();
-        let gone = row.owners.and(self.gone).names().next();
-        let owners: Vec<Name> = row.owners.names().collect();
+    fn start(&mut self, replica_set: &ReplicaSet, spare: Name) -> Option<ReplicaSet> {
+        let len = replica_set.owners.len();
+        let gone = replica_set.owners.and(self.gone).names().next();
+        let owners: Vec<Name> = replica_set.owners.names().collect();
         let out = gone.or_else(|| owners.choose(&mut self.rng).copied())?;
         let (shorter, longer) = (len > self.shape.shortest, len < self.shape.longest);
         let prepare = |outgoing| {
-            Some(Row { owners: row.owners, step: Step::Prepare { incoming: spare, outgoing } })
+            Some(ReplicaSet {
+                owners: replica_set.owners,
+                step: Step::Prepare { incoming: spare, outgoing },
+            })
         };
         match self.rng.random_range(0..3) {
             0 if shorter => {
                 self.outcomes.losses += 1;
-                let step = Step::Cover { lost: out, before: row.owners };
-                Some(Row { owners: row.owners.without(out), step })
+                let step = Step::Cover { lost: out, before: replica_set.owners };
+                Some(ReplicaSet { owners: replica_set.owners.without(out), step })
             }
             1 if longer => prepare(None),
             _ => prepare(Some(out)),
         }
     }
 
-    fn switch(&mut self, row: &Row, incoming: Name, outgoing: Option<Name>) -> Option<Row> {
+    fn switch(
+        &mut self,
+        replica_set: &ReplicaSet,
+        incoming: Name,
+        outgoing: Option<Name>,
+    ) -> Option<ReplicaSet> {
         if self.rng.random_bool(0.6) {
             *(if outgoing.is_some() {
                 &mut self.outcomes.moves
             } else {
                 &mut self.outcomes.gains
             }) += 1;
-            let owners = outgoing.map_or(row.owners, |out| row.owners.without(out)).with(incoming);
-            Some(Row { owners, step: Step::Settle { incoming, before: vec![row.owners] } })
+            let owners = outgoing
+                .map_or(replica_set.owners, |out| replica_set.owners.without(out))
+                .with(incoming);
+            Some(ReplicaSet {
+                owners,
+                step: Step::Settle { incoming, before: vec![replica_set.owners] },
+            })
         } else {
-            self.rng.random_bool(0.2).then(|| Row::whole(row.owners))
+            self.rng.random_bool(0.2).then(|| ReplicaSet::whole(replica_set.owners))
         }
     }
 
-    fn settle(&mut self, row: &Row, incoming: Name, before: &[Set], spare: Name) -> Option<Row> {
+    fn settle(
+        &mut self,
+        replica_set: &ReplicaSet,
+        incoming: Name,
+        before: &[Set],
+        spare: Name,
+    ) -> Option<ReplicaSet> {
         let latest = self.latest();
         let node = &self.nodes[usize::from(incoming)];
         let settled = !self.gone.has(incoming) && node.epoch == latest && node.counts;
         if settled && self.rng.random_bool(0.7) {
-            return Some(Row::whole(row.owners));
+            return Some(ReplicaSet::whole(replica_set.owners));
         }
         if !self.rule(Rule::OneSeat) && self.rng.random_bool(0.2) {
-            return self.start(row, spare);
+            return self.start(replica_set, spare);
         }
         (before.len() < 5 && self.rng.random_bool(0.06)).then(|| {
             self.outcomes.retries += 1;
-            let before = before.iter().copied().chain([row.owners]).collect();
-            let owners = row.owners.without(incoming).with(spare);
-            Row { owners, step: Step::Settle { incoming: spare, before } }
+            let before = before.iter().copied().chain([replica_set.owners]).collect();
+            let owners = replica_set.owners.without(incoming).with(spare);
+            ReplicaSet { owners, step: Step::Settle { incoming: spare, before } }
         })
     }
 
-    fn cover(&mut self, row: &Row, lost: Name, before: Set, spare: Name) -> Option<Row> {
+    fn cover(
+        &mut self,
+        replica_set: &ReplicaSet,
+        lost: Name,
+        before: Set,
+        spare: Name,
+    ) -> Option<ReplicaSet> {
         let latest = self.latest();
         let covered = |name: &Name| {
             let node = &self.nodes[usize::from(*name)];
@@ -514,16 +545,17 @@ impl World {
             !self.gone.has(*name)
                 && debt.is_some_and(|debt| from_lost(debt) || debt.enough(|rule| self.rule(rule)))
         };
-        let covered = row.owners.names().filter(covered).count();
-        let wanted = if self.rule(Rule::CoverMajority) { majority(row.owners.len()) } else { 1 };
+        let covered = replica_set.owners.names().filter(covered).count();
+        let wanted =
+            if self.rule(Rule::CoverMajority) { majority(replica_set.owners.len()) } else { 1 };
         let wanted = if self.rule(Rule::Cover) { wanted } else { 0 };
         if covered >= wanted && self.rng.random_bool(0.7) {
-            return Some(Row::whole(row.owners));
+            return Some(ReplicaSet::whole(replica_set.owners));
         }
         self.rng.random_bool(0.1).then(|| {
             self.outcomes.regained += 1;
-            let step = Step::Settle { incoming: spare, before: vec![before, row.owners] };
-            Row { owners: row.owners.with(spare), step }
+            let step = Step::Settle { incoming: spare, before: vec![before, replica_set.owners] };
+            ReplicaSet { owners: replica_set.owners.with(spare), step }
         })
     }
 
@@ -531,16 +563,17 @@ impl World {
     fn drop_copy(&mut self) {
         let name = self.anybody();
         let Some(node) = self.node(name).cloned() else { return };
-        let row = &self.rows[node.epoch];
-        if row.owners.has(name) || row.incoming() == Some(name) || node.covered == 0 {
+        let replica_set = &self.replica_sets[node.epoch];
+        if replica_set.owners.has(name) || replica_set.incoming() == Some(name) || node.covered == 0
+        {
             return;
         }
         let covers = |other: &Name| {
             let other = &self.nodes[usize::from(*other)];
             other.epoch >= node.epoch && node.covered & !other.covered == 0
         };
-        let heirs: Vec<Name> = row.owners.minus(self.gone).names().filter(covers).collect();
-        let whole = matches!(row.step, Step::Whole) && !heirs.is_empty();
+        let heirs: Vec<Name> = replica_set.owners.minus(self.gone).names().filter(covers).collect();
+        let whole = matches!(replica_set.step, Step::Whole) && !heirs.is_empty();
         if self.rule(Rule::Keeps) && !whole {
             return;
         }
@@ -560,11 +593,11 @@ impl World {
     /// A replica comes back with an old copy of its disk. One at a time: a quorum of two tolerates one lost disk.
     fn roll_back(&mut self) {
         let Some((name, old)) = self.backups.choose(&mut self.rng).cloned() else { return };
-        let row = &self.rows[self.latest()];
-        let sets: Vec<Set> = row.before().into_iter().chain([row.owners]).collect();
+        let replica_set = &self.replica_sets[self.latest()];
+        let sets: Vec<Set> = replica_set.before().into_iter().chain([replica_set.owners]).collect();
         let doubted = |name: Name| self.nodes[usize::from(name)].doubt;
         let lost = |set: &Set| set.len() < 2 || set.names().any(|n| self.gone.has(n) || doubted(n));
-        if self.outcomes.reborn == 3 || !row.owners.has(name) || sets.iter().any(lost) {
+        if self.outcomes.reborn == 3 || !replica_set.owners.has(name) || sets.iter().any(lost) {
             return;
         }
         self.outcomes.reborn += 1;
@@ -581,7 +614,7 @@ impl World {
     fn vouch(&mut self) {
         let name = self.anybody();
         let Some(node) = self.node(name).cloned() else { return };
-        let owners = self.rows[node.epoch].owners;
+        let owners = self.replica_sets[node.epoch].owners;
         let others: Vec<Name> = owners.without(name).names().collect();
         let Some(from) = others.choose(&mut self.rng).copied() else { return };
         let Some(source) = self.node(from).cloned() else { return };
@@ -592,7 +625,7 @@ impl World {
             self.learn(name, source.epoch);
             self.nodes[usize::from(name)].vouched = Set::default();
         }
-        let owners = self.rows[self.nodes[usize::from(name)].epoch].owners;
+        let owners = self.replica_sets[self.nodes[usize::from(name)].epoch].owners;
         let node = &mut self.nodes[usize::from(name)];
         node.apply(source.held, source.covered);
         node.vouched = node.vouched.with(from);

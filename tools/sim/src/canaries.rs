@@ -224,7 +224,7 @@ impl Tried {
         checkers.into_iter().map(|(checker, _)| checker).collect()
     }
 
-    fn row(&self, rule: Rule) -> String {
+    fn replica_set(&self, rule: Rule) -> String {
         let mut by: Vec<String> = self.checkers().into_iter().map(str::to_owned).collect();
         let median = self.median();
         if median.is_none() {
@@ -291,13 +291,13 @@ pub fn table(limit: u64, only: &[Rule], page: &str) -> (String, bool) {
     for ((at, rule), tried) in Rule::ALL.into_iter().enumerate().zip(&tried) {
         if !rules.contains(&at) {
             let begin = format!("| {rule:?} |");
-            let row = page.lines().find(|line| line.starts_with(&begin));
-            row.into_iter().for_each(|row| {
-                let _ = writeln!(text, "{row}");
+            let replica_set = page.lines().find(|line| line.starts_with(&begin));
+            replica_set.into_iter().for_each(|replica_set| {
+                let _ = writeln!(text, "{replica_set}");
             });
             continue;
         }
-        text.push_str(&tried.row(rule));
+        text.push_str(&tried.replica_set(rule));
         all &= tried.median().is_some() || script(rule).is_some();
     }
     let _ = writeln!(
@@ -330,9 +330,9 @@ mod tests {
         assert_eq!(tried([9, 1, 4, 300, 2]).median(), Some(4));
         assert_eq!(tried([9, 0, 4, 0, 2]).median(), Some(9));
         assert_eq!(tried([9, 0, 4, 0, 0]).median(), None);
-        let row = tried([0, 0, 7, 0, 0]).row(Rule::CountOnce);
+        let replica_set = tried([0, 0, 7, 0, 0]).replica_set(Rule::CountOnce);
         let told = "| CountOnce | lost, script `a_node_counts_once` | more than 300 | 1 of 5 |\n";
-        assert_eq!(row, told);
+        assert_eq!(replica_set, told);
     }
 
     #[test]
@@ -358,11 +358,15 @@ mod tests {
         let page = include_str!("../README.md");
         let from = page.find(BEGINS).expect("the table's place") + BEGINS.len();
         let table = &page[from..from + page[from..].find(ENDS).expect("the place's end")];
-        let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
-        assert_eq!(rows.len(), Rule::ALL.len(), "make the table anew: canaries --write");
-        for (rule, row) in Rule::ALL.into_iter().zip(rows) {
-            assert!(row.starts_with(&format!("| {rule:?} |")), "{row:?} is not about {rule:?}");
-            assert!(!row.contains("| nothing |"), "{row}");
+        let replica_sets: Vec<&str> =
+            table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+        assert_eq!(replica_sets.len(), Rule::ALL.len(), "make the table anew: canaries --write");
+        for (rule, replica_set) in Rule::ALL.into_iter().zip(replica_sets) {
+            assert!(
+                replica_set.starts_with(&format!("| {rule:?} |")),
+                "{replica_set:?} is not about {rule:?}"
+            );
+            assert!(!replica_set.contains("| nothing |"), "{replica_set}");
         }
     }
 }

@@ -34,7 +34,7 @@ mod node;
 mod nodes;
 pub mod register;
 mod renewals;
-mod rows;
+mod replica_sets;
 mod setup;
 mod trace;
 mod value;

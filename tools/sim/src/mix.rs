@@ -431,7 +431,7 @@ fn draw_config(dice: &mut Dice, profile: Profile) -> ShardConfig {
         scrub_interval: Duration::from_secs(5),
         hint_timeout: dice.micros(300_000, 5_000_000),
         hint_retry: dice.micros(100_000, 1_000_000),
-        row_retry: Duration::from_millis(100),
+        replica_set_retry: Duration::from_millis(100),
         ask_timeout: dice.micros(300_000, 5_000_000),
         page_bytes: dice.pick(&[1, 200, 1 << 20]),
         asks_max: dice.pick(&[1, 8]),

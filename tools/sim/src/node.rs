@@ -321,7 +321,7 @@ impl Node {
 
     /// Whether it is a replica of a slot, as far as it knows.
     pub(crate) fn is_replica(&self, slot: Slot) -> bool {
-        self.ring.row(slot).contains(&self.number)
+        self.ring.replica_set(slot).contains(&self.number)
     }
 
     /// Whether it runs and is not stopped.

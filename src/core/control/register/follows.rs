@@ -4,7 +4,7 @@
 //! undone; and a partition changes one replica, by one step, at a time. Not here: whether the change is wise (the
 //! planner), and which node wants it.
 
-use crate::ring::steps::rows_follow;
+use crate::ring::steps::replica_sets_follow;
 use crate::ring::{Epoch, Ring, RingError};
 
 /// The highest member number that a ring or one before it gave.
@@ -58,5 +58,5 @@ pub fn follows(next: &Ring, ring: &Ring) -> Result<(), RingError> {
             (None, None) => {}
         }
     }
-    rows_follow(next, ring)
+    replica_sets_follow(next, ring)
 }

@@ -74,18 +74,19 @@ pub(super) fn among(ring: &Ring, left: &BTreeSet<NodeId>, epoch: Epoch, lineage:
     let here = |number: &MemberNumber| members.iter().any(|member| member.number == *number);
     let copies = usize::from(ring.settings.copies);
     let partition = |(index, old): (usize, &Partition)| {
-        let row: Vec<_> = old.row.iter().copied().filter(here).collect();
-        if row == old.row && old.change.is_none() && old.goal.is_none() {
+        let replica_set: Vec<_> = old.row.iter().copied().filter(here).collect();
+        if replica_set == old.row && old.change.is_none() && old.goal.is_none() {
             let former = old.former.iter().copied().filter(here).collect();
             return Partition { former, ..old.clone() };
         }
         let places =
             (0..members.len()).map(|place| members[(index + place) % members.len()].number);
-        let row = if row.is_empty() { places.take(copies).collect() } else { row };
+        let replica_set =
+            if replica_set.is_empty() { places.take(copies).collect() } else { replica_set };
         // Other members with a copy, or a part of one, let the replicas pull it before they drop it.
-        let lingers = |number: &MemberNumber| here(number) && !row.contains(number);
+        let lingers = |number: &MemberNumber| here(number) && !replica_set.contains(number);
         let former = old.parties().into_iter().filter(lingers).collect();
-        Partition { since: epoch, former, ..Partition::settled(old.first, row) }
+        Partition { since: epoch, former, ..Partition::settled(old.first, replica_set) }
     };
     let partitions = ring.partitions.iter().enumerate().map(partition).collect();
     let (previous, highest) = (ring.hash(), highest(ring));

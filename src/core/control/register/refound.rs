@@ -74,17 +74,17 @@ fn inherited(base: &Ring, earlier: &BTreeMap<NodeId, NodeId>) -> Ring {
         if !old.parties().iter().any(|party| heirs.contains_key(party)) {
             return old.clone();
         }
-        let mut row: Vec<MemberNumber> = Vec::new();
+        let mut replica_set: Vec<MemberNumber> = Vec::new();
         for owner in old.row.iter().map(heir) {
-            if !row.contains(&owner) {
-                row.push(owner);
+            if !replica_set.contains(&owner) {
+                replica_set.push(owner);
             }
         }
         let mut former: Vec<MemberNumber> = old.parties().iter().map(heir).collect();
         former.sort_unstable();
         former.dedup();
-        former.retain(|party| !row.contains(party));
-        Partition { since: base.epoch, former, ..Partition::settled(old.first, row) }
+        former.retain(|party| !replica_set.contains(party));
+        Partition { since: base.epoch, former, ..Partition::settled(old.first, replica_set) }
     };
     Ring { partitions: base.partitions.iter().map(inherit).collect(), ..base.clone() }
 }

@@ -20,15 +20,15 @@ pub(super) struct Part {
     /// Its present or next replica set.
     pub base: Vec<Place>,
     /// The planned replica set. A seat that is not filled yet is `None`.
-    pub row: Vec<Option<Place>>,
+    pub replica_set: Vec<Option<Place>>,
 }
 
 impl Part {
     pub fn owners(&self) -> impl Iterator<Item = Place> {
-        self.row.iter().copied().flatten()
+        self.replica_set.iter().copied().flatten()
     }
     pub fn has(&self, member: Place) -> bool {
-        self.row.contains(&Some(member))
+        self.replica_set.contains(&Some(member))
     }
 }
 
@@ -52,11 +52,11 @@ impl<'a> Draft<'a> {
             let end = ring.partitions.get(at + 1).map_or(SLOTS, |next| next.first.number());
             let first = partition.first.number();
             let base: Vec<Place> = partition.heading().into_iter().map(place).collect();
-            let row = base.iter().copied().map(Some).collect();
+            let replica_set = base.iter().copied().map(Some).collect();
             // A partition whose change was undone in this epoch has had its step.
             let undone = partition.since == ring.epoch && !partition.former.is_empty();
             let whole = partition.change.is_none() && !undone;
-            Part { first, slots: end - first, whole, base, row }
+            Part { first, slots: end - first, whole, base, replica_set }
         };
         let parts: Vec<Part> = ring.partitions.iter().enumerate().map(part).collect();
         let mut draft = Draft {
@@ -132,20 +132,20 @@ impl<'a> Draft<'a> {
         for at in 0..self.parts.len() {
             while let Some(seat) = self.one_too_many(at) {
                 let part = &mut self.parts[at];
-                let owner = part.row[seat].take().expect("a seat that somebody has");
+                let owner = part.replica_set[seat].take().expect("a seat that somebody has");
                 self.pairs.count(owner, part.owners(), -i32::from(part.slots));
                 self.load[owner] -= f64::from(part.slots);
                 self.held[owner].remove(&at);
             }
             let part = &mut self.parts[at];
-            let mut free = part.row.len().saturating_sub(self.quota.copies);
-            part.row.retain(|seat| {
+            let mut free = part.replica_set.len().saturating_sub(self.quota.copies);
+            part.replica_set.retain(|seat| {
                 seat.is_some() || free == 0 || {
                     free -= 1;
                     false
                 }
             });
-            part.row.resize(self.quota.copies, None);
+            part.replica_set.resize(self.quota.copies, None);
         }
     }
 
@@ -157,7 +157,8 @@ impl<'a> Draft<'a> {
             let repeats = self.in_zone(part, self.quota.zones[owner]);
             self.quota.slots[owner] <= 0.0 || repeats > self.quota.zone_repeats
         };
-        let seats = || (0..part.row.len()).filter_map(|seat| Some((seat, part.row[seat]?)));
+        let seats =
+            || (0..part.replica_set.len()).filter_map(|seat| Some((seat, part.replica_set[seat]?)));
         let worst = |a: &(usize, Place), b: &(usize, Place)| {
             self.excess_rate(a.1).total_cmp(&self.excess_rate(b.1)).then(b.cmp(a))
         };
@@ -171,7 +172,7 @@ impl<'a> Draft<'a> {
         let mut order: Vec<usize> = (0..self.parts.len()).collect();
         order.sort_by_key(|at| (Reverse(self.parts[*at].slots), self.parts[*at].first));
         for at in order {
-            while let Some(seat) = self.parts[at].row.iter().position(Option::is_none) {
+            while let Some(seat) = self.parts[at].replica_set.iter().position(Option::is_none) {
                 let part = &self.parts[at];
                 let best = lacking.most().find(|member| self.fits(part, *member, None));
                 let best = best.or_else(|| self.stand_in(part, lacking.most()));
@@ -210,13 +211,13 @@ impl<'a> Draft<'a> {
     pub(super) fn seat(&mut self, at: usize, seat: usize, member: Place) {
         let part = &mut self.parts[at];
         let slots = f64::from(part.slots);
-        if let Some(old) = part.row[seat].take() {
+        if let Some(old) = part.replica_set[seat].take() {
             self.pairs.count(old, part.owners(), -i32::from(part.slots));
             self.load[old] -= slots;
             self.held[old].remove(&at);
         }
         self.pairs.count(member, part.owners(), part.slots.into());
-        part.row[seat] = Some(member);
+        part.replica_set[seat] = Some(member);
         self.load[member] += slots;
         self.held[member].insert(at);
     }
@@ -227,7 +228,7 @@ impl<'a> Draft<'a> {
         let planned = |part: &Part| Planned {
             first: Slot::new(part.first).expect("parts begin at slots"),
             slots: part.slots,
-            row: part.owners().map(number).collect(),
+            replica_set: part.owners().map(number).collect(),
         };
         let mut planned: Vec<Planned> = self.parts.iter().map(planned).collect();
         planned.sort_by_key(|partition| partition.first);

@@ -46,7 +46,7 @@ pub struct Planned {
     /// How many slots it has.
     pub slots: u16,
     /// Its replica set. Members that stay keep their seats; a new one takes the seat of one that goes.
-    pub row: Vec<MemberNumber>,
+    pub replica_set: Vec<MemberNumber>,
 }
 
 /// The slots that each member should hold, by ascending number, if all are up; fractional.

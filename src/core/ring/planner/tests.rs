@@ -17,7 +17,8 @@ fn member(number: u16, zone: usize, weight: u32) -> Member {
 /// The ring once all targets are reached and leaving members are gone.
 fn reached(ring: &Ring, target: &Target) -> Ring {
     let mut next = ring.clone();
-    let partition = |planned: &Planned| Partition::settled(planned.first, planned.row.clone());
+    let partition =
+        |planned: &Planned| Partition::settled(planned.first, planned.replica_set.clone());
     next.partitions = target.partitions.iter().map(partition).collect();
     next.members.retain(|member| !member.leaving);
     next.check().expect("a target is a ring");
@@ -26,7 +27,8 @@ fn reached(ring: &Ring, target: &Target) -> Ring {
 
 fn loads(ring: &Ring, target: &Target) -> Vec<f64> {
     let load = |member: &Member| {
-        let held = target.partitions.iter().filter(|planned| planned.row.contains(&member.number));
+        let held =
+            target.partitions.iter().filter(|planned| planned.replica_set.contains(&member.number));
         held.map(|planned| f64::from(planned.slots)).sum()
     };
     ring.members.iter().map(load).collect()
@@ -52,30 +54,37 @@ fn judge(ring: &Ring, target: &Target) -> Judged {
     let away = (0..loads.len()).filter(stays).map(away).fold(0.0, f64::max);
     let (mut moved, mut forced, mut zones) = (0.0, 0.0, 0);
     for planned in &target.partitions {
-        let row = ring.row(planned.first);
+        let replica_set = ring.replica_set(planned.first);
         let slots = f64::from(planned.slots);
         let zone = |number: &MemberNumber| ring.member(*number).expect("a member").zone.as_str();
-        let repeats = |row: &[MemberNumber], number: &MemberNumber| {
+        let repeats = |replica_set: &[MemberNumber], number: &MemberNumber| {
             let same =
                 |other: &&MemberNumber| !zone(number).is_empty() && zone(number) == zone(other);
-            row.iter().filter(same).count()
+            replica_set.iter().filter(same).count()
         };
-        zones +=
-            usize::from(planned.row.iter().any(|n| repeats(&planned.row, n) > target.zone_repeats));
-        moved += slots * planned.row.iter().filter(|owner| !row.contains(owner)).count() as f64;
+        zones += usize::from(
+            planned
+                .replica_set
+                .iter()
+                .any(|n| repeats(&planned.replica_set, n) > target.zone_repeats),
+        );
+        moved += slots
+            * planned.replica_set.iter().filter(|owner| !replica_set.contains(owner)).count()
+                as f64;
         let mut kept: Vec<MemberNumber> = vec![];
-        for owner in row {
+        for owner in replica_set {
             let leaving = ring.member(*owner).expect("a member").leaving;
             if !leaving && repeats(&kept, owner) < target.zone_repeats {
                 kept.push(*owner);
             }
         }
-        forced += slots * planned.row.len().saturating_sub(kept.len()) as f64;
+        forced += slots * planned.replica_set.len().saturating_sub(kept.len()) as f64;
     }
     let held = |at: usize| {
         let number = ring.members[at].number;
-        let rows = (0..ring.partitions.len()).filter(|p| ring.partitions[*p].row.contains(&number));
-        rows.map(|p| ring.slots_of(p).count() as f64).sum::<f64>()
+        let replica_sets =
+            (0..ring.partitions.len()).filter(|p| ring.partitions[*p].row.contains(&number));
+        replica_sets.map(|p| ring.slots_of(p).count() as f64).sum::<f64>()
     };
     let lacks =
         (0..loads.len()).filter(stays).map(|at| (target.ideal[at] - held(at)).max(0.0)).sum();
@@ -189,12 +198,12 @@ fn small_clusters_that_grow_and_shrink_move_little() {
             let whole = reached(&ring, &target);
             // When the next member joins, some partitions are done, and some not begun.
             let part = rng.random_range(0.0..1.2);
-            let rows =
+            let replica_sets =
                 whole.partitions.iter().map(|at| match rng.random_bool(f64::min(part, 1.0)) {
                     true => at.clone(),
-                    false => Partition::settled(at.first, ring.row(at.first).to_vec()),
+                    false => Partition::settled(at.first, ring.replica_set(at.first).to_vec()),
                 });
-            ring.partitions = rows.collect();
+            ring.partitions = replica_sets.collect();
         }
         ring = reached(&ring, &plan(&ring, |_| true).expect("members stay"));
         let leaving = rng.random_range(1..=2);
@@ -271,9 +280,9 @@ fn who_is_down_keeps_its_seats_and_gets_no_others() {
         }
         let target = plan(&ring, |number| number != down).expect("members stay");
         for planned in &target.partitions {
-            let had = ring.row(planned.first).contains(&down);
-            assert!(had || !planned.row.contains(&down), "seed {seed}: {planned:?}");
-            assert_eq!(planned.row.len(), 3);
+            let had = ring.replica_set(planned.first).contains(&down);
+            assert!(had || !planned.replica_set.contains(&down), "seed {seed}: {planned:?}");
+            assert_eq!(planned.replica_set.len(), 3);
         }
         if zones == 0 {
             worst = f64::max(worst, judge(&ring, &target).away);

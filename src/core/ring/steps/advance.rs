@@ -92,12 +92,12 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
     }
 
     /// Whether enough replicas are up for a new one to settle.
-    fn can_settle(&self, row: &[MemberNumber]) -> bool {
-        self.living(row) >= self.ring.needed(row)
+    fn can_settle(&self, replica_set: &[MemberNumber]) -> bool {
+        self.living(replica_set) >= self.ring.needed(replica_set)
     }
 
-    fn living(&self, row: &[MemberNumber]) -> usize {
-        row.iter().filter(|owner| (self.lives)(**owner)).count()
+    fn living(&self, replica_set: &[MemberNumber]) -> usize {
+        replica_set.iter().filter(|owner| (self.lives)(**owner)).count()
     }
 
     /// Whether a member could settle after these replica sets.
@@ -143,12 +143,13 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
                 && !self.leaving.contains(number)
                 && self.could_settle(*number, sets)
         };
-        let rows = |number: &MemberNumber| {
-            let rows = self.ring.partitions.iter().filter(|other| other.row.contains(number));
-            let rows = rows.count();
-            (self.ring.settings.manual && rows == 0, rows)
+        let replica_sets = |number: &MemberNumber| {
+            let replica_sets =
+                self.ring.partitions.iter().filter(|other| other.row.contains(number));
+            let replica_sets = replica_sets.count();
+            (self.ring.settings.manual && replica_sets == 0, replica_sets)
         };
-        self.ring.members.iter().map(|member| member.number).filter(could).min_by_key(rows)
+        self.ring.members.iter().map(|member| member.number).filter(could).min_by_key(replica_sets)
     }
 
     /// Begins the next replica change towards the goal: moves and additions before removals. If all planned successors
@@ -165,8 +166,8 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         if self.paused {
             return;
         }
-        let row = partition.row.clone();
-        let lacks = goal.iter().any(|member| !row.contains(member));
+        let replica_set = partition.row.clone();
+        let lacks = goal.iter().any(|member| !replica_set.contains(member));
         let stuck = lacks && self.is_stuck(partition);
         let incoming =
             if stuck { self.outsider(partition, &[]) } else { self.newcomer(partition, &[]) };
@@ -174,13 +175,15 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
             !goal.contains(owner) && (!stuck || self.leaving.contains(owner))
         };
         // Down replicas go first: the set already counts them as failures.
-        let outgoing = row.iter().copied().filter(goes).min_by_key(|owner| (self.lives)(*owner));
+        let outgoing =
+            replica_set.iter().copied().filter(goes).min_by_key(|owner| (self.lives)(*owner));
         if lacks && (!stuck || incoming.is_some()) {
-            let incoming = incoming.filter(|it| self.has_room(*it) && self.can_settle(&row));
+            let incoming =
+                incoming.filter(|it| self.has_room(*it) && self.can_settle(&replica_set));
             let Some(incoming) = incoming else {
                 return;
             };
-            let gains = !stuck && row.len() < goal.len();
+            let gains = !stuck && replica_set.len() < goal.len();
             let outgoing = if gains { None } else { outgoing };
             partition.former.retain(|former| *former != incoming);
             partition.change = Some(Change::Prepare { incoming, outgoing });
@@ -188,7 +191,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
             *self.copying.entry(incoming).or_default() += 1;
         } else if let Some(lost) = outgoing {
             let rest: Vec<MemberNumber> =
-                row.iter().copied().filter(|owner| *owner != lost).collect();
+                replica_set.iter().copied().filter(|owner| *owner != lost).collect();
             // A copy that no other member can take is not given up if too few would be left.
             let few = stuck && rest.len() < self.ring.wanted() / 2 + 1;
             if self.living(&rest) < rest.len() / 2 + 1 || few && !self.ring.lost.contains(&lost) {
@@ -196,7 +199,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
             }
             partition.row = rest;
             partition.former.push(lost);
-            partition.change = Some(Change::Cover { lost, before: row });
+            partition.change = Some(Change::Cover { lost, before: replica_set });
             partition.since = self.epoch;
         }
     }
@@ -285,8 +288,8 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
     }
 }
 
-fn replace(row: &mut [MemberNumber], old: MemberNumber, new: MemberNumber) {
-    row.iter_mut().filter(|owner| **owner == old).for_each(|owner| *owner = new);
+fn replace(replica_set: &mut [MemberNumber], old: MemberNumber, new: MemberNumber) {
+    replica_set.iter_mut().filter(|owner| **owner == old).for_each(|owner| *owner = new);
 }
 
 impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {

@@ -378,8 +378,8 @@ pub fn set_goals(next: &mut Ring, lives: impl Fn(MemberNumber) -> bool) {
     let planned = target.partitions.into_iter().map(|planned| {
         let now = next.partition(planned.first);
         // A partition in a change may have to turn back, and then needs its goal.
-        let is_there = now.change.is_none() && same(&now.row, &planned.row);
-        let goal = if is_there { None } else { Some(planned.row) };
+        let is_there = now.change.is_none() && same(&now.row, &planned.replica_set);
+        let goal = if is_there { None } else { Some(planned.replica_set) };
         Partition { first: planned.first, goal, ..now.clone() }
     });
     next.partitions = planned.collect();

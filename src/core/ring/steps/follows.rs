@@ -8,7 +8,7 @@ use crate::ring::{Change, Partition, Ring, RingError};
 use super::same;
 
 /// Whether `next` has replica sets that may follow `ring`'s.
-pub fn rows_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
+pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
     let refuse = |why: &str, at: &Partition| {
         Err(RingError(format!("the partition at slot {}: {why}", at.first)))
     };
@@ -43,7 +43,7 @@ pub fn rows_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
 /// Whether one step leads from `old` to `new`.
 fn is_step(old: &Partition, new: &Partition) -> bool {
     let without = |gone| old.row.iter().copied().filter(|owner| *owner != gone).collect::<Vec<_>>();
-    let with = |row: Vec<_>, new| row.into_iter().chain([new]).collect::<Vec<_>>();
+    let with = |replica_set: Vec<_>, new| replica_set.into_iter().chain([new]).collect::<Vec<_>>();
     match (&old.change, &new.change) {
         (None | Some(Change::Prepare { .. }), None | Some(Change::Prepare { .. }))
         | (Some(Change::Settle { .. } | Change::Cover { .. }), None) => old.row == new.row,

@@ -23,7 +23,7 @@ pub use advance::{Limits, advance};
 pub use change::{Newcomer, Refused, RingChange, apply_changes, list_dead, plan_around, set_goals};
 #[doc(hidden)]
 pub use change::{RingChange as Wish, apply_changes as wish};
-pub use follows::rows_follow;
+pub use follows::replica_sets_follow;
 
 /// A member's progress with its own replica change, or another's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -67,7 +67,7 @@ fn reports(ring: &Ring, lives: &[MemberNumber]) -> Vec<Report> {
 
 fn legal(next: &Ring, ring: &Ring) {
     assert_eq!(next.check(), Ok(()));
-    assert_eq!(rows_follow(next, ring), Ok(()));
+    assert_eq!(replica_sets_follow(next, ring), Ok(()));
     assert_eq!((next.epoch.0, next.previous), (ring.epoch.0 + 1, ring.hash()));
 }
 
@@ -97,8 +97,10 @@ fn drive(ring: &mut Ring, down: &[MemberNumber], rng: &mut ChaCha8Rng) -> usize 
 }
 
 fn arrived(ring: &Ring) -> bool {
-    let mut rows = ring.partitions.iter();
-    rows.all(|row| row.change.is_none() && row.goal.is_none() && row.former.is_empty())
+    let mut replica_sets = ring.partitions.iter();
+    replica_sets.all(|replica_set| {
+        replica_set.change.is_none() && replica_set.goal.is_none() && replica_set.former.is_empty()
+    })
 }
 
 #[test]
@@ -254,15 +256,15 @@ fn paused_rows_begin_nothing_and_end_what_they_cannot_stay_in() {
 #[test]
 fn a_newcomer_that_dies_while_it_settles_is_replaced_when_it_is_to_leave() {
     let mut ring = apply_changes(&ring_of(5, 3), &[], |_| true).expect("granted");
-    let row = ring.partitions[0].row.clone();
+    let replica_set = ring.partitions[0].row.clone();
     let others: Vec<MemberNumber> =
-        (1..=5).map(MemberNumber).filter(|number| !row.contains(number)).collect();
-    let before = vec![row.clone()];
-    let settling = [others[0], row[1], row[2]].to_vec();
+        (1..=5).map(MemberNumber).filter(|number| !replica_set.contains(number)).collect();
+    let before = vec![replica_set.clone()];
+    let settling = [others[0], replica_set[1], replica_set[2]].to_vec();
     ring.partitions[0].row = settling.clone();
     ring.partitions[0].change = Some(Change::Settle { incoming: others[0], before });
     ring.partitions[0].since = ring.epoch;
-    ring.partitions[0].former = vec![row[0]];
+    ring.partitions[0].former = vec![replica_set[0]];
     ring.check().expect("a ring");
     let lives = |number: MemberNumber| number != others[0];
     // It is merely down: the step waits.
@@ -274,38 +276,39 @@ fn a_newcomer_that_dies_while_it_settles_is_replaced_when_it_is_to_leave() {
     let Some(Change::Settle { incoming, before }) = &next.partitions[0].change else {
         panic!("{:?}", next.partitions[0])
     };
-    assert!(*incoming != others[0] && *before == [row, settling], "{before:?}");
+    assert!(*incoming != others[0] && *before == [replica_set, settling], "{before:?}");
 }
 
 #[test]
 fn rows_that_skip_a_step_are_refused() {
     let ring = apply_changes(&ring_of(5, 3), &[], |_| true).expect("granted");
-    let row = ring.partitions[0].row.clone();
-    let other = (1..=5).map(MemberNumber).find(|number| !row.contains(number)).expect("two");
+    let replica_set = ring.partitions[0].row.clone();
+    let other =
+        (1..=5).map(MemberNumber).find(|number| !replica_set.contains(number)).expect("two");
     let base = apply_changes(&ring, &[], |_| true).expect("granted");
     let refuse = |edit: &dyn Fn(&mut Partition), why: &str| {
         let mut next = base.clone();
         edit(&mut next.partitions[0]);
-        let said = rows_follow(&next, &ring).expect_err("refused").to_string();
+        let said = replica_sets_follow(&next, &ring).expect_err("refused").to_string();
         assert!(said.contains(why), "{said}");
     };
-    assert_eq!(rows_follow(&base, &ring), Ok(()));
+    assert_eq!(replica_sets_follow(&base, &ring), Ok(()));
     refuse(&|p| p.since = base.epoch, "is the same");
     refuse(&|p| p.row[0] = other, "not marked as changed");
     refuse(&|p| (p.row[0], p.since) = (other, base.epoch), "skipped a step");
-    let settle = Change::Settle { incoming: other, before: vec![row.clone()] };
+    let settle = Change::Settle { incoming: other, before: vec![replica_set.clone()] };
     refuse(
         &|p| (p.row[0], p.since, p.change) = (other, base.epoch, Some(settle.clone())),
         "skipped a step",
     );
-    let lost = || Some(Change::Cover { lost: row[0], before: row.clone() });
+    let lost = || Some(Change::Cover { lost: replica_set[0], before: replica_set.clone() });
     refuse(
-        &|p| (p.row, p.since, p.change) = (row[1..].to_vec(), base.epoch, lost()),
+        &|p| (p.row, p.since, p.change) = (replica_set[1..].to_vec(), base.epoch, lost()),
         "not listed any more",
     );
     let mut joined = base.clone();
     joined.partitions.remove(1);
-    assert!(rows_follow(&joined, &ring).is_err());
+    assert!(replica_sets_follow(&joined, &ring).is_err());
 }
 
 #[test]

@@ -121,10 +121,11 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn actors_in(&self, slot: Slot) -> BTreeSet<Actor> {
         let residues = self.counts.residues_of(slot);
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));
-        let rows = |set: &DotSet| set.rows().map(|(actor, _)| actor).collect::<Vec<_>>();
-        let mut actors: BTreeSet<Actor> = rows(self.store.clock(slot)).into_iter().collect();
+        let replica_sets = |set: &DotSet| set.rows().map(|(actor, _)| actor).collect::<Vec<_>>();
+        let mut actors: BTreeSet<Actor> =
+            replica_sets(self.store.clock(slot)).into_iter().collect();
         for entry in entries {
-            actors.extend(rows(entry.residual()));
+            actors.extend(replica_sets(entry.residual()));
             actors.extend(entry.awaited().map(|dot| dot.actor));
         }
         actors

@@ -128,7 +128,7 @@ impl<D: Disk> Core<D> {
         // joining replica has not acknowledged anything yet, and copies everything before it counts.
         let comes = |slot: &Slot| view.ring.partition(*slot).incoming() == Some(view.me);
         let shared = |slot: &Slot| {
-            is_party(&view, *slot) && !comes(slot) && view.ring.row(*slot) != [view.me]
+            is_party(&view, *slot) && !comes(slot) && view.ring.replica_set(*slot) != [view.me]
         };
         let slots = Slot::all().filter(|slot| self.mine(*slot) && shared(slot));
         self.recovery.slots = slots.map(|slot| (slot, BTreeMap::new())).collect();

@@ -31,11 +31,11 @@ impl<D: Disk> Core<D> {
         assert!(self.view.as_ref().is_none_or(|view| view.me != to), "nobody writes to itself");
         let Head { slot, token, request, epoch: _ } = head;
         // Requests about a replica set name the epoch of that set, everything else that of the ring.
-        let about_row = matches!(
+        let about_replica_set = matches!(
             message.kind(),
             Kind::Put | Kind::Get | Kind::Store | Kind::KeepHint | Kind::Fetch
         );
-        let epoch = if about_row { self.row_since(slot) } else { self.epoch() };
+        let epoch = if about_replica_set { self.replica_set_epoch(slot) } else { self.epoch() };
         let frame = Frame { slot, epoch, request, token, message };
         self.effects.push(Effect::Send(to, frame));
     }

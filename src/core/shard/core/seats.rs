@@ -140,17 +140,17 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a request was sent under another replica set than the one known here.
-    pub(in crate::shard) fn is_of_another_row(&self, frame: &Frame) -> bool {
+    pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame) -> bool {
         let about_votes = match &frame.message {
             Message::Peer(PeerMessage::Store(store)) => store.reason == Reason::Write,
             message => matches!(message, Message::Peer(PeerMessage::Fetch(_))),
         };
-        let since = self.row_since(frame.slot);
+        let since = self.replica_set_epoch(frame.slot);
         about_votes && (frame.epoch > since || frame.epoch < since && holds(Rule::Fence))
     }
 
     /// The epoch when the replica set of a slot last changed, or took a step.
-    pub(in crate::shard) fn row_since(&self, slot: Slot) -> Epoch {
+    pub(in crate::shard) fn replica_set_epoch(&self, slot: Slot) -> Epoch {
         self.view.as_ref().map_or(Epoch(0), |view| view.ring.partition(slot).since)
     }
 
@@ -257,7 +257,7 @@ impl<D: Disk> Core<D> {
 
     /// The report is durable: sends it if the ring is still at that step.
     pub(in crate::shard) fn seat_reported(&mut self, report: Report) {
-        if self.row_since(report.first) == report.since {
+        if self.replica_set_epoch(report.first) == report.since {
             self.effects.push(Effect::Report(report));
         }
     }

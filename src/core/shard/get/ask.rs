@@ -65,7 +65,7 @@ pub(super) fn look_again<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
         return;
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
-    let others = view.ring.row(get.token.slot()).iter().copied();
+    let others = view.ring.replica_set(get.token.slot()).iter().copied();
     get.spare = others.filter(|owner| *owner != view.me && view.is_up(*owner)).collect();
     look_here(core, get);
 }

@@ -201,7 +201,8 @@ impl Gets {
         let own = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
         let own = own.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
         let (asked, others) = get.others.members().split_at(1);
-        let row = core.view.as_ref().map(|view| view.ring.row(token.slot()).to_vec());
+        let replica_set =
+            core.view.as_ref().map(|view| view.ring.replica_set(token.slot()).to_vec());
         let bytes = key.as_bytes().len() as u64;
         let request = GetRequest {
             asker: Some(asker),
@@ -211,7 +212,7 @@ impl Gets {
             level: get.level,
             needed: answered.into(),
             since: get.others.since,
-            row: row.unwrap_or_default(),
+            replica_set: replica_set.unwrap_or_default(),
             elsewhere: BTreeSet::new(),
             floor: DotSet::EMPTY,
             each: get.level == Level::All,

@@ -120,7 +120,8 @@ impl GetRequest {
         if expired.is_empty() && self.hiding.delete == Delete::Done {
             return Verdict::Answer;
         }
-        let replicas = core.view.as_ref().map_or(0, |view| view.ring.row(self.slot()).len());
+        let replicas =
+            core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
         let majority = Level::Quorum.needed(replicas);
         let (until, otherwise) = match self.needed >= majority {
             true => (self.deadline, Verdict::Fail),

@@ -16,7 +16,7 @@ mod fast_path;
 mod fetch;
 mod from_hints;
 mod hide;
-mod rows;
+mod reconfiguration;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -40,7 +40,7 @@ use crate::wire::{FailureCode, Fetched, Get, Level, Source};
 use answer::{Showable, fail_get, reply_get, showable};
 use ask::{ask_another, fetch_from, look_again, look_here, wanted_ahead};
 use hide::{Hiding, Verdict};
-use rows::{ask_elsewhere, may_settle};
+use reconfiguration::{ask_elsewhere, may_settle};
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
@@ -69,7 +69,7 @@ pub(super) struct GetRequest {
     needed: usize,
     /// The epoch of its replica set, and the replicas that answer reads.
     since: Epoch,
-    row: Vec<MemberNumber>,
+    replica_set: Vec<MemberNumber>,
     /// Replicas to ask again: they know another replica set, or do not count yet.
     elsewhere: BTreeSet<MemberNumber>,
     /// The dots that the answer must have seen.
@@ -116,8 +116,9 @@ pub(super) struct Gets {
 impl GetRequest {
     /// How many replicas answered that count.
     fn counted(&self) -> usize {
-        let counts =
-            |owner: &&MemberNumber| self.row.contains(owner) && !self.recovering.contains(owner);
+        let counts = |owner: &&MemberNumber| {
+            self.replica_set.contains(owner) && !self.recovering.contains(owner)
+        };
         self.answers.keys().filter(counts).count()
     }
 
@@ -190,12 +191,12 @@ impl Gets {
     ) {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let (slot, me) = (token.slot(), view.me);
-        let row = view.ring.row(slot);
-        let needed = match needed_of(get.level, row.len()) {
+        let replica_set = view.ring.replica_set(slot);
+        let needed = match needed_of(get.level, replica_set.len()) {
             Ok(needed) => needed,
             Err(failure) => return core.refuse(asker, token, failure.code, failure.message),
         };
-        let up = row.iter().filter(|owner| view.is_up(**owner)).count();
+        let up = replica_set.iter().filter(|owner| view.is_up(**owner)).count();
         let counting = up - usize::from(core.recovering(slot));
         let soon_enough = needed <= up && view.settles(slot);
         if needed > counting.max(1) && !soon_enough {
@@ -222,7 +223,7 @@ impl Gets {
             level: get.level,
             needed,
             since: view.ring.partition(slot).since,
-            row: answering,
+            replica_set: answering,
             elsewhere: BTreeSet::new(),
             floor,
             each: get.level == Level::All,

@@ -83,7 +83,7 @@ impl Hints {
         delta: &Delta<Value>,
     ) -> Option<Decline> {
         let mine = |view: &View| {
-            !view.owns(slot) && view.ring.row(slot).contains(&owed_to) && !view.leaves()
+            !view.owns(slot) && view.ring.replica_set(slot).contains(&owed_to) && !view.leaves()
         };
         if !core.view.as_ref().is_some_and(mine) {
             Some(Decline::NotMine)
@@ -300,8 +300,8 @@ impl Hints {
             if seated && heirs.is_none() || heirs.is_some_and(|heirs| heirs.iter().all(owns)) {
                 return None;
             }
-            let row = partition.row.iter().copied();
-            let heirs = if seated { BTreeSet::from([owed_to]) } else { row.collect() };
+            let replica_set = partition.row.iter().copied();
+            let heirs = if seated { BTreeSet::from([owed_to]) } else { replica_set.collect() };
             Some((id, head.clone(), heirs))
         });
         for (id, head, heirs) in wanting.collect::<Vec<_>>() {

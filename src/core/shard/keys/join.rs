@@ -36,14 +36,15 @@ impl PageDraft {
         let slots = (self.asked.from.slot().number()..=through.slot().number())
             .filter_map(Slot::new)
             .filter(|slot| slot.shard(config.shards) == config.shard);
-        let missing = slots.flat_map(|slot| missing(self.ring.row(slot), slot, &parts)).collect();
+        let missing =
+            slots.flat_map(|slot| missing(self.ring.replica_set(slot), slot, &parts)).collect();
         (KeyPage { keys, next: KeyPage::cursor_after(through), missing: Vec::new() }, missing)
     }
 }
 
 /// The replicas of a slot that did not answer or do not count, if the others are no quorum.
 fn missing(
-    row: &[MemberNumber],
+    replica_set: &[MemberNumber],
     slot: Slot,
     parts: &BTreeMap<MemberNumber, Vec<&ReplicaList>>,
 ) -> Vec<MemberNumber> {
@@ -51,8 +52,8 @@ fn missing(
         let mut parts = parts.get(member).into_iter().flatten();
         parts.any(|part| slot.shard(part.classes) == part.class && part.counts_for(slot))
     };
-    let missing: Vec<_> = row.iter().copied().filter(|member| !counts(member)).collect();
-    let quorum = row.len() - missing.len() >= Level::Quorum.needed(row.len());
+    let missing: Vec<_> = replica_set.iter().copied().filter(|member| !counts(member)).collect();
+    let quorum = replica_set.len() - missing.len() >= Level::Quorum.needed(replica_set.len());
     if quorum { Vec::new() } else { missing }
 }
 

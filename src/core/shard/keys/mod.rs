@@ -214,7 +214,7 @@ impl Lists {
         }
         let (page, missing) = draft.page(&core.config, core.now.wall_ms);
         if draft.other_ring && !missing.is_empty() && core.now.elapsed < draft.deadline {
-            let soon = core.now.elapsed + core.config.row_retry;
+            let soon = core.now.elapsed + core.config.replica_set_retry;
             self.waiting.rearm(id, soon.min(draft.deadline));
             return self.waiting.restore(id, draft);
         }

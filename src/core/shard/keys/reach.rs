@@ -28,8 +28,8 @@ pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageWante
 
 /// Of how many slots a member is a replica.
 fn own_slots(ring: &Ring, me: MemberNumber) -> u128 {
-    let rows = ring.partitions.iter().enumerate();
-    let own = rows.filter(|(_, partition)| partition.row.contains(&me));
+    let replica_sets = ring.partitions.iter().enumerate();
+    let own = replica_sets.filter(|(_, partition)| partition.row.contains(&me));
     own.map(|(index, _)| ring.slots_of(index).count() as u128).sum()
 }
 

@@ -19,8 +19,8 @@
 mod fast_path;
 mod operations;
 mod plan;
+mod reconfiguration;
 mod remembered;
-mod rows;
 mod second;
 mod send;
 mod uncovered;
@@ -50,8 +50,8 @@ use crate::wire::{
 
 use operations::Seek;
 use plan::{Plan, plan_put};
+use reconfiguration::ask_again;
 use remembered::Operations;
-use rows::ask_again;
 use send::{ask_for_late, hand_on, send_out};
 
 pub(super) use uncovered::look_beside;
@@ -224,7 +224,7 @@ impl Puts {
         let live = if owner {
             core.apply(slot, &put.key, delta.clone())
         } else {
-            for owner in view.ring.row(slot) {
+            for owner in view.ring.replica_set(slot) {
                 hints.keep(core, *owner, slot, &put.key, delta.clone());
             }
             Live { values: hints.hinted(core, &put.key).values.len(), others: false }
@@ -245,7 +245,7 @@ impl Puts {
             looking,
             came_early: overwrites && core.is_new_here(slot),
             level: put.level,
-            since: core.row_since(slot),
+            since: core.replica_set_epoch(slot),
             as_owner: owner,
             elsewhere: BTreeSet::new(),
             patience_at,
@@ -365,7 +365,7 @@ impl Puts {
         let now = core.now.elapsed;
         // Patience that has run out does not wake the request again.
         let patience = (now < put.patience_at).then_some(put.patience_at);
-        let again = (!put.elsewhere.is_empty()).then_some(now + core.config.row_retry);
+        let again = (!put.elsewhere.is_empty()).then_some(now + core.config.replica_set_retry);
         let next = patience.into_iter().chain(again).fold(put.deadline, Duration::min);
         self.waiting.rearm(id, next);
     }

@@ -107,7 +107,7 @@ impl Puts {
     fn seek<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, asker: Asker, put: Put) {
         let view = core.view.clone().expect("admitted only with a ring");
         let (token, id) = (Token::of(&put.key), core.ids.draw());
-        let others = view.ring.row(token.slot()).iter().copied();
+        let others = view.ring.replica_set(token.slot()).iter().copied();
         let asked: BTreeSet<MemberNumber> =
             others.filter(|owner| *owner != view.me && view.is_up(*owner)).collect();
         for owner in &asked {

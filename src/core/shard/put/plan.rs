@@ -42,7 +42,7 @@ pub(super) fn plan_put<D: Disk>(
     }
     // Without a copy of its own this node keeps a hint for each replica.
     let owner = view.owns(token.slot());
-    let records = if owner { 1 } else { view.ring.row(token.slot()).len() as u64 };
+    let records = if owner { 1 } else { view.ring.replica_set(token.slot()).len() as u64 };
     let bytes = (put.key.as_bytes().len() + size(put)) as u64;
     core.check_disk(records * bytes, put.value.is_some())?;
     if owner && put.value.is_some() {
@@ -57,16 +57,16 @@ pub(super) fn plan_put<D: Disk>(
         check_siblings(core, hints, view, token, put, &seen)?;
     }
     if !owner {
-        hints.check_hint_room(core, view.ring.row(token.slot()).len(), put)?;
+        hints.check_hint_room(core, view.ring.replica_set(token.slot()).len(), put)?;
     }
     Ok(Plan { token, needed, seen, earlier })
 }
 
 /// How many nodes must have the write, if that many can be reached at all.
 fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure> {
-    let row = view.ring.row(token.slot());
-    let needed = needed_of(put.level, row.len())?;
-    let owners = row.iter().filter(|owner| view.is_up(**owner)).count();
+    let replica_set = view.ring.replica_set(token.slot());
+    let needed = needed_of(put.level, replica_set.len())?;
+    let owners = replica_set.iter().filter(|owner| view.is_up(**owner)).count();
     if owners >= needed {
         return Ok(needed);
     }

@@ -127,7 +127,7 @@ pub(super) fn ask_all_anew<D: Disk>(
     put.standing.clear();
     put.elsewhere.clear();
     (put.own_waits, put.came_early) = (true, false);
-    put.since = core.row_since(put.slot());
+    put.since = core.replica_set_epoch(put.slot());
     let fallbacks = view.ring.fallbacks(put.token).into_iter();
     put.spare = fallbacks.filter(|other| *other != view.me).collect();
     put.patience_at = core.now.elapsed + timeout / core.config.patience_divisor;

@@ -17,9 +17,9 @@ pub(super) fn send_out<D: Disk>(
     put: &mut PutRequest,
     owner: bool,
 ) {
-    let row: Vec<MemberNumber> =
-        view.ring.row(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
-    for member in &row {
+    let replica_set: Vec<MemberNumber> =
+        view.ring.replica_set(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
+    for member in &replica_set {
         let up = owner && view.is_up(*member);
         put.seats.insert(*member, if up { Seat::Asked } else { Seat::Away });
         if up {
@@ -29,8 +29,8 @@ pub(super) fn send_out<D: Disk>(
     send_incoming(core, view, put);
     // A fallback that coordinates keeps hints for all replicas itself; others are asked only for as many more disks
     // as the level needs.
-    let wanted = if owner { row.len() } else { usize::from(put.acks.needed()) - 1 };
-    let away = row.iter().filter(|member| put.seats.get(member) == Some(&Seat::Away));
+    let wanted = if owner { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
+    let away = replica_set.iter().filter(|member| put.seats.get(member) == Some(&Seat::Away));
     for member in away.take(wanted).copied().collect::<Vec<_>>() {
         hand_on(core, id, put, member);
     }
@@ -55,7 +55,7 @@ pub(super) fn hand_on<D: Disk>(
     while let Some(fallback) = put.spare.pop_front() {
         // It may be a replica of the slot by now.
         let fits = |view: &View| {
-            view.is_up(fallback) && !view.ring.row(put.token.slot()).contains(&fallback)
+            view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
         };
         if core.view.as_ref().is_some_and(fits) {
             let hint = KeepHint { owed_to, key: put.key.clone(), delta: put.delta.clone() };

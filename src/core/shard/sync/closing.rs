@@ -301,14 +301,14 @@ impl Sync {
             .map(|(party, theirs)| (*party, theirs))
             .collect();
         let all = parties.iter().all(|party| *party == view.me || reports.contains_key(party));
-        let row = view.ring.row(slot);
+        let replica_set = view.ring.replica_set(slot);
         let covered = |actor: &Actor| {
             let mine = own.about(|other| other == *actor);
             // Dots that no other replica has would be lost with this copy, and undetectably, because folded dots have
             // no names.
             reports.iter().all(|(party, theirs)| {
                 theirs.about(|other| other == *actor).is_within(own)
-                    && (!row.contains(party) || mine.is_within(theirs))
+                    && (!replica_set.contains(party) || mine.is_within(theirs))
             })
         };
         // A peer no longer knows the single dots of actors that it has folded: slot sync brings them.

@@ -74,7 +74,8 @@ impl Sync {
     ) {
         let slot = head.slot;
         // A replica may also copy from a copy that came back here, and that no longer belongs to any replica.
-        let may = |view: &View| view.share(slot, from) || view.ring.row(slot).contains(&from);
+        let may =
+            |view: &View| view.share(slot, from) || view.ring.replica_set(slot).contains(&from);
         if !core.view.as_ref().is_some_and(may) || core.loads.len() >= core.config.loads_max {
             return;
         }

@@ -45,7 +45,7 @@ fn get(request: u64) -> Frame {
 
 #[test]
 fn what_is_acknowledged_when_it_is_written_may_be_lost_and_is_no_damage() {
-    let mut cluster = Cluster::new(Plan { nodes: 1, row: vec![1], ..Plan::default() });
+    let mut cluster = Cluster::new(Plan { nodes: 1, replica_set: vec![1], ..Plan::default() });
     cluster.unsyncing.insert(1);
     let slot = Token::of(&key()).slot();
     let mut request = 0;
@@ -70,7 +70,7 @@ fn what_is_acknowledged_when_it_is_written_may_be_lost_and_is_no_damage() {
 
 #[test]
 fn a_node_whose_disk_failed_goes_on_reading_whatever_it_is_asked_to_wait_for() {
-    let mut plan = Plan { nodes: 2, row: vec![1, 2], ..Plan::default() };
+    let mut plan = Plan { nodes: 2, replica_set: vec![1, 2], ..Plan::default() };
     plan.config.unsynced_max = 4;
     let mut cluster = Cluster::new(plan);
     cluster.client(1, put(1, 10));
@@ -93,7 +93,7 @@ fn a_node_whose_disk_failed_goes_on_reading_whatever_it_is_asked_to_wait_for() {
 /// On a full copy-on-write disk nothing can be overwritten, not even the zeros of a segment.
 #[test]
 fn a_write_without_room_is_answered_once_there_is_some_and_others_are_refused() {
-    let mut cluster = Cluster::new(Plan { nodes: 1, row: vec![1], ..Plan::default() });
+    let mut cluster = Cluster::new(Plan { nodes: 1, replica_set: vec![1], ..Plan::default() });
     cluster.client(1, put(1, 10));
     cluster.settle();
     cluster.disk(1).refuse_overwrites();

@@ -152,7 +152,7 @@ fn a_write_that_only_hints_have_is_listed_and_so_is_what_it_replaces_no_more() {
     for number in 0..80 {
         let name = format!("k{number}");
         let token = Token::of(&Key::new("default", name.as_bytes()).expect("a key"));
-        let owners = cluster.ring.row(token.slot());
+        let owners = cluster.ring.replica_set(token.slot());
         let here = owners.iter().any(|owner| near.contains(&owner.0));
         only_hints += usize::from(number >= 40 && !here);
         let expected = number >= 40 || number >= 20 && here;

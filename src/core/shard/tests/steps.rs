@@ -18,7 +18,7 @@ pub(super) fn step(
     words: &[String],
 ) -> Result<(), Box<dyn Error>> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let row = partition.row.clone();
+    let replica_set = partition.row.clone();
     match (words.as_slice(), partition.change.take()) {
         (["prepare", incoming], None) => {
             let incoming = member(incoming)?;
@@ -35,11 +35,11 @@ pub(super) fn step(
                 Some(outgoing) => hand_over(partition, outgoing, incoming),
                 None => partition.row.push(incoming),
             }
-            partition.change = Some(Change::Settle { incoming, before: vec![row] });
+            partition.change = Some(Change::Settle { incoming, before: vec![replica_set] });
         }
         (["give", incoming], Some(Change::Settle { incoming: outgoing, mut before })) => {
             let incoming = member(incoming)?;
-            before.push(row);
+            before.push(replica_set);
             hand_over(partition, outgoing, incoming);
             partition.change = Some(Change::Settle { incoming, before });
         }
@@ -47,7 +47,7 @@ pub(super) fn step(
             let lost = member(lost)?;
             partition.row.retain(|owner| *owner != lost);
             partition.former.push(lost);
-            partition.change = Some(Change::Cover { lost, before: row });
+            partition.change = Some(Change::Cover { lost, before: replica_set });
         }
         (["whole"], Some(_)) => {}
         (["forget", former], None) => {

@@ -111,7 +111,7 @@ impl Story {
             plan.shards = shards.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
         if let Some(owners) = args.named.get("owners") {
-            plan.row = owners.split(',').map(str::parse).collect::<Result<_, _>>()?;
+            plan.replica_set = owners.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
         if args.has("scrub") {
             plan.config.scrub_interval = Duration::from_secs(3);

@@ -148,7 +148,7 @@ pub(super) mod tests {
                 final_reads: &[],
                 renewals: &self.renewals,
                 disks_kept: true,
-                row: Some(3),
+                replica_set: Some(3),
             };
             judge(&evidence, &mut Counts::default()).iter().map(|found| found.checker).collect()
         }

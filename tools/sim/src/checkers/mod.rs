@@ -129,7 +129,7 @@ pub(crate) struct Evidence<'a> {
     /// Whether no disk lost synced data.
     pub(crate) disks_kept: bool,
     /// How many replicas a slot has, if that never changes.
-    pub(crate) row: Option<usize>,
+    pub(crate) replica_set: Option<usize>,
 }
 
 /// Runs every checker.

@@ -32,7 +32,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         let promised = |op: &&Op| op.outcome == Outcome::Ok && !op.excused;
         for write in writes().filter(promised) {
             let finished = write.returned.is_some_and(|at| at <= read.invoked);
-            if !finished || !overlap(write, read, evidence.row) {
+            if !finished || !overlap(write, read, evidence.replica_set) {
                 continue;
             }
             // A disk that went back may have been in the write's quorum, and is in the read's.
@@ -55,9 +55,9 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 
 /// Whether a write and a read have a replica in common: together they are more than the replica set has, or, where
 /// replica sets change, each is a quorum of the set of its time.
-fn overlap(write: &Op, read: &Op, row: Option<usize>) -> bool {
-    match row {
-        Some(row) => usize::from(write.owners) + usize::from(read.owners) > row,
+fn overlap(write: &Op, read: &Op, replica_set: Option<usize>) -> bool {
+    match replica_set {
+        Some(replica_set) => usize::from(write.owners) + usize::from(read.owners) > replica_set,
         None => write.is_quorum() && read.is_quorum(),
     }
 }

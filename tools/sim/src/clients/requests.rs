@@ -161,10 +161,13 @@ impl Clients {
         match reply.outcome {
             wire::Outcome::Ok => {
                 let strict = self.strict(id) == Some(true);
-                let (row, needed) = asked_of(cluster, id, slot, reply.needed);
+                let (replica_set, needed) = asked_of(cluster, id, slot, reply.needed);
                 let fallbacks = if strict { 0 } else { usize::from(reply.fallbacks) };
                 let owners = usize::from(reply.owners);
-                if reply.dot.is_none() || owners + fallbacks < needed || owners + fallbacks > row {
+                if reply.dot.is_none()
+                    || owners + fallbacks < needed
+                    || owners + fallbacks > replica_set
+                {
                     let line = cluster.history.describe(id);
                     cluster.violate("level", format!("{line} is ok with {reply:?}"));
                 }
@@ -172,7 +175,7 @@ impl Clients {
                 cluster.history.op_mut(id).needed = reply.needed;
                 self.ended(cluster, id, Outcome::Ok);
                 if let Some(dot) = reply.dot.filter(|_| cluster.history.op(id).is_quorum()) {
-                    cluster.rows.note_quorum(id, slot, dot);
+                    cluster.replica_sets.note_quorum(id, slot, dot);
                     cluster.check_whole(slot, true);
                 }
             }
@@ -306,6 +309,6 @@ fn asked_of(cluster: &Cluster, id: OpId, slot: ringdove::ring::Slot, needed: u8)
     if cluster.mix.moves.is_some() {
         return (usize::from(cluster.mix.copies) + 1, usize::from(needed).max(1));
     }
-    let row = cluster.ring.row(slot).len();
-    (row, cluster.history.op(id).level.needed(row))
+    let replica_set = cluster.ring.replica_set(slot).len();
+    (replica_set, cluster.history.op(id).level.needed(replica_set))
 }

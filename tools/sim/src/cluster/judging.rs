@@ -25,7 +25,7 @@ impl Cluster {
                 process.shards[usize::from(slot.shard(process.shards.len() as u16))].shard.store()
             };
             for slot in &slots {
-                if self.ring.row(*slot).contains(&node.number) {
+                if self.ring.replica_set(*slot).contains(&node.number) {
                     dump.owns.insert(*slot);
                 }
                 let clock = store(*slot).clock(*slot);
@@ -98,7 +98,7 @@ impl Cluster {
             dead: &self.ring.dead,
             renewals: &self.watch.renewals,
             disks_kept: self.disks_kept(),
-            row: self.mix.moves.is_none().then_some(copies),
+            replica_set: self.mix.moves.is_none().then_some(copies),
         };
         let found = judge(&evidence, &mut self.counts);
         self.violations.extend(found);

@@ -114,19 +114,19 @@ impl Cluster {
     /// The replica that must copy before a partition can go on, if it is known already, and the replica sets to copy
     /// from. A settling replica may have been in such a set before, and copies from the others.
     fn pulls(&self, at: &Partition) -> (Option<MemberNumber>, Vec<Vec<MemberNumber>>) {
-        let row = || at.row.clone();
+        let replica_set = || at.row.clone();
         match &at.change {
-            None | Some(Change::Prepare { .. }) => (None, vec![row()]),
+            None | Some(Change::Prepare { .. }) => (None, vec![replica_set()]),
             // A leader lets only a member take over that can copy from the current replicas, too.
             Some(Change::Settle { incoming, before })
                 if self.mix.led && self.nodes.is_gone(*incoming) =>
             {
-                (None, before.iter().cloned().chain([row()]).collect())
+                (None, before.iter().cloned().chain([replica_set()]).collect())
             }
             Some(Change::Settle { incoming, before }) => (Some(*incoming), before.clone()),
             // And it lets a replica set gain a member only then.
             Some(Change::Cover { before, .. }) if self.mix.led => {
-                (None, vec![before.clone(), row()])
+                (None, vec![before.clone(), replica_set()])
             }
             Some(Change::Cover { .. }) => (None, Vec::new()),
         }

@@ -26,7 +26,7 @@ use crate::idle::Idle;
 use crate::mix::Mix;
 use crate::network::Network;
 use crate::nodes::Nodes;
-use crate::rows::Rows;
+use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
 use crate::watch::Watch;
 
@@ -52,14 +52,14 @@ pub(crate) struct Cluster {
     /// The observed traffic of an idle cluster.
     pub(crate) idle: Option<Idle>,
     pub(crate) disk_dice: Dice,
-    pub(crate) rows: Rows,
+    pub(crate) replica_sets: ReplicaSets,
 }
 
 impl Cluster {
     /// Checks that replicas have the writes of quorums in a slot, or only the newest.
     pub(crate) fn check_whole(&mut self, slot: Slot, newest: bool) {
-        let Cluster { rows, ring, nodes, history, counts, .. } = self;
-        let found = rows.check_whole(ring, nodes, history, counts, (slot, newest));
+        let Cluster { replica_sets, ring, nodes, history, counts, .. } = self;
+        let found = replica_sets.check_whole(ring, nodes, history, counts, (slot, newest));
         self.violations.extend(found);
     }
 

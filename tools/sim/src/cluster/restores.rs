@@ -72,13 +72,13 @@ impl Cluster {
         self.trace.line(self.now, || format!("n{} {what}", node + 1));
         self.counts.restores += 1;
         self.counts.moving_restores += u64::from(self.mix.moves.is_some());
-        self.rows.forgot |= !self.mix.renews;
+        self.replica_sets.forgot |= !self.mix.renews;
     }
 
     /// A node's disks hold less than they did, and nothing has noticed.
     pub(crate) fn unnoticed_at(&mut self, node: usize) {
         self.counts.silent_restores += 1;
-        self.rows.forgot = true;
+        self.replica_sets.forgot = true;
         let (it, at) = (&self.nodes[node], self.now);
         let fenced = self.mix.moves.is_none() || it.ring.epoch == it.knew;
         self.silent_restores.push(Silent { node, at, until: fenced.then_some(at) });

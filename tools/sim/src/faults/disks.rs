@@ -72,7 +72,7 @@ impl Faults {
         cluster.nodes[node].rotten = true;
         // In the last batch it looks like a torn tail: synced data are cut off, and that disk went back in time.
         cluster.nodes[node].ever_restored = true;
-        cluster.rows.forgot = true;
+        cluster.replica_sets.forgot = true;
         cluster.counts.flips += 1;
         let name = node + 1;
         cluster

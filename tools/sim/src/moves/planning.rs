@@ -168,7 +168,7 @@ impl Moves {
             let silent =
                 |lost: &MemberNumber| Silent { node: nodes.place(*lost), at, until: Some(at) };
             cluster.silent_restores.extend(lost.iter().map(silent));
-            cluster.rows.forgot = true;
+            cluster.replica_sets.forgot = true;
             let mut next = Ring::clone(&cluster.ring);
             next.lost.extend(lost);
             return Some(next);

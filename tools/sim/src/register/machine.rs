@@ -288,8 +288,9 @@ impl Machine {
 /// stays, and so do its replicas.
 pub(super) fn plan(ring: &Ring, gone: &BTreeSet<NodeId>, new: &[NodeId], tag: u32) -> Ring {
     let mut next = successor(ring);
-    let row = &ring.partitions[0].row;
-    next.members.retain(|member| !gone.contains(&member.id) || row.contains(&member.number));
+    let replica_set = &ring.partitions[0].row;
+    next.members
+        .retain(|member| !gone.contains(&member.id) || replica_set.contains(&member.number));
     next.highest = highest(ring);
     let first = (highest(ring) + 1)..;
     for (number, id) in first.zip(new) {

@@ -21,7 +21,7 @@ impl World {
     pub(crate) fn export(&self, seed: u64) -> String {
         let keys = self.cluster.history.keys.iter().map(|place| {
             let owners: Vec<u16> =
-                self.cluster.ring.row(place.slot).iter().map(|owner| owner.0).collect();
+                self.cluster.ring.replica_set(place.slot).iter().map(|owner| owner.0).collect();
             json!({ "key": place.name, "slot": place.slot.number(), "owners": owners })
         });
         let run = json!({

@@ -36,7 +36,7 @@ use crate::mints::{before_late_deletes, before_mint, may_mint_late, may_write_se
 use crate::mix::Mix;
 use crate::moves::Moves;
 use crate::network::Network;
-use crate::rows::Rows;
+use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
 use crate::watch::Watch;
 
@@ -80,7 +80,7 @@ impl World {
             clocks_ms: (0, 0),
             idle: None,
             disk_dice: Dice::new(seed, "disks"),
-            rows: Rows::new(&mix),
+            replica_sets: ReplicaSets::new(&mix),
             ring,
             mix,
         };
@@ -211,7 +211,7 @@ impl World {
         let it = &self.cluster.nodes[node];
         let glimpse = before_mint(&self.cluster.history, it, shard, &event);
         self.floors.note_met(&self.cluster.ring, (node, it));
-        let old_copies = self.cluster.rows.old_copies(&self.cluster.history, it, shard);
+        let old_copies = self.cluster.replica_sets.old_copies(&self.cluster.history, it, shard);
         let may_mint_late = may_mint_late(&event);
         let may_write_second = may_write_second(&event);
         let late = if may_mint_late || may_write_second {
@@ -250,7 +250,7 @@ impl World {
         watch.note_late_deletes(history, it, shard, late);
         self.cluster.note_closing(node, shard);
         let (counts, at) = (&mut self.cluster.counts, (node, shard));
-        self.cluster.violations.extend(self.cluster.rows.check_drops(
+        self.cluster.violations.extend(self.cluster.replica_sets.check_drops(
             &self.cluster.nodes,
             counts,
             at,

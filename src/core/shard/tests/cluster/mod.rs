@@ -3,7 +3,7 @@
 //! Invariant: nothing happens by itself; [`Cluster::settle`] runs until nothing is left to do.
 
 mod faults;
-mod rows;
+mod reconfiguration;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const SEGMENT_BYTES: u32 = 16 << 10;
 pub(in crate::shard) struct Plan {
     pub(in crate::shard) nodes: u16,
     /// The replicas of every slot.
-    pub(in crate::shard) row: Vec<u16>,
+    pub(in crate::shard) replica_set: Vec<u16>,
     /// How many shards each node has; the last number is that of all further nodes.
     pub(in crate::shard) shards: Vec<u16>,
     pub(in crate::shard) config: ShardConfig,
@@ -47,7 +47,14 @@ impl Default for Plan {
     fn default() -> Self {
         let config =
             ShardConfig { sync_interval: Duration::from_secs(1 << 30), ..ShardConfig::default() };
-        Plan { nodes: 5, row: vec![1, 2, 3], shards: vec![1], config, filled: 0, partitions: 1 }
+        Plan {
+            nodes: 5,
+            replica_set: vec![1, 2, 3],
+            shards: vec![1],
+            config,
+            filled: 0,
+            partitions: 1,
+        }
     }
 }
 
@@ -104,14 +111,15 @@ pub(in crate::shard) struct Cluster {
 
 impl Cluster {
     pub(in crate::shard) fn new(plan: Plan) -> Self {
-        let row: Vec<MemberNumber> = plan.row.iter().copied().map(MemberNumber).collect();
+        let replica_set: Vec<MemberNumber> =
+            plan.replica_set.iter().copied().map(MemberNumber).collect();
         let partition = |index: u16| {
             let first = Slot::new(index * (SLOTS / plan.partitions)).expect("a slot");
-            Partition::settled(first, row.clone())
+            Partition::settled(first, replica_set.clone())
         };
         let ring = Ring {
             partitions: (0..plan.partitions).map(partition).collect(),
-            settings: Settings { copies: plan.row.len() as u8, ..Settings::default() },
+            settings: Settings { copies: plan.replica_set.len() as u8, ..Settings::default() },
             ..ring_of((1..=plan.nodes).map(member)).with_all_features()
         };
         ring.check().expect("a ring");
@@ -156,7 +164,7 @@ impl Cluster {
 
     /// Writes the initial keys to a replica's disk, the same to each.
     fn fill(&mut self, node: u16) {
-        if !self.plan.row.contains(&node) {
+        if !self.plan.replica_set.contains(&node) {
             return;
         }
         let place = self.places.get_mut(&(node, 0)).expect("made just now");
@@ -497,8 +505,8 @@ impl Cluster {
     /// From now on a reference follows every step, for these keys.
     pub(in crate::shard) fn watch(&mut self, keys: &[Key]) {
         let shards = self.nodes().map(|node| (node, self.shards(node))).collect();
-        let (row, config) = (self.plan.row.clone(), self.plan.config.clone());
-        let mut watch = Watch::new(self.ring.clone(), config, row, shards, keys);
+        let (replica_set, config) = (self.plan.replica_set.clone(), self.plan.config.clone());
+        let mut watch = Watch::new(self.ring.clone(), config, replica_set, shards, keys);
         for ((node, index), place) in &self.places {
             let shard = place.shard.as_ref().expect("the node runs");
             watch.started((*node, *index), self.lives[node], shard);

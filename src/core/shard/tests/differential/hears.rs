@@ -19,8 +19,8 @@ use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, Reason}
 impl Watch {
     /// A request of a client, from the client or forwarded by a member.
     pub(super) fn request(&mut self, turn: &mut Turn<'_>, asker: Asker, frame: Frame) -> Checked {
-        let owner = self.row.contains(&turn.at.0);
-        let owner_up = self.row.iter().any(|owner| turn.seat.up.contains(owner));
+        let owner = self.replica_set.contains(&turn.at.0);
+        let owner_up = self.replica_set.iter().any(|owner| turn.seat.up.contains(owner));
         match frame.message {
             Message::Put(put) if owner || !owner_up => self.coordinate(turn, asker, put),
             Message::Get(get) if owner => {
@@ -61,12 +61,12 @@ impl Watch {
         }
         self.counts.sought += 1;
         let at = place(&put.key);
-        let here = if self.row.contains(&turn.at.0) {
+        let here = if self.replica_set.contains(&turn.at.0) {
             turn.seat.slot(Token::of(&put.key).slot().number()).entry(&at).values
         } else {
             turn.seat.hinted(&put.key).0
         };
-        let others = self.row.iter().copied().filter(|owner| *owner != turn.at.0);
+        let others = self.replica_set.iter().copied().filter(|owner| *owner != turn.at.0);
         let asked = others.filter(|owner| turn.seat.up.contains(owner)).collect();
         let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.patience_divisor;
         let until = turn.now + patience;
@@ -113,7 +113,7 @@ impl Watch {
         earlier: Option<Change>,
     ) {
         let slot = Token::of(&put.key).slot().number();
-        let owner = self.row.contains(&turn.at.0);
+        let owner = self.replica_set.contains(&turn.at.0);
         let earlier = earlier.filter(|change| {
             if owner {
                 !turn.seat.refuses(slot, &place(&put.key), change, Reason::Write)
@@ -150,7 +150,7 @@ impl Watch {
             turn.seat.slot(slot).entry(&at).values.len()
         } else {
             self.counts.by_fallback += 1;
-            for owed_to in self.row.clone() {
+            for owed_to in self.replica_set.clone() {
                 let hint = Hint { owed_to, key: put.key.clone(), change: change.clone() };
                 self.counts.superseded += turn.seat.keep(hint) as u64;
                 self.counts.hints += 1;
@@ -172,7 +172,7 @@ impl Watch {
             uncovered,
             context,
             siblings,
-            needed: needed(put.level, self.row.len()),
+            needed: needed(put.level, self.replica_set.len()),
             strict: put.strict,
             owners: BTreeSet::new(),
             fallbacks: BTreeMap::new(),
@@ -193,11 +193,12 @@ impl Watch {
 
     /// Whether as many nodes can be reached as a write needs.
     pub(super) fn reached(&self, turn: &Turn<'_>, put: &wire::Put) -> bool {
-        let owners = self.row.iter().filter(|owner| turn.seat.up.contains(owner)).count();
-        let others = turn.seat.up.iter().filter(|member| !self.row.contains(member)).count();
-        let wanted = needed(put.level, self.row.len());
+        let owners = self.replica_set.iter().filter(|owner| turn.seat.up.contains(owner)).count();
+        let others =
+            turn.seat.up.iter().filter(|member| !self.replica_set.contains(member)).count();
+        let wanted = needed(put.level, self.replica_set.len());
         let reached = owners + if put.strict { 0 } else { others };
-        wanted > 0 && wanted <= self.row.len() && reached >= wanted
+        wanted > 0 && wanted <= self.replica_set.len() && reached >= wanted
     }
 
     /// The dots that a write replaces, or why it is refused.
@@ -260,8 +261,8 @@ impl Watch {
     }
 
     pub(super) fn get(&mut self, turn: &mut Turn<'_>, asker: Asker, get: wire::Get) {
-        let wanted = needed(get.level, self.row.len());
-        let up = self.row.iter().filter(|owner| turn.seat.up.contains(owner)).count();
+        let wanted = needed(get.level, self.replica_set.len());
+        let up = self.replica_set.iter().filter(|owner| turn.seat.up.contains(owner)).count();
         let slot = Token::of(&get.key).slot().number();
         let unjudged = turn.seat.missed.contains_key(&slot);
         let counting = up - usize::from(unjudged);
@@ -335,11 +336,12 @@ impl Watch {
                 turn.stored = Some(Owed { to: from, request, batch, copy: None, uncovered });
             }
             Message::Peer(PeerMessage::Stored) => {
-                let delivered = turn.seat.on_stored(from, request, &self.row, &Dots::default());
+                let delivered =
+                    turn.seat.on_stored(from, request, &self.replica_set, &Dots::default());
                 self.counts.delivered += u64::from(delivered);
             }
             Message::Peer(PeerMessage::StoredBeside(uncovered)) => {
-                turn.seat.on_stored(from, request, &self.row, &dots(&uncovered));
+                turn.seat.on_stored(from, request, &self.replica_set, &dots(&uncovered));
             }
             Message::Peer(PeerMessage::Kept) => turn.seat.on_kept(from, request),
             Message::Peer(PeerMessage::Declined(_)) => turn.seat.declined(from, request),

@@ -59,7 +59,7 @@ impl Watch {
 
     /// Synced data are missing: this copy counts only once it has what other replicas have on their disks now.
     fn begin_to_catch_up(&mut self, turn: &mut Turn<'_>) {
-        if !self.row.contains(&turn.at.0) {
+        if !self.replica_set.contains(&turn.at.0) {
             turn.seat.now.recovering = false;
             return;
         }
@@ -74,7 +74,7 @@ impl Watch {
         }
         let (node, shards) = (turn.at.0, self.shards[&turn.at.0]);
         for slot in self.keys.iter().copied().filter(|slot| slot % shards == turn.at.1) {
-            let others = self.row.iter().copied().filter(|owner| *owner != node);
+            let others = self.replica_set.iter().copied().filter(|owner| *owner != node);
             let missed = others.map(|owner| (owner, self.durable(owner, slot))).collect();
             turn.seat.missed.insert(slot, missed);
         }
@@ -118,7 +118,7 @@ impl Watch {
         };
         let heard: Vec<Option<bool>> = missed.iter().map(heard).collect();
         let whole = heard.iter().filter(|heard| **heard == Some(true)).count();
-        let right = whole >= enough(self.row.len()) || heard.iter().all(Option::is_some);
+        let right = whole >= enough(self.replica_set.len()) || heard.iter().all(Option::is_some);
         check(right, || format!("slot {slot} counts, and has not what others had: {missed:?}"))?;
         self.counts.caught_up += 1;
         seat.missed.remove(&slot);
@@ -194,7 +194,7 @@ impl Watch {
             return Ok(());
         }
         let reports = seat.reports.remove(&slot).unwrap_or_default();
-        for owner in self.row.iter().filter(|owner| **owner != seat.member) {
+        for owner in self.replica_set.iter().filter(|owner| **owner != seat.member) {
             let theirs = reports.get(owner);
             let theirs =
                 theirs.ok_or_else(|| format!("{next:?} folded, and n{owner} was not heard"))?;

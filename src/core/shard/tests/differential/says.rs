@@ -124,7 +124,9 @@ impl Watch {
                 let kept_change = change(&kept.delta);
                 let right = put.is_some_and(|put| put.change == kept_change && put.key == kept.key)
                     || turn.overtaken.contains(&(kept.key.clone(), kept_change));
-                let right = right && self.row.contains(&kept.owed_to.0) && !self.row.contains(&to);
+                let right = right
+                    && self.replica_set.contains(&kept.owed_to.0)
+                    && !self.replica_set.contains(&to);
                 check(right, || format!("a hint of another write: {kept:?}"))
             }
             Message::Peer(PeerMessage::Fetched(fetched)) => self.fetched(turn, slot, fetched),
@@ -163,7 +165,7 @@ impl Watch {
                 let put = turn.seat.puts.iter().find(|put| put.id == Some(frame.request));
                 let right = put.is_some_and(|put| put.key == store.key && put.change == change)
                     || turn.overtaken.contains(&(store.key.clone(), change));
-                check(right && self.row.contains(&to), || {
+                check(right && self.replica_set.contains(&to), || {
                     format!("not what was written: {store:?}")
                 })
             }

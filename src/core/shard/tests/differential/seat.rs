@@ -302,13 +302,13 @@ impl Seat {
     }
 
     /// All batches up to this one are durable.
-    pub(super) fn on_synced(&mut self, upto: Batch, row: &[u16]) {
+    pub(super) fn on_synced(&mut self, upto: Batch, replica_set: &[u16]) {
         let later = self.images.split_off(&Batch(upto.0 + 1));
         if let Some((_, image)) = std::mem::replace(&mut self.images, later).pop_last() {
             self.durable = image;
         }
         self.synced = self.synced.max(upto);
-        let owner = row.contains(&self.member);
+        let owner = replica_set.contains(&self.member);
         for put in self.puts.iter_mut().filter(|put| put.batch.is_some_and(|at| at <= upto)) {
             put.batch = None;
             if owner {
@@ -331,9 +331,15 @@ impl Seat {
     }
 
     /// A member has the delta of this request on its disk. Returns whether that removes a hint.
-    pub(super) fn on_stored(&mut self, from: u16, id: u64, row: &[u16], uncovered: &Dots) -> bool {
+    pub(super) fn on_stored(
+        &mut self,
+        from: u16,
+        id: u64,
+        replica_set: &[u16],
+        uncovered: &Dots,
+    ) -> bool {
         for put in self.puts.iter_mut().filter(|put| put.id == Some(id)) {
-            if row.contains(&from) {
+            if replica_set.contains(&from) {
                 put.has(from);
                 if put.overwrites {
                     put.uncovered.join(uncovered);
@@ -417,11 +423,11 @@ pub(super) fn as_written(dot: Dot, value: &Rc<Written>) -> Change {
 }
 
 /// How many answers a level needs from a replica set.
-pub(super) fn needed(level: Level, row: usize) -> usize {
+pub(super) fn needed(level: Level, replica_set: usize) -> usize {
     match level {
         Level::One => 1,
-        Level::Quorum => row / 2 + 1,
-        Level::All => row,
+        Level::Quorum => replica_set / 2 + 1,
+        Level::All => replica_set,
         Level::Count(count) => count.into(),
     }
 }

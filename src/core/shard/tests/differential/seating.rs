@@ -23,7 +23,7 @@ use crate::wire::{
     Frame, GetReply, Level, Message, Outcome, PeerMessage, PutReply, Reason, Source,
 };
 
-counts!(row_steps, fenced, unsettled, settled, dropped, quorum_writes, quorum_reads,);
+counts!(replica_set_steps, fenced, unsettled, settled, dropped, quorum_writes, quorum_reads,);
 
 /// A node's clocks of the slots that are checked.
 type Clocks = BTreeMap<u16, Dots>;
@@ -134,7 +134,7 @@ impl Seating {
                 let since = |ring: &Arc<Ring>| ring.partitions[0].since.0;
                 let known = node.ring.replace(Arc::clone(ring)).map_or(0, |ring| since(&ring));
                 for step in known + 1..=since(ring) {
-                    self.counts.row_steps += 1;
+                    self.counts.replica_set_steps += 1;
                     self.fences.insert((step, at), node.now.clone());
                 }
             }
@@ -252,7 +252,7 @@ impl Seating {
                 let owns = node
                     .ring
                     .as_ref()
-                    .is_some_and(|ring| ring.row(*slot).contains(&MemberNumber(at)));
+                    .is_some_and(|ring| ring.replica_set(*slot).contains(&MemberNumber(at)));
                 let votes = reason != Reason::Write || owns && !shard.core.unsettled(*slot);
                 check(votes, || "it acknowledges a write, and has no vote".to_owned())
             }

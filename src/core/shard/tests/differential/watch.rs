@@ -151,7 +151,7 @@ pub(in crate::shard) struct Watch {
     pub(super) counts: Counts,
     pub(super) ring: Arc<Ring>,
     pub(super) config: ShardConfig,
-    pub(super) row: Vec<u16>,
+    pub(super) replica_set: Vec<u16>,
     pub(super) shards: BTreeMap<u16, u16>,
     pub(super) seats: BTreeMap<(u16, u16), Seat>,
     pub(super) keys: BTreeSet<u16>,
@@ -197,7 +197,7 @@ impl Watch {
     pub(in crate::shard) fn new(
         ring: Arc<Ring>,
         config: ShardConfig,
-        row: Vec<u16>,
+        replica_set: Vec<u16>,
         shards: BTreeMap<u16, u16>,
         keys: &[Key],
     ) -> Self {
@@ -208,7 +208,7 @@ impl Watch {
             counts: Counts::default(),
             ring,
             config,
-            row,
+            replica_set,
             shards,
             seats,
             keys: keys.iter().map(|key| Token::of(key).slot().number()).collect(),
@@ -330,7 +330,7 @@ impl Watch {
                 down.into_iter().for_each(|member| turn.seat.lost(member));
             }
             Heard::LaneLost(member) => turn.seat.lost(*member),
-            Heard::Synced(upto) => turn.seat.on_synced(*upto, &self.row),
+            Heard::Synced(upto) => turn.seat.on_synced(*upto, &self.replica_set),
             Heard::Tick => turn.seat.tick(turn.now),
             Heard::Refuse(actors) => turn.seat.refuse(actors),
             Heard::Client(request, frame) => {
@@ -377,7 +377,7 @@ impl Watch {
         for number in self.keys.clone().into_iter().filter(|slot| slot % shards == at.1) {
             let slot = crate::ring::Slot::new(number).expect("a slot");
             let heard: Vec<Option<Dots>> = self
-                .row
+                .replica_set
                 .iter()
                 .filter(|owner| **owner != at.0)
                 .map(|owner| seat.heard.get(&(number, *owner)).cloned())

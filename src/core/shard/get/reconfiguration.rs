@@ -29,10 +29,10 @@ impl Gets {
         let id = self.waiting.renew(id, core.ids.draw());
         get.forget_answers();
         get.hiding.forget_delete();
-        (get.since, get.row) = (partition.since, readers(partition));
+        (get.since, get.replica_set) = (partition.since, readers(partition));
         get.needed = get.level.needed(partition.row.len());
         look_here(core, &mut get);
-        let others = get.row.iter().copied().filter(|owner| *owner != view.me);
+        let others = get.replica_set.iter().copied().filter(|owner| *owner != view.me);
         get.spare = others.filter(|owner| view.is_up(*owner)).collect();
         for _ in get.counted()..get.needed {
             ask_another(core, id, &mut get);
@@ -77,7 +77,7 @@ impl Gets {
         owner: MemberNumber,
     ) {
         get.elsewhere.insert(owner);
-        let soon = core.now.elapsed + core.config.row_retry;
+        let soon = core.now.elapsed + core.config.replica_set_retry;
         self.waiting.rearm(id, soon.min(get.deadline));
     }
 }

@@ -69,14 +69,14 @@ pub enum Step {
 
 /// A set in one epoch.
 #[derive(Debug, Clone)]
-pub struct Row {
+pub struct ReplicaSet {
     pub owners: Set,
     pub step: Step,
 }
 
-impl Row {
-    pub fn whole(owners: Set) -> Row {
-        Row { owners, step: Step::Whole }
+impl ReplicaSet {
+    pub fn whole(owners: Set) -> ReplicaSet {
+        ReplicaSet { owners, step: Step::Whole }
     }
 
     /// Each set since the last whole one, without this one.

@@ -70,7 +70,10 @@ impl Cluster {
                 next.members.retain(|member| member.number != leaver);
             }
             ["give-up", name] => next.lost.push(member(name)?),
-            _ => next.partitions.iter_mut().try_for_each(|row| step(row, epoch, words))?,
+            _ => next
+                .partitions
+                .iter_mut()
+                .try_for_each(|replica_set| step(replica_set, epoch, words))?,
         }
         self.next_ring(next, late);
         Ok(())

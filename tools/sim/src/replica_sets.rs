@@ -34,7 +34,7 @@ struct Quorum {
 
 /// What is known of partitions.
 #[derive(Debug)]
-pub(crate) struct Rows {
+pub(crate) struct ReplicaSets {
     /// Whether replica sets change in this run.
     change: bool,
     options: Options,
@@ -55,10 +55,10 @@ pub(crate) struct OldCopy {
     started_over: u64,
 }
 
-impl Rows {
+impl ReplicaSets {
     pub(crate) fn new(mix: &Mix) -> Self {
         let options = Options { segment_bytes: mix.disks.segment_bytes, last_life: None };
-        Rows { change: mix.moves.is_some(), options, quorums: Vec::new(), forgot: false }
+        ReplicaSets { change: mix.moves.is_some(), options, quorums: Vec::new(), forgot: false }
     }
 
     /// A client was told that a quorum of replicas has its write.
@@ -82,21 +82,22 @@ impl Rows {
         if newest {
             quorums.drain(..quorums.len().saturating_sub(1));
         }
-        let Partition { row, change, .. } = ring.partition(slot);
+        let Partition { row: replica_set, change, .. } = ring.partition(slot);
         let settles = matches!(change, Some(Change::Settle { .. } | Change::Cover { .. }));
         if settles || quorums.is_empty() {
             return None;
         }
-        let clocks = self.durable_clocks(nodes, slot, row)?;
+        let clocks = self.durable_clocks(nodes, slot, replica_set)?;
         for quorum in quorums {
             let has = |clock: &&Option<DotSet>| {
                 clock.as_ref().is_none_or(|clock| clock.contains(quorum.dot))
             };
             let with = clocks.iter().filter(has).count();
             counts.whole += 1;
-            if with < row.len() / 2 + 1 {
+            if with < replica_set.len() / 2 + 1 {
                 let write = history.describe(quorum.op);
-                let what = format!("{with} of the owners {row:?} of slot {slot} have {write}");
+                let what =
+                    format!("{with} of the owners {replica_set:?} of slot {slot} have {write}");
                 return Some(Violation::new("whole", what));
             }
         }

@@ -40,15 +40,17 @@ impl Puts {
             return self.waiting.restore(id, put);
         }
         put.since = partition.since;
-        let row = partition.row.clone();
+        let replica_set = partition.row.clone();
         let settling = partition.settling().map(|(member, _)| member);
-        put.acks.change_row(&row, settling, put.level.needed(row.len()));
+        put.acks.change_replica_set(&replica_set, settling, put.level.needed(replica_set.len()));
         if put.overwrites && holds(Rule::AskAgain) {
             return self.restart_overwrite(core, view, id, put);
         }
-        put.seats.retain(|member, _| row.contains(member));
-        put.standing.retain(|fallback, owed_to| row.contains(owed_to) && !row.contains(fallback));
-        for member in row.into_iter().filter(|member| *member != view.me) {
+        put.seats.retain(|member, _| replica_set.contains(member));
+        put.standing.retain(|fallback, owed_to| {
+            replica_set.contains(owed_to) && !replica_set.contains(fallback)
+        });
+        for member in replica_set.into_iter().filter(|member| *member != view.me) {
             if put.seats.get(&member) == Some(&Seat::Done) && Some(member) != settling {
                 continue;
             }
