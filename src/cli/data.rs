@@ -262,12 +262,12 @@ fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> Trouble {
 
 /// The places where a write is on disk: `on disk at 1 replica + 1 fallback (2 required)`.
 fn acks(done: &PutDone) -> String {
-    let owners = count(done.owners.into(), "replica", "replicas");
+    let replicas = count(done.owners.into(), "replica", "replicas");
     let places = match (done.owners, done.fallbacks) {
-        (_, 0) => owners,
+        (_, 0) => replicas,
         (0, fallbacks) => count(fallbacks.into(), "fallback", "fallbacks"),
         (_, fallbacks) => {
-            format!("{owners} + {}", count(fallbacks.into(), "fallback", "fallbacks"))
+            format!("{replicas} + {}", count(fallbacks.into(), "fallback", "fallbacks"))
         }
     };
     format!("on disk at {places} ({} required)", done.needed)

@@ -360,7 +360,7 @@ fn golden_ring_with_weights_and_members_that_own_nothing() {
     let mut ring = ring(5);
     // A member with twice the weight of the others has a replica of everything.
     for partition in &mut ring.partitions {
-        if !partition.owners.iter().any(|owner| owner == "a") {
+        if !partition.owners.iter().any(|replica| replica == "a") {
             partition.owners[0] = "a".to_owned();
         }
     }

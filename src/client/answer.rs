@@ -91,7 +91,8 @@ impl From<(PutReply, u128)> for PutDone {
 
 impl PutDone {
     pub(super) fn of(reply: PutReply, operation: u128) -> Self {
-        let PutReply { outcome, dot, context, owners, fallbacks, needed, siblings } = reply;
-        PutDone { outcome, dot, context, owners, fallbacks, needed, siblings, operation }
+        let PutReply { outcome, dot, context, owners: replicas, fallbacks, needed, siblings } =
+            reply;
+        PutDone { outcome, dot, context, owners: replicas, fallbacks, needed, siblings, operation }
     }
 }

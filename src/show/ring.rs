@@ -126,8 +126,8 @@ fn holdings(ring: &RingShown) -> Vec<Holding<'_>> {
         by_name.entry(&member.name).or_insert_with(|| nothing(&member.name)).fair += member.fair;
     }
     for partition in &ring.partitions {
-        for owner in &partition.owners {
-            let holding = by_name.entry(owner).or_insert_with(|| nothing(owner));
+        for replica in &partition.owners {
+            let holding = by_name.entry(replica).or_insert_with(|| nothing(replica));
             holding.slots += u32::from(partition.slots);
             for slot in usize::from(partition.first)..usize::from(partition.first + partition.slots)
             {

@@ -192,14 +192,15 @@ pub(crate) fn put_json(reply: &PutDone, stable: Option<bool>) -> String {
     }
     #[derive(Serialize)]
     struct Acks {
-        owners: u8,
+        #[serde(rename = "owners")]
+        replicas: u8,
         fallbacks: u8,
     }
     json_line(&PutJson {
         outcome: reply.outcome,
         dot: reply.dot.map(|dot| dot.to_string()),
         context: data_encoding::BASE64URL_NOPAD.encode(&reply.context),
-        acks: Acks { owners: reply.owners, fallbacks: reply.fallbacks },
+        acks: Acks { replicas: reply.owners, fallbacks: reply.fallbacks },
         needed: reply.needed,
         siblings: reply.siblings,
         operation: (reply.outcome == Outcome::Unknown).then(|| format!("{:x}", reply.operation)),

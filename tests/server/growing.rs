@@ -342,13 +342,13 @@ fn moved(before: &RingShown, after: &RingShown) -> usize {
 
 /// For each partition of the later ring: new replicas, and how many slots they got.
 fn seats_moved(before: &RingShown, after: &RingShown) -> Vec<(usize, usize)> {
-    let owners_at = |first: u16| {
+    let replicas_at = |first: u16| {
         let at = before.partitions.partition_point(|partition| partition.first <= first) - 1;
         &before.partitions[at].owners
     };
     let new = |at: &ringdove::wire::PartitionShown| {
-        let old = owners_at(at.first);
-        let seats = at.owners.iter().filter(|owner| !old.contains(owner)).count();
+        let old = replicas_at(at.first);
+        let seats = at.owners.iter().filter(|replica| !old.contains(replica)).count();
         (seats, seats * usize::from(at.slots))
     };
     after.partitions.iter().map(new).collect()

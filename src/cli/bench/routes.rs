@@ -82,8 +82,8 @@ impl Routes {
             self.members.push(place);
             places.push((member.name.as_str(), place));
         }
-        let place = |owner: &String| {
-            places.iter().rev().find(|(name, _)| name == owner).map(|(_, place)| *place)
+        let place = |replica: &String| {
+            places.iter().rev().find(|(name, _)| name == replica).map(|(_, place)| *place)
         };
         let partitions = ring.partitions.iter();
         self.partitions = partitions
@@ -120,17 +120,17 @@ mod tests {
         }
     }
 
-    fn ring(epoch: u32, owners: [&[&str]; 2]) -> RingShown {
-        let partition = |(at, owners): (usize, &&[&str])| PartitionShown {
+    fn ring(epoch: u32, replicas: [&[&str]; 2]) -> RingShown {
+        let partition = |(at, replicas): (usize, &&[&str])| PartitionShown {
             first: at as u16 * 8_192,
             slots: 8_192,
-            owners: owners.iter().map(|name| (*name).to_owned()).collect(),
+            owners: replicas.iter().map(|name| (*name).to_owned()).collect(),
             change: String::new(),
             goal: Vec::new(),
             former: Vec::new(),
             since: 0,
         };
-        let partitions = owners.iter().enumerate().map(partition).collect();
+        let partitions = replicas.iter().enumerate().map(partition).collect();
         RingShown { epoch, partitions, ..RingShown::default() }
     }
 

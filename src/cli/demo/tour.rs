@@ -139,12 +139,12 @@ fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String)
             let question =
                 Question::Explain { bucket: "default".to_owned(), key: key.clone().into_bytes() };
             let Answer::Explain(explanation) = client.ask(question).await? else { break };
-            let owner = |name: &&String| {
+            let replica = |name: &&String| {
                 let number = explanation.names.iter().find(|(_, other)| other == *name);
                 number.is_some_and(|(number, _)| explanation.owners.contains(number))
             };
-            let owners: Vec<&String> = left.iter().filter(owner).collect();
-            if let ([near], 3) = (owners.as_slice(), explanation.owners.len()) {
+            let replicas: Vec<&String> = left.iter().filter(replica).collect();
+            if let ([near], 3) = (replicas.as_slice(), explanation.owners.len()) {
                 return Ok((key, (*near).clone()));
             }
         }

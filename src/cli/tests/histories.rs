@@ -29,7 +29,7 @@ struct Replica {
     counter: u64,
 }
 
-const OWNERS: usize = 3;
+const REPLICAS: usize = 3;
 
 impl World {
     fn new() -> Self {
@@ -81,7 +81,7 @@ impl World {
         let number = |at: usize| MemberNumber(at as u16 + 1);
         let named = |(name, number): (&str, u16)| Member { name: name.into(), ..member(number) };
         let mut ring = ring_of(NAMES.into_iter().zip(1..).map(named));
-        ring.partitions.iter_mut().for_each(|at| at.row = (0..OWNERS).map(number).collect());
+        ring.partitions.iter_mut().for_each(|at| at.row = (0..REPLICAS).map(number).collect());
         let (ring, peers) = (Arc::new(ring), BTreeMap::new());
         let view = View { me: number(0), ring, rolled_back: false, peers };
         let answer = |(at, replica): (usize, &Replica)| {

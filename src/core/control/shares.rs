@@ -14,7 +14,7 @@ pub(super) fn shares(ring: &Ring) -> BTreeMap<MemberNumber, u32> {
     let mut shares = BTreeMap::new();
     for (index, partition) in ring.partitions.iter().enumerate() {
         let slots = ring.slots_of(index).count() as u32;
-        partition.row.iter().for_each(|owner| *shares.entry(*owner).or_default() += slots);
+        partition.row.iter().for_each(|replica| *shares.entry(*replica).or_default() += slots);
     }
     shares
 }
@@ -22,7 +22,8 @@ pub(super) fn shares(ring: &Ring) -> BTreeMap<MemberNumber, u32> {
 /// Whether a member has no partition, and gets none until an operator rebalances: joins are manual.
 pub(super) fn is_staged(ring: &Ring, member: &Member) -> bool {
     let named = |at: &Partition| {
-        at.is_sent(member.number) || at.goal.iter().flatten().any(|owner| *owner == member.number)
+        at.is_sent(member.number)
+            || at.goal.iter().flatten().any(|replica| *replica == member.number)
     };
     !member.leaving && !ring.partitions.iter().any(named)
 }

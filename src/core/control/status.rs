@@ -49,7 +49,7 @@ impl Control {
             return RingShown { copies: self.core.me.config.copies, ..RingShown::default() };
         };
         let ring = &members.ring;
-        let name = |owner: &MemberNumber| members.name_of(*owner);
+        let name = |replica: &MemberNumber| members.name_of(*replica);
         let partition = |(index, partition): (usize, &Partition)| PartitionShown {
             first: partition.first.number(),
             slots: ring.slots_of(index).count() as u16,

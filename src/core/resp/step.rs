@@ -144,8 +144,8 @@ pub fn read(answer: Message) -> Result<GetReply, Reply> {
 pub fn written(answer: Message) -> Result<PutReply, Reply> {
     match answer {
         Message::PutReply(reply) if reply.outcome == Outcome::Ok => Ok(reply),
-        Message::PutReply(PutReply { owners, fallbacks, needed, .. }) => {
-            let said = u16::from(owners) + u16::from(fallbacks);
+        Message::PutReply(PutReply { owners: replicas, fallbacks, needed, .. }) => {
+            let said = u16::from(replicas) + u16::from(fallbacks);
             Err(Reply::Error(format!(
                 "UNKNOWN {said} of {needed} nodes confirmed the write in time; it may have happened, and may still spread; \
                  repeat the command"

@@ -84,7 +84,7 @@ impl Ring {
                 }
             }
             Some(Change::Cover { lost, before }) => {
-                let rest = || before.iter().filter(|owner| *owner != lost);
+                let rest = || before.iter().filter(|replica| *replica != lost);
                 let one_fewer = before.len() == partition.row.len() + 1 && before.contains(lost);
                 if !distinct(before) || !one_fewer || !rest().all(|o| partition.row.contains(o)) {
                     return refuse(

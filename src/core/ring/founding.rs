@@ -110,7 +110,7 @@ mod tests {
             for slot in Slot::all() {
                 let replica_set = ring.replica_set(slot);
                 assert_eq!(replica_set.len(), usize::from(count.min(3)));
-                replica_set.iter().for_each(|owner| *slots.entry(*owner).or_default() += 1);
+                replica_set.iter().for_each(|replica| *slots.entry(*replica).or_default() += 1);
             }
             let ideal = f64::from(SLOTS) * f64::from(count.min(3)) / f64::from(count);
             for held in slots.values() {
@@ -129,7 +129,7 @@ mod tests {
             zoned.for_each(|(at, member)| member.zone = format!("z{}", zone(at)));
             let ring = ring_of(members);
             for partition in &ring.partitions {
-                let zone = |owner: &MemberNumber| &ring.member(*owner).expect("a member").zone;
+                let zone = |replica: &MemberNumber| &ring.member(*replica).expect("a member").zone;
                 let zones: BTreeSet<_> = partition.row.iter().map(zone).collect();
                 assert_eq!(zones.len(), 3, "{count} members: {:?}", partition.row);
             }

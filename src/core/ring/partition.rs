@@ -125,8 +125,8 @@ impl Partition {
 
 /// How many of a set of `owners` replicas a new one must pull from, so that it misses no write quorum of that set, and
 /// none can form once so many refuse it: `owners - majority + 1`.
-pub fn enough(owners: usize) -> usize {
-    owners - (owners / 2 + 1) + 1
+pub fn enough(replicas: usize) -> usize {
+    replicas - (replicas / 2 + 1) + 1
 }
 
 /// A step in the change from one replica to the next.

@@ -88,13 +88,13 @@ pub fn preview(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool
         add(&end, |share| &mut share.after);
         zones_shared += usize::from(shares_zone(planned, &end));
         let comes: Vec<MemberNumber> =
-            end.iter().copied().filter(|owner| !replica_set.contains(owner)).collect();
-        let goes = || replica_set.iter().copied().filter(|owner| !end.contains(owner));
+            end.iter().copied().filter(|replica| !replica_set.contains(replica)).collect();
+        let goes = || replica_set.iter().copied().filter(|replica| !end.contains(replica));
         if comes.is_empty() && goes().next().is_none() {
             continue;
         }
         replica_sets += 1;
-        let living = replica_set.iter().filter(|owner| lives(**owner)).count();
+        let living = replica_set.iter().filter(|replica| lives(**replica)).count();
         at_risk += usize::from(living <= replica_set.len() / 2 + 1);
         for to in comes {
             let Some(from) = source(&shares, replica_set, goes(), &lives, partition.first) else {
@@ -127,16 +127,16 @@ fn source(
     lives: impl Fn(MemberNumber) -> bool,
     first: Slot,
 ) -> Option<MemberNumber> {
-    let sends = |owner: &MemberNumber| shares.get(owner).map_or(0, |share| share.sends);
-    let living = replica_set.iter().copied().filter(|owner| lives(*owner));
-    let turn = |owner: &MemberNumber| owner.0.wrapping_add(first.number());
-    goes.find(|owner| lives(*owner))
-        .or_else(|| living.min_by_key(|owner| (sends(owner), turn(owner))))
+    let sends = |replica: &MemberNumber| shares.get(replica).map_or(0, |share| share.sends);
+    let living = replica_set.iter().copied().filter(|replica| lives(*replica));
+    let turn = |replica: &MemberNumber| replica.0.wrapping_add(first.number());
+    goes.find(|replica| lives(*replica))
+        .or_else(|| living.min_by_key(|replica| (sends(replica), turn(replica))))
 }
 
 /// Whether two of these are in one zone.
 pub fn shares_zone(ring: &Ring, replica_set: &[MemberNumber]) -> bool {
-    let zone = |owner: &MemberNumber| ring.member(*owner).map_or("", |member| &member.zone);
+    let zone = |replica: &MemberNumber| ring.member(*replica).map_or("", |member| &member.zone);
     let mut zones: Vec<&str> =
         replica_set.iter().map(zone).filter(|zone| !zone.is_empty()).collect();
     let named = zones.len();

@@ -140,17 +140,17 @@ impl Ring {
 
     /// How many of a replica set a new replica must pull from: [`enough`] of them, or all that are not lost if those
     /// are fewer.
-    pub fn needed(&self, owners: &[MemberNumber]) -> usize {
-        let left = owners.iter().filter(|owner| !self.lost.contains(owner)).count();
-        enough(owners.len()).min(left)
+    pub fn needed(&self, replicas: &[MemberNumber]) -> usize {
+        let left = replicas.iter().filter(|replica| !self.lost.contains(replica)).count();
+        enough(replicas.len()).min(left)
     }
 
     /// How many of a replica set this new replica must pull from. It may have been in that set before, and does not
     /// pull from itself.
-    pub fn needed_by(&self, newcomer: MemberNumber, owners: &[MemberNumber]) -> usize {
+    pub fn needed_by(&self, newcomer: MemberNumber, replicas: &[MemberNumber]) -> usize {
         let others =
-            owners.iter().filter(|owner| **owner != newcomer && !self.lost.contains(owner));
-        self.needed(owners).min(others.count())
+            replicas.iter().filter(|replica| **replica != newcomer && !self.lost.contains(replica));
+        self.needed(replicas).min(others.count())
     }
 
     /// Whether a member has rejoined with a new node ID: a later one has its name and address.

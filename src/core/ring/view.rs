@@ -42,7 +42,7 @@ pub struct View {
 
 impl View {
     /// Whether this node owns a slot.
-    pub fn owns(&self, slot: Slot) -> bool {
+    pub fn is_replica(&self, slot: Slot) -> bool {
         self.ring.replica_set(slot).contains(&self.me)
     }
 

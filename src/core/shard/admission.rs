@@ -130,8 +130,8 @@ impl<D: Disk> Shard<D> {
         if renew.is_some() && !put.forwarded && !self.has_renewals() {
             return self.core.refuse(asker, token, FailureCode::Refused, NOT_SWITCHED);
         }
-        let owner = self.core.view.as_ref().is_some_and(|view| view.owns(token.slot()));
-        match (owner, put.forwarded) {
+        let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
+        match (replica, put.forwarded) {
             (true, _) => match renew {
                 Some(renew) => self.begin_renewal(asker, put, renew),
                 None => self.puts.coordinate(&mut self.core, &mut self.hints, asker, put),
@@ -153,8 +153,8 @@ impl<D: Disk> Shard<D> {
                 return self.core.refuse(asker, token, failure.code, failure.message);
             }
         };
-        let owner = self.core.view.as_ref().is_some_and(|view| view.owns(token.slot()));
-        match (owner, get.forwarded) {
+        let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
+        match (replica, get.forwarded) {
             (true, _) => {
                 self.gets.read_as_owner(&mut self.core, asker, token, get, floor, Purpose::Show);
             }

@@ -66,15 +66,15 @@ pub(super) struct Removals {
 /// Whether this node deletes a value now: the first live replica does at once, each further one some time later.
 /// None does while no majority is up.
 fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
-    let Some(view) = core.view.as_ref().filter(|view| view.owns(token.slot())) else {
+    let Some(view) = core.view.as_ref().filter(|view| view.is_replica(token.slot())) else {
         return false;
     };
     let replicas = view.ring.replica_set(token.slot());
-    let mut live = replicas.iter().filter(|owner| view.is_up(**owner));
+    let mut live = replicas.iter().filter(|replica| view.is_up(**replica));
     if live.clone().count() < Level::Quorum.needed(replicas.len()) {
         return false;
     }
-    let turn = live.position(|owner| *owner == view.me);
+    let turn = live.position(|replica| *replica == view.me);
     turn.is_some_and(|turn| at.saturating_add(turn as u64 * TURN_MS) <= core.now.wall_ms)
 }
 

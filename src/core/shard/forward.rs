@@ -106,12 +106,12 @@ impl Forwards {
 
     /// Sends the request to the next replica that is up, or ends without one.
     fn next_owner<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
-        while let Some(owner) = forward.spare.pop_front() {
-            if core.view.as_ref().is_some_and(|view| view.is_up(owner)) {
+        while let Some(replica) = forward.spare.pop_front() {
+            if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
                 let message = sent_on(core, &forward);
-                core.send(owner, Head::key(forward.token, id), message);
-                core.silent.asked(owner, core.now.elapsed);
-                forward.asked.insert(owner);
+                core.send(replica, Head::key(forward.token, id), message);
+                core.silent.asked(replica, core.now.elapsed);
+                forward.asked.insert(replica);
                 self.waiting.restore(id, forward);
                 return;
             }

@@ -43,9 +43,11 @@ impl Going {
     /// Whether enough replicas have it: all of them. A leaving node does not wait for those that are down if a majority
     /// has it.
     fn is_covered(&self, view: &View, replica_set: &[MemberNumber]) -> bool {
-        let having = replica_set.iter().filter(|owner| self.by.contains(owner)).count();
+        let having = replica_set.iter().filter(|replica| self.by.contains(replica)).count();
         let leaves = view.leaves() && having > replica_set.len() / 2;
-        replica_set.iter().all(|owner| self.by.contains(owner) || leaves && !view.is_up(*owner))
+        replica_set
+            .iter()
+            .all(|replica| self.by.contains(replica) || leaves && !view.is_up(*replica))
     }
 }
 

@@ -11,13 +11,13 @@ use crate::rules::{Rule, holds};
 use crate::wire::{Failure, FailureCode, Level};
 
 /// How many of a key's replicas a level needs, if there are that many.
-pub(super) fn needed_of(level: Level, owners: usize) -> Result<usize, Failure> {
-    let needed = level.needed(owners);
-    if (1..=owners).contains(&needed) {
+pub(super) fn needed_of(level: Level, replicas: usize) -> Result<usize, Failure> {
+    let needed = level.needed(replicas);
+    if (1..=replicas).contains(&needed) {
         return Ok(needed);
     }
     let message = format!(
-        "level {level} needs {needed} replicas, and the key has {owners}; nothing was done; use a lower level"
+        "level {level} needs {needed} replicas, and the key has {replicas}; nothing was done; use a lower level"
     );
     Err(Failure::new(FailureCode::Refused, message))
 }
@@ -39,7 +39,7 @@ pub(super) struct Acks {
     needed: usize,
     strict: bool,
     /// Replicas that have the write, each once.
-    owners: Vec<MemberNumber>,
+    replicas: Vec<MemberNumber>,
     /// Fallbacks, and the replica that each stands for. A coordinator that keeps hints stands for all of them.
     fallbacks: BTreeMap<MemberNumber, Option<MemberNumber>>,
 }
@@ -47,33 +47,34 @@ pub(super) struct Acks {
 impl Acks {
     /// No node has the write yet; `needed` must.
     pub(super) fn new(needed: usize, strict: bool) -> Self {
-        Acks { needed, strict, owners: Vec::new(), fallbacks: BTreeMap::new() }
+        Acks { needed, strict, replicas: Vec::new(), fallbacks: BTreeMap::new() }
     }
 
     /// Another write takes its place, which no node has yet.
     pub(super) fn begin_anew(&mut self) {
-        self.owners.clear();
+        self.replicas.clear();
         self.fallbacks.clear();
     }
 
     /// A replica has the write on its synced disk.
     pub(super) fn owner(&mut self, member: MemberNumber) {
-        if !self.owners.contains(&member) || !holds(Rule::CountOnce) {
-            self.owners.push(member);
+        if !self.replicas.contains(&member) || !holds(Rule::CountOnce) {
+            self.replicas.push(member);
         }
         self.fallbacks.retain(|_, stands_for| *stands_for != Some(member));
     }
 
     /// A fallback keeps a hint of the write on its synced disk.
     pub(super) fn fallback(&mut self, member: MemberNumber, stands_for: Option<MemberNumber>) {
-        if stands_for.is_none_or(|owner| !self.has_one_for(owner)) {
+        if stands_for.is_none_or(|replica| !self.has_one_for(replica)) {
             self.fallbacks.insert(member, stands_for);
         }
     }
 
     /// Whether a replica has the write, or a fallback that stands for it.
-    pub(super) fn has_one_for(&self, owner: MemberNumber) -> bool {
-        self.owners.contains(&owner) || self.fallbacks.values().any(|other| *other == Some(owner))
+    pub(super) fn has_one_for(&self, replica: MemberNumber) -> bool {
+        self.replicas.contains(&replica)
+            || self.fallbacks.values().any(|other| *other == Some(replica))
     }
 
     /// The replica set has changed, and perhaps how many must have the write. A hint on a current replica is no copy,
@@ -84,14 +85,14 @@ impl Acks {
         settling: Option<MemberNumber>,
         needed: usize,
     ) {
-        self.owners.retain(|owner| replica_set.contains(owner) && Some(*owner) != settling);
+        self.replicas.retain(|replica| replica_set.contains(replica) && Some(*replica) != settling);
         self.fallbacks.retain(|fallback, _| !replica_set.contains(fallback));
         self.needed = needed;
     }
 
     /// How many replicas have the write.
-    pub(super) fn owners(&self) -> u8 {
-        small(self.owners.len())
+    pub(super) fn replicas(&self) -> u8 {
+        small(self.replicas.len())
     }
 
     /// How many fallbacks keep a hint of it.
@@ -108,7 +109,7 @@ impl Acks {
     pub(super) fn met(&self) -> bool {
         let fallbacks_count = !self.strict || !holds(Rule::StrictOwners);
         let fallbacks = if fallbacks_count { self.fallbacks.len() } else { 0 };
-        self.owners.len() + fallbacks >= self.needed
+        self.replicas.len() + fallbacks >= self.needed
     }
 }
 
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn strict_counts_owners_only() {
+    fn strict_counts_replicas_only() {
         let with = |strict| {
             let mut acks = Acks::new(2, strict);
             acks.owner(A);

@@ -55,7 +55,7 @@ impl<D: Disk> Shard<D> {
         let Requested { put, renew, only } = requested;
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
-        if !core.view.as_ref().is_some_and(|view| view.owns(slot)) {
+        if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
             return core.refuse(asker, token, FailureCode::NotReady, NOT_MINE);
         }
         // Another renewal may have been minted here during the read. This one must replace it, so that renewals through

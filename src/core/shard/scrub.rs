@@ -98,16 +98,16 @@ impl Scrub {
 
     /// Asks the next replica that is up.
     pub(super) fn heal_on<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut heal: Heal) {
-        while let Some(owner) = heal.spare.pop_front() {
-            if core.is_up(owner) {
+        while let Some(replica) = heal.spare.pop_front() {
+            if core.is_up(replica) {
                 let token = Token::of(&heal.key);
                 let entry = core.copy_of(heal.slot, &heal.key);
                 let have = entry.dots().filter(|dot| !heal.rotten.contains_key(dot)).collect();
                 // A former replica acts on a delete in the answer, so that must not be lost afterwards.
-                let synced = !core.view.as_ref().is_some_and(|view| view.owns(heal.slot));
+                let synced = !core.view.as_ref().is_some_and(|view| view.is_replica(heal.slot));
                 let fetch = Fetch { key: heal.key.clone(), have, synced };
-                core.send(owner, Head::key(token, id), PeerMessage::Fetch(fetch));
-                heal.asked = owner;
+                core.send(replica, Head::key(token, id), PeerMessage::Fetch(fetch));
+                heal.asked = replica;
                 self.heals.rearm(id, core.now.elapsed + core.config.ask_timeout);
                 return self.heals.restore(id, heal);
             }
@@ -218,15 +218,16 @@ impl Scrub {
         key: Key,
         rotten: BTreeMap<Dot, Place>,
     ) {
-        let is_copied_from = |view: &&View| view.owns(slot) || is_former(view, slot);
+        let is_copied_from = |view: &&View| view.is_replica(slot) || is_former(view, slot);
         let Some(view) = core.view.as_ref().filter(is_copied_from).filter(|_| !rotten.is_empty())
         else {
             self.busy.remove(&key);
             core.unreadable.remove(&key);
             return;
         };
-        let others = view.ring.replica_set(slot).iter().copied().filter(|owner| *owner != view.me);
-        let unheard = others.clone().filter(|owner| !view.ring.lost.contains(owner)).collect();
+        let others =
+            view.ring.replica_set(slot).iter().copied().filter(|replica| *replica != view.me);
+        let unheard = others.clone().filter(|replica| !view.ring.lost.contains(replica)).collect();
         let heal = Heal { slot, key, rotten, asked: view.me, spare: others.collect(), unheard };
         let id = core.ids.draw();
         let wake = core.now.elapsed + core.config.ask_timeout;

@@ -408,9 +408,9 @@ fn a_restore_that_fails_leaves_nothing() {
     fs::write(&last, &whole).expect("written");
     for data in [&new, &empty] {
         put_back(data).expect("the backup is whole");
-        let owner = |path: &Path| fs::metadata(path).map(|found| (found.uid(), found.gid())).ok();
+        let replica = |path: &Path| fs::metadata(path).map(|found| (found.uid(), found.gid())).ok();
         for path in [data.join("node.note"), data.join("shard-0/checkpoint-1.note")] {
-            assert_eq!(owner(&path), owner(&home.path().join("data/shard-0")));
+            assert_eq!(replica(&path), replica(&home.path().join("data/shard-0")));
         }
         assert_eq!(
             Notes::read(data, "node").expect("whole").as_deref(),

@@ -178,7 +178,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn replica(&self, member: MemberNumber, owner: bool, inspected: &Inspected) -> ReplicaShown {
+    fn replica(&self, member: MemberNumber, replica: bool, inspected: &Inspected) -> ReplicaShown {
         let Inspected { clock, entry, hints } = inspected;
         let covered = entry.covered(clock);
         let replaced = |dot: &Dot| covered.contains(*dot) && entry.value(*dot).is_none();
@@ -191,7 +191,7 @@ impl Writer<'_> {
         ReplicaShown {
             member,
             name: self.view.name_of(member),
-            owner,
+            owner: replica,
             clock: clock.to_string(),
             residual: residual.map(DotSet::to_string).unwrap_or_default(),
             values: self.values(entry.values(), entry.renewals()),

@@ -21,11 +21,11 @@ pub enum Level {
 
 impl Level {
     /// How many answers that is for `owners` replicas. More than there are can never be met.
-    pub fn needed(self, owners: usize) -> usize {
+    pub fn needed(self, replicas: usize) -> usize {
         match self {
             Level::One => 1,
-            Level::Quorum => owners / 2 + 1,
-            Level::All => owners,
+            Level::Quorum => replicas / 2 + 1,
+            Level::All => replicas,
             Level::Count(count) => usize::from(count),
         }
     }

@@ -420,7 +420,7 @@ fn reply(context: &NodeContext, origin: Origin, message: Message) {
 /// Whether every partition has a quorum of replicas to which data can be sent.
 fn reaches_quorums(view: &View) -> bool {
     let up = |replica_set: &[MemberNumber]| {
-        replica_set.iter().filter(|owner| view.is_up(**owner)).count()
+        replica_set.iter().filter(|replica| view.is_up(**replica)).count()
     };
     view.ring.partitions.iter().all(|partition| up(&partition.row) > partition.row.len() / 2)
 }

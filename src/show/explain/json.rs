@@ -41,7 +41,7 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
     });
     let replicas = explanation.replicas.iter().map(|replica| ReplicaJson {
         name: &replica.name,
-        owner: replica.owner,
+        replica: replica.owner,
         clock: &replica.clock,
         residual: &replica.residual,
         holds: replica.values.iter().map(|value| value.dot.as_str()).collect(),
@@ -58,7 +58,7 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
         key_base64: shape.base64(),
         token: &explanation.token,
         slot: explanation.slot,
-        owners: story.owners(),
+        replica_set: story.replicas(),
         conflict: story.live_writes() > 1,
         verdict: verdict(key, &story),
         reasons: reasons(&story),
@@ -78,7 +78,8 @@ struct ExplainJson<'a> {
     key_base64: Option<&'a str>,
     token: &'a str,
     slot: u16,
-    owners: Vec<String>,
+    #[serde(rename = "owners")]
+    replica_set: Vec<String>,
     conflict: bool,
     verdict: String,
     reasons: Vec<String>,
@@ -113,7 +114,8 @@ struct ValueJson {
 #[derive(Serialize)]
 struct ReplicaJson<'a> {
     name: &'a str,
-    owner: bool,
+    #[serde(rename = "owner")]
+    replica: bool,
     clock: &'a str,
     residual: &'a str,
     holds: Vec<&'a str>,

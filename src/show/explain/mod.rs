@@ -99,7 +99,7 @@ fn place(story: &Story<'_>) -> String {
     format!(
         "slot {} · replicas {} · {answered} of {} answered",
         explanation.slot,
-        list(&story.owners()),
+        list(&story.replicas()),
         count(asked as u64, "member", "members"),
     )
 }
@@ -115,7 +115,7 @@ fn holders(story: &Story<'_>, width: usize, paint: Paint) -> String {
         replica.owner || !replica.hints.is_empty() || !replica.values.is_empty()
     };
     rows.extend(replicas.iter().filter(interesting).map(|replica| holder(story, replica)));
-    let owners: BTreeSet<String> = story.owners().into_iter().collect();
+    let owners: BTreeSet<String> = story.replicas().into_iter().collect();
     for name in story.missing() {
         let role = if owners.contains(&name) { "replica" } else { "other" };
         rows.push(vec![name, role.to_owned(), "(no answer)".to_owned()]);

@@ -152,16 +152,16 @@ impl<'a> Story<'a> {
     }
 
     /// The replicas' names, answered or not, in order: the order in a replica set has no meaning.
-    pub(super) fn owners(&self) -> Vec<String> {
+    pub(super) fn replicas(&self) -> Vec<String> {
         let names: BTreeMap<_, _> =
             self.explanation.names.iter().map(|(number, name)| (*number, name)).collect();
         let name = |number: &crate::ring::MemberNumber| match names.get(number) {
             Some(name) => (*name).clone(),
             None => format!("member {number}"),
         };
-        let mut owners: Vec<String> = self.explanation.owners.iter().map(name).collect();
-        owners.sort();
-        owners
+        let mut replicas: Vec<String> = self.explanation.owners.iter().map(name).collect();
+        replicas.sort();
+        replicas
     }
 
     /// The values that a replica has itself, as indices into the story.

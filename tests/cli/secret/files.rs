@@ -170,10 +170,10 @@ fn as_root_the_advice_of_a_refusal_lets_another_user_read_the_secret() {
         command.args(["-c", "./ringdove secret certificate --secret-file secret"]);
         Ended::of(command.current_dir(home).uid(user).gid(user).output().expect("it runs"))
     };
-    for (owners, mode, first) in
+    for (replicas, mode, first) in
         [("0:0", 644, "chgrp"), ("0:0", 600, "chgrp"), ("7:7", 600, "chown")]
     {
-        shell(home, &format!("chown {owners} secret; chmod {mode} secret"));
+        shell(home, &format!("chown {replicas} secret; chmod {mode} secret"));
         shell(home, advised(&read_as(NOBODY).with(2).err, first));
         read_as(NOBODY).with(0);
     }

@@ -471,12 +471,13 @@ fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
     // Its partitions go to its new node ID. Nothing else moves, whatever the weights.
     let new = aborted.members.last().expect("a member").number;
     for at in &aborted.partitions {
-        let owners = |replica_set: &[MemberNumber]| {
-            let heirs = replica_set.iter().map(|owner| if *owner == old { new } else { *owner });
+        let replicas = |replica_set: &[MemberNumber]| {
+            let heirs =
+                replica_set.iter().map(|replica| if *replica == old { new } else { *replica });
             BTreeSet::from_iter(heirs)
         };
         let goal = at.goal.as_ref().map(|goal| BTreeSet::from_iter(goal.iter().copied()));
-        assert_eq!(goal, at.row.contains(&old).then(|| owners(&at.row)), "{at:?}");
+        assert_eq!(goal, at.row.contains(&old).then(|| replicas(&at.row)), "{at:?}");
     }
     settle(&mut net, 0);
     assert!(net.run_until(seconds(10.0), |net| ring(net, 0).members.len() == 5));

@@ -226,7 +226,7 @@ fn without(net: &Net, leaver: usize) -> Ring {
     next.highest = highest(&old);
     let other = next.members[0].number;
     for partition in &mut next.partitions {
-        let at = partition.row.iter().position(|owner| *owner == number);
+        let at = partition.row.iter().position(|replica| *replica == number);
         let spare = next.members.iter().map(|member| member.number);
         let spare = spare.clone().find(|number| !partition.row.contains(number)).unwrap_or(other);
         at.into_iter().for_each(|at| partition.row[at] = spare);

@@ -72,8 +72,11 @@ fn who_has_more_weight_should_own_more() {
     settle(&mut net, 0);
     let owned = owned(&net, 0);
     assert!(owned.iter().any(|(name, _, fair)| name == "n1" && *fair == u32::from(SLOTS)));
-    for (name, owns, fair) in owned {
-        assert!(owns.abs_diff(fair) * 50 < fair, "{name} owns {owns} slots, and should own {fair}");
+    for (name, is_replica, fair) in owned {
+        assert!(
+            is_replica.abs_diff(fair) * 50 < fair,
+            "{name} owns {is_replica} slots, and should own {fair}"
+        );
     }
     let lines = net.machine(0).members();
     assert!(lines.iter().all(|line| line.weight == if line.name == "n1" { 2 } else { 1 }));
@@ -153,7 +156,7 @@ fn copied(net: &mut Net, place: usize) -> u32 {
                 old.next();
             }
             let old = &old.peek().expect("all slots have a row").owners;
-            let new = at.owners.iter().filter(|owner| !old.contains(owner)).count();
+            let new = at.owners.iter().filter(|replica| !old.contains(replica)).count();
             copied += new as u32 * u32::from(at.slots);
         }
         before = now;

@@ -247,8 +247,9 @@ fn ring_ops() {
             Vec::from_iter(names.collect::<BTreeSet<_>>()),
             ["n1", "n4", "n5", "n6", "n7", "n8", "n9"]
         );
-        let away =
-            |owner: &&MemberNumber| !net.nodes[0].view.as_ref().expect("a member").is_up(**owner);
+        let away = |replica: &&MemberNumber| {
+            !net.nodes[0].view.as_ref().expect("a member").is_up(**replica)
+        };
         for at in &done.partitions {
             assert!(at.row.len() == 3 && at.row.iter().filter(away).count() <= 1, "{at:?}");
         }

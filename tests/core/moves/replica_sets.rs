@@ -70,13 +70,13 @@ pub enum Step {
 /// A set in one epoch.
 #[derive(Debug, Clone)]
 pub struct ReplicaSet {
-    pub owners: Set,
+    pub replicas: Set,
     pub step: Step,
 }
 
 impl ReplicaSet {
-    pub fn whole(owners: Set) -> ReplicaSet {
-        ReplicaSet { owners, step: Step::Whole }
+    pub fn whole(replicas: Set) -> ReplicaSet {
+        ReplicaSet { replicas, step: Step::Whole }
     }
 
     /// Each set since the last whole one, without this one.

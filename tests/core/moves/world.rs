@@ -251,7 +251,7 @@ impl World {
         let replica_set = &self.replica_sets[epoch];
         let asked = replica_set
             .incoming()
-            .map_or(replica_set.owners, |incoming| replica_set.owners.with(incoming));
+            .map_or(replica_set.replicas, |incoming| replica_set.replicas.with(incoming));
         let mut rest: Vec<Name> = asked.names().collect();
         rest.shuffle(&mut self.rng);
         self.flying.push(self.operations.len());
@@ -303,7 +303,7 @@ impl World {
     /// Whether a replica counts in this epoch and at this level.
     fn counts(&self, name: Name, epoch: usize, level: Level) -> bool {
         let (node, replica_set) = (&self.nodes[usize::from(name)], &self.replica_sets[epoch]);
-        if node.doubt || !replica_set.owners.has(name) {
+        if node.doubt || !replica_set.replicas.has(name) {
             return false;
         }
         if !self.rule(Rule::Settled) {
@@ -311,7 +311,7 @@ impl World {
         }
         let gains = match &replica_set.step {
             Step::Settle { incoming, before } => {
-                *incoming == name && before[0].len() < replica_set.owners.len()
+                *incoming == name && before[0].len() < replica_set.replicas.len()
             }
             Step::Whole | Step::Prepare { .. } | Step::Cover { .. } => false,
         };
@@ -332,8 +332,8 @@ impl World {
         asked.joined = if asked.answers == 0 { state } else { join(asked.joined, state) };
         asked.answers += 1;
         let Operation { kind, client, epoch, needs, answers, joined, .. } = asked.clone();
-        let owners = self.replica_sets[epoch].owners;
-        if answers < level.of(owners.len()) {
+        let replicas = self.replica_sets[epoch].replicas;
+        if answers < level.of(replicas.len()) {
             return;
         }
         asked.done = true;
@@ -342,7 +342,7 @@ impl World {
             return;
         }
         // The read repairs replicas, as far as this history lets things spread.
-        asked.rest = owners.names().collect();
+        asked.rest = replicas.names().collect();
         self.outcomes.reads += 1;
         self.judge(operation, needs, joined);
         self.clients[client] = joined.1;
@@ -381,7 +381,7 @@ impl World {
         while node.epoch < epoch {
             node.epoch += 1;
             let replica_set = &self.replica_sets[node.epoch];
-            if !replica_set.owners.has(name) {
+            if !replica_set.replicas.has(name) {
                 node.counts = false;
                 continue;
             }
@@ -389,7 +389,7 @@ impl World {
                 let own = Set::default().with(name);
                 let pairs = sets.iter().map(|set| (*set, own.and(*set))).collect();
                 let left =
-                    sets.iter().copied().fold(Set::default(), Set::or).minus(replica_set.owners);
+                    sets.iter().copied().fold(Set::default(), Set::or).minus(replica_set.replicas);
                 Debt { epoch: node.epoch, sets: pairs, left, clean: own }
             };
             match &replica_set.step {
@@ -411,7 +411,7 @@ impl World {
             let node = &self.nodes[usize::from(*name)];
             let replica_set = &self.replica_sets[node.epoch];
             replica_set.incoming() == Some(*name)
-                || (replica_set.owners.has(*name) && !node.debts.is_empty())
+                || (replica_set.replicas.has(*name) && !node.debts.is_empty())
         };
         let names: Vec<Name> = (0..self.nodes.len() as Name).filter(comes).collect();
         let Some(name) = names.choose(&mut self.rng).copied() else { return };
@@ -421,7 +421,7 @@ impl World {
         }
         let Some(node) = self.node(name).cloned() else { return };
         let sets = node.debts.iter().flat_map(|debt| &debt.sets).map(|(set, _)| *set);
-        let from = sets.fold(self.replica_sets[node.epoch].owners, Set::or);
+        let from = sets.fold(self.replica_sets[node.epoch].replicas, Set::or);
         let from: Vec<Name> = from.without(name).names().collect();
         let Some(from) = from.choose(&mut self.rng).copied() else { return };
         let Some(source) = self.node(from).cloned() else { return };
@@ -435,8 +435,8 @@ impl World {
         for debt in node.debts.iter_mut().filter(|debt| source.epoch >= debt.epoch || !after) {
             debt.pay(from, clean);
         }
-        let owner = self.replica_sets[node.epoch].owners.has(name);
-        node.counts |= owner && node.debts.last().is_some_and(|debt| debt.enough(rule));
+        let replica = self.replica_sets[node.epoch].replicas.has(name);
+        node.counts |= replica && node.debts.last().is_some_and(|debt| debt.enough(rule));
     }
 
     // The set.
@@ -444,7 +444,7 @@ impl World {
     fn lead(&mut self) {
         let replica_set = self.replica_sets[self.latest()].clone();
         let spare: Vec<Name> = (0..self.nodes.len() as Name)
-            .filter(|name| !self.gone.has(*name) && !replica_set.owners.has(*name))
+            .filter(|name| !self.gone.has(*name) && !replica_set.replicas.has(*name))
             .collect();
         let spare = *spare.choose(&mut self.rng).expect("more nodes than seats");
         let next = match &replica_set.step {
@@ -460,22 +460,22 @@ impl World {
 
     /// Begins a change: a move, a gain or a loss, of gone replicas first.
     fn start(&mut self, replica_set: &ReplicaSet, spare: Name) -> Option<ReplicaSet> {
-        let len = replica_set.owners.len();
-        let gone = replica_set.owners.and(self.gone).names().next();
-        let owners: Vec<Name> = replica_set.owners.names().collect();
-        let out = gone.or_else(|| owners.choose(&mut self.rng).copied())?;
+        let len = replica_set.replicas.len();
+        let gone = replica_set.replicas.and(self.gone).names().next();
+        let replicas: Vec<Name> = replica_set.replicas.names().collect();
+        let out = gone.or_else(|| replicas.choose(&mut self.rng).copied())?;
         let (shorter, longer) = (len > self.shape.shortest, len < self.shape.longest);
         let prepare = |outgoing| {
             Some(ReplicaSet {
-                owners: replica_set.owners,
+                replicas: replica_set.replicas,
                 step: Step::Prepare { incoming: spare, outgoing },
             })
         };
         match self.rng.random_range(0..3) {
             0 if shorter => {
                 self.outcomes.losses += 1;
-                let step = Step::Cover { lost: out, before: replica_set.owners };
-                Some(ReplicaSet { owners: replica_set.owners.without(out), step })
+                let step = Step::Cover { lost: out, before: replica_set.replicas };
+                Some(ReplicaSet { replicas: replica_set.replicas.without(out), step })
             }
             1 if longer => prepare(None),
             _ => prepare(Some(out)),
@@ -494,15 +494,15 @@ impl World {
             } else {
                 &mut self.outcomes.gains
             }) += 1;
-            let owners = outgoing
-                .map_or(replica_set.owners, |out| replica_set.owners.without(out))
+            let replicas = outgoing
+                .map_or(replica_set.replicas, |out| replica_set.replicas.without(out))
                 .with(incoming);
             Some(ReplicaSet {
-                owners,
-                step: Step::Settle { incoming, before: vec![replica_set.owners] },
+                replicas,
+                step: Step::Settle { incoming, before: vec![replica_set.replicas] },
             })
         } else {
-            self.rng.random_bool(0.2).then(|| ReplicaSet::whole(replica_set.owners))
+            self.rng.random_bool(0.2).then(|| ReplicaSet::whole(replica_set.replicas))
         }
     }
 
@@ -517,16 +517,16 @@ impl World {
         let node = &self.nodes[usize::from(incoming)];
         let settled = !self.gone.has(incoming) && node.epoch == latest && node.counts;
         if settled && self.rng.random_bool(0.7) {
-            return Some(ReplicaSet::whole(replica_set.owners));
+            return Some(ReplicaSet::whole(replica_set.replicas));
         }
         if !self.rule(Rule::OneSeat) && self.rng.random_bool(0.2) {
             return self.start(replica_set, spare);
         }
         (before.len() < 5 && self.rng.random_bool(0.06)).then(|| {
             self.outcomes.retries += 1;
-            let before = before.iter().copied().chain([replica_set.owners]).collect();
-            let owners = replica_set.owners.without(incoming).with(spare);
-            ReplicaSet { owners, step: Step::Settle { incoming: spare, before } }
+            let before = before.iter().copied().chain([replica_set.replicas]).collect();
+            let replicas = replica_set.replicas.without(incoming).with(spare);
+            ReplicaSet { replicas, step: Step::Settle { incoming: spare, before } }
         })
     }
 
@@ -545,17 +545,17 @@ impl World {
             !self.gone.has(*name)
                 && debt.is_some_and(|debt| from_lost(debt) || debt.enough(|rule| self.rule(rule)))
         };
-        let covered = replica_set.owners.names().filter(covered).count();
+        let covered = replica_set.replicas.names().filter(covered).count();
         let wanted =
-            if self.rule(Rule::CoverMajority) { majority(replica_set.owners.len()) } else { 1 };
+            if self.rule(Rule::CoverMajority) { majority(replica_set.replicas.len()) } else { 1 };
         let wanted = if self.rule(Rule::Cover) { wanted } else { 0 };
         if covered >= wanted && self.rng.random_bool(0.7) {
-            return Some(ReplicaSet::whole(replica_set.owners));
+            return Some(ReplicaSet::whole(replica_set.replicas));
         }
         self.rng.random_bool(0.1).then(|| {
             self.outcomes.regained += 1;
-            let step = Step::Settle { incoming: spare, before: vec![before, replica_set.owners] };
-            ReplicaSet { owners: replica_set.owners.with(spare), step }
+            let step = Step::Settle { incoming: spare, before: vec![before, replica_set.replicas] };
+            ReplicaSet { replicas: replica_set.replicas.with(spare), step }
         })
     }
 
@@ -564,7 +564,9 @@ impl World {
         let name = self.anybody();
         let Some(node) = self.node(name).cloned() else { return };
         let replica_set = &self.replica_sets[node.epoch];
-        if replica_set.owners.has(name) || replica_set.incoming() == Some(name) || node.covered == 0
+        if replica_set.replicas.has(name)
+            || replica_set.incoming() == Some(name)
+            || node.covered == 0
         {
             return;
         }
@@ -572,7 +574,8 @@ impl World {
             let other = &self.nodes[usize::from(*other)];
             other.epoch >= node.epoch && node.covered & !other.covered == 0
         };
-        let heirs: Vec<Name> = replica_set.owners.minus(self.gone).names().filter(covers).collect();
+        let heirs: Vec<Name> =
+            replica_set.replicas.minus(self.gone).names().filter(covers).collect();
         let whole = matches!(replica_set.step, Step::Whole) && !heirs.is_empty();
         if self.rule(Rule::Keeps) && !whole {
             return;
@@ -594,10 +597,11 @@ impl World {
     fn roll_back(&mut self) {
         let Some((name, old)) = self.backups.choose(&mut self.rng).cloned() else { return };
         let replica_set = &self.replica_sets[self.latest()];
-        let sets: Vec<Set> = replica_set.before().into_iter().chain([replica_set.owners]).collect();
+        let sets: Vec<Set> =
+            replica_set.before().into_iter().chain([replica_set.replicas]).collect();
         let doubted = |name: Name| self.nodes[usize::from(name)].doubt;
         let lost = |set: &Set| set.len() < 2 || set.names().any(|n| self.gone.has(n) || doubted(n));
-        if self.outcomes.reborn == 3 || !replica_set.owners.has(name) || sets.iter().any(lost) {
+        if self.outcomes.reborn == 3 || !replica_set.replicas.has(name) || sets.iter().any(lost) {
             return;
         }
         self.outcomes.reborn += 1;
@@ -614,8 +618,8 @@ impl World {
     fn vouch(&mut self) {
         let name = self.anybody();
         let Some(node) = self.node(name).cloned() else { return };
-        let owners = self.replica_sets[node.epoch].owners;
-        let others: Vec<Name> = owners.without(name).names().collect();
+        let replicas = self.replica_sets[node.epoch].replicas;
+        let others: Vec<Name> = replicas.without(name).names().collect();
         let Some(from) = others.choose(&mut self.rng).copied() else { return };
         let Some(source) = self.node(from).cloned() else { return };
         if !node.doubt || source.doubt {
@@ -625,11 +629,11 @@ impl World {
             self.learn(name, source.epoch);
             self.nodes[usize::from(name)].vouched = Set::default();
         }
-        let owners = self.replica_sets[self.nodes[usize::from(name)].epoch].owners;
+        let replicas = self.replica_sets[self.nodes[usize::from(name)].epoch].replicas;
         let node = &mut self.nodes[usize::from(name)];
         node.apply(source.held, source.covered);
         node.vouched = node.vouched.with(from);
-        let wanted = enough(owners.len()).min(owners.without(name).len());
-        node.doubt = node.vouched.and(owners).len() < wanted;
+        let wanted = enough(replicas.len()).min(replicas.without(name).len());
+        node.doubt = node.vouched.and(replicas).len() < wanted;
     }
 }

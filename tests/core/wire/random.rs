@@ -128,11 +128,11 @@ fn put() -> impl Strategy<Value = Put> {
 fn put_reply() -> impl Strategy<Value = PutReply> {
     let counts = (any::<u8>(), any::<u8>(), any::<u8>(), any::<u16>());
     (any::<bool>(), option::of(dot()), bytes(100), counts).prop_map(
-        |(ok, dot, context, (owners, fallbacks, needed, siblings))| PutReply {
+        |(ok, dot, context, (replicas, fallbacks, needed, siblings))| PutReply {
             outcome: if ok { Outcome::Ok } else { Outcome::Unknown },
             dot,
             context,
-            owners,
+            owners: replicas,
             fallbacks,
             needed,
             siblings,

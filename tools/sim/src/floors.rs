@@ -29,7 +29,7 @@ struct Open {
     node: usize,
     /// Whether the node was a replica of the key when the read came: any other node forwards it, and passes on the
     /// answer.
-    owner: bool,
+    replica: bool,
     slot: Slot,
     key: Key,
     floor: Bytes,
@@ -50,8 +50,8 @@ impl Floors {
         };
         if !floor.is_empty() {
             let (key, floor) = (get.key.clone(), get.floor.clone());
-            let owner = node.is_replica(frame.slot);
-            let open = Open { node: place, owner, slot: frame.slot, key, floor };
+            let replica = node.is_replica(frame.slot);
+            let open = Open { node: place, replica, slot: frame.slot, key, floor };
             self.open.insert(OpId(origin.connection as u32), open);
         }
         let covered = covered(node, frame.slot, &get.key);
@@ -63,7 +63,7 @@ impl Floors {
         if self.open.is_empty() {
             return;
         }
-        let here = self.open.iter().filter(|(_, open)| open.node == place && open.owner);
+        let here = self.open.iter().filter(|(_, open)| open.node == place && open.replica);
         let met = here.filter(|(_, open)| {
             // Opened with the current list of retired actor IDs, like what the node has seen.
             let floor = open_context(&ring.secret, &ring.dead, &open.key, &open.floor);

@@ -115,7 +115,7 @@ pub(crate) struct Op {
     /// The deadlines of those values.
     pub(crate) deadlines: Vec<Shown>,
     /// How many replicas had it on their disks (writes) or answered (reads), as the response says.
-    pub(crate) owners: u8,
+    pub(crate) replicas: u8,
     /// How many its level needed.
     pub(crate) needed: u8,
     /// Where a read's answer comes from.
@@ -171,7 +171,7 @@ impl Op {
             outcome: Outcome::Pending,
             shown: Vec::new(),
             deadlines: Vec::new(),
-            owners: 0,
+            replicas: 0,
             needed: 0,
             source: Source::Owners,
             dots: Vec::new(),
@@ -195,7 +195,7 @@ impl Op {
     /// Whether it asked for a quorum of replicas, or all, and so many answered.
     pub(crate) fn is_quorum(&self) -> bool {
         let quorum = matches!(self.level, Level::Quorum | Level::All);
-        quorum && self.needed > 0 && self.owners >= self.needed
+        quorum && self.needed > 0 && self.replicas >= self.needed
     }
 
     /// Whether it is a put.
@@ -269,7 +269,7 @@ impl History {
             op.level,
             op.invoked,
             op.outcome,
-            op.owners,
+            op.replicas,
             dots.join(" "),
             list(&op.seen),
         )

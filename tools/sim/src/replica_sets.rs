@@ -47,7 +47,7 @@ pub(crate) struct ReplicaSets {
 pub(crate) struct OldCopy {
     slot: Slot,
     clock: DotSet,
-    owners: Vec<MemberNumber>,
+    replicas: Vec<MemberNumber>,
     /// Replicas that the node need not wait for, as long as a majority has the copy: the node is leaving, and they are
     /// down.
     excused: Vec<MemberNumber>,
@@ -141,12 +141,14 @@ impl ReplicaSets {
         let old = slots.into_iter().filter(of_shard).filter_map(|slot| {
             let (partition, clock) = (node.ring.partition(slot), running.store().clock(slot));
             let old = !partition.is_sent(node.number) && !clock.is_empty();
-            let owners = partition.row.clone();
+            let replicas = partition.row.clone();
             let leaves = node.ring.member(node.number).is_some_and(|member| member.leaving);
-            let down =
-                owners.iter().copied().filter(|owner| node.believes.get(owner) != Some(&true));
+            let down = replicas
+                .iter()
+                .copied()
+                .filter(|replica| node.believes.get(replica) != Some(&true));
             let excused = if leaves { down.collect() } else { Vec::new() };
-            old.then(|| OldCopy { slot, clock: clock.clone(), owners, excused, started_over })
+            old.then(|| OldCopy { slot, clock: clock.clone(), replicas, excused, started_over })
         });
         old.collect()
     }
@@ -160,24 +162,24 @@ impl ReplicaSets {
         before: Vec<OldCopy>,
     ) -> Option<Violation> {
         let running = &nodes[node].process.as_ref()?.shards[shard].shard;
-        for OldCopy { slot, clock, owners, excused, started_over } in before {
+        for OldCopy { slot, clock, replicas, excused, started_over } in before {
             let over = running.metrics().slots_started_over > started_over;
             if over || !running.store().clock(slot).is_empty() {
                 continue;
             }
-            let Some(clocks) = self.durable_clocks(nodes, slot, &owners) else { continue };
+            let Some(clocks) = self.durable_clocks(nodes, slot, &replicas) else { continue };
             counts.drops_checked += 1;
             let lacks =
                 |has: &Option<DotSet>| has.as_ref().is_some_and(|has| !clock.is_within(has));
             let without = clocks.iter().filter(|has| lacks(has)).count();
-            let few = without >= owners.len().div_ceil(2);
-            let mut owners = owners.iter().zip(&clocks);
-            let not_excused = |owner: &MemberNumber| few || !excused.contains(owner);
-            let lacking = owners.find(|(owner, has)| lacks(has) && not_excused(owner));
-            if let Some((owner, Some(has))) = lacking {
+            let few = without >= replicas.len().div_ceil(2);
+            let mut replicas = replicas.iter().zip(&clocks);
+            let not_excused = |replica: &MemberNumber| few || !excused.contains(replica);
+            let lacking = replicas.find(|(replica, has)| lacks(has) && not_excused(replica));
+            if let Some((replica, Some(has))) = lacking {
                 let node = node + 1;
                 let what = format!(
-                    "n{node} drops {clock} of slot {slot}, and n{owner} has {has} on its disk"
+                    "n{node} drops {clock} of slot {slot}, and n{replica} has {has} on its disk"
                 );
                 return Some(Violation::new("early drop", what));
             }

@@ -56,9 +56,9 @@ fn said(message: &Message) -> String {
         Message::PutReply(reply) => {
             let dot = reply.dot.map_or_else(|| "unknown".to_owned(), |dot| dot.to_string());
             let (outcome, needed) = (reply.outcome, reply.needed);
-            let (owners, fallbacks) = (reply.owners, reply.fallbacks);
+            let (replicas, fallbacks) = (reply.owners, reply.fallbacks);
             format!(
-                "put-reply {outcome:?} dot {dot} owners {owners} fallbacks {fallbacks} of {needed}"
+                "put-reply {outcome:?} dot {dot} owners {replicas} fallbacks {fallbacks} of {needed}"
             )
         }
         Message::Get(get) => {

@@ -17,7 +17,7 @@ impl Diagnosis<'_> {
     /// A leaving member that answers, and has nothing left but hints for others.
     pub(in crate::control) fn delivers(&self, number: MemberNumber) -> Option<Found> {
         let has_part = |at: &Partition| {
-            at.is_party(number) || at.goal.iter().flatten().any(|owner| *owner == number)
+            at.is_party(number) || at.goal.iter().flatten().any(|replica| *replica == number)
         };
         if !self.is_up(number) || self.ring.partitions.iter().any(has_part) {
             return None;

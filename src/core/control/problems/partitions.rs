@@ -89,9 +89,9 @@ impl Diagnosis<'_> {
     /// Whether too few of these replicas answer for the new one to have every acknowledged write.
     fn too_few(&self, newcomer: Option<MemberNumber>, set: &[MemberNumber]) -> Option<Wait> {
         // A replica pulls nothing from itself, nor data that was given up.
-        let others = set.iter().copied().filter(|owner| Some(*owner) != newcomer);
+        let others = set.iter().copied().filter(|replica| Some(*replica) != newcomer);
         let others: Vec<MemberNumber> =
-            others.filter(|owner| !self.ring.lost.contains(owner)).collect();
+            others.filter(|replica| !self.ring.lost.contains(replica)).collect();
         let by = |newcomer| self.ring.needed_by(newcomer, set);
         let (needed, down) = (newcomer.map_or(self.ring.needed(set), by), self.down(&others));
         (others.len() - down.len() < needed).then_some(Wait::ReplicasDown {

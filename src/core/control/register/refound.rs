@@ -69,15 +69,15 @@ fn inherited(base: &Ring, earlier: &BTreeMap<NodeId, NodeId>) -> Ring {
     let number = |id: &NodeId| base.member_by_id(*id).map(|member| member.number);
     let heirs: BTreeMap<MemberNumber, MemberNumber> =
         earlier.iter().filter_map(|(old, new)| Some((number(old)?, number(new)?))).collect();
-    let heir = |owner: &MemberNumber| heirs.get(owner).copied().unwrap_or(*owner);
+    let heir = |replica: &MemberNumber| heirs.get(replica).copied().unwrap_or(*replica);
     let inherit = |old: &Partition| {
         if !old.parties().iter().any(|party| heirs.contains_key(party)) {
             return old.clone();
         }
         let mut replica_set: Vec<MemberNumber> = Vec::new();
-        for owner in old.row.iter().map(heir) {
-            if !replica_set.contains(&owner) {
-                replica_set.push(owner);
+        for replica in old.row.iter().map(heir) {
+            if !replica_set.contains(&replica) {
+                replica_set.push(replica);
             }
         }
         let mut former: Vec<MemberNumber> = old.parties().iter().map(heir).collect();

@@ -205,8 +205,9 @@ fn with_renewals(is_replica: bool) -> (Model, Vec<String>) {
         View { me: ring.members[0].number, ring, rolled_back: false, peers: BTreeMap::new() };
     let mut model = Model::new();
     model.session.set_view(Some(&view));
-    let fits =
-        |key: &String| view.owns(Token::of_parts("default", key.as_bytes()).slot()) == is_replica;
+    let fits = |key: &String| {
+        view.is_replica(Token::of_parts("default", key.as_bytes()).slot()) == is_replica
+    };
     (model, (0..1_000).map(|number| format!("k{number}")).filter(fits).take(100).collect())
 }
 

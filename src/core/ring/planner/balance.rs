@@ -135,7 +135,7 @@ impl Draft<'_> {
     }
 
     pub(super) fn seat_of(&self, at: usize, member: Place) -> usize {
-        let seat = self.parts[at].replica_set.iter().position(|owner| *owner == Some(member));
+        let seat = self.parts[at].replica_set.iter().position(|replica| *replica == Some(member));
         seat.expect("who holds a part has a seat in it")
     }
 }

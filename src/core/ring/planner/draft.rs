@@ -24,7 +24,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    pub fn owners(&self) -> impl Iterator<Item = Place> {
+    pub fn replicas(&self) -> impl Iterator<Item = Place> {
         self.replica_set.iter().copied().flatten()
     }
     pub fn has(&self, member: Place) -> bool {
@@ -68,10 +68,10 @@ impl<'a> Draft<'a> {
         };
         for at in 0..draft.parts.len() {
             let part = &draft.parts[at];
-            for (seat, owner) in part.owners().enumerate() {
-                draft.held[owner].insert(at);
-                draft.load[owner] += f64::from(part.slots);
-                draft.pairs.count(owner, part.owners().take(seat), part.slots.into());
+            for (seat, replica) in part.replicas().enumerate() {
+                draft.held[replica].insert(at);
+                draft.load[replica] += f64::from(part.slots);
+                draft.pairs.count(replica, part.replicas().take(seat), part.slots.into());
             }
         }
         draft
@@ -104,8 +104,8 @@ impl<'a> Draft<'a> {
         (rest.first, rest.slots) = (part.first + slots, part.slots - slots);
         part.slots = slots;
         let place = self.parts.len();
-        for owner in rest.owners() {
-            self.held[owner].insert(place);
+        for replica in rest.replicas() {
+            self.held[replica].insert(place);
         }
         self.parts.push(rest);
         place
@@ -124,7 +124,7 @@ impl<'a> Draft<'a> {
 
     /// A part's number of replicas in a zone.
     pub(super) fn in_zone(&self, part: &Part, zone: usize) -> usize {
-        part.owners().filter(|owner| self.quota.zones[*owner] == zone).count()
+        part.replicas().filter(|replica| self.quota.zones[*replica] == zone).count()
     }
 
     /// Takes seats from leaving members, from zones that repeat too often, and from sets that are too large.
@@ -132,10 +132,10 @@ impl<'a> Draft<'a> {
         for at in 0..self.parts.len() {
             while let Some(seat) = self.one_too_many(at) {
                 let part = &mut self.parts[at];
-                let owner = part.replica_set[seat].take().expect("a seat that somebody has");
-                self.pairs.count(owner, part.owners(), -i32::from(part.slots));
-                self.load[owner] -= f64::from(part.slots);
-                self.held[owner].remove(&at);
+                let replica = part.replica_set[seat].take().expect("a seat that somebody has");
+                self.pairs.count(replica, part.replicas(), -i32::from(part.slots));
+                self.load[replica] -= f64::from(part.slots);
+                self.held[replica].remove(&at);
             }
             let part = &mut self.parts[at];
             let mut free = part.replica_set.len().saturating_sub(self.quota.copies);
@@ -152,17 +152,17 @@ impl<'a> Draft<'a> {
     /// The seat that a part has to give up first, if any.
     fn one_too_many(&self, at: usize) -> Option<usize> {
         let part = &self.parts[at];
-        let too_long = part.owners().count() > self.quota.copies;
-        let goes = |owner: Place| {
-            let repeats = self.in_zone(part, self.quota.zones[owner]);
-            self.quota.slots[owner] <= 0.0 || repeats > self.quota.zone_repeats
+        let too_long = part.replicas().count() > self.quota.copies;
+        let goes = |replica: Place| {
+            let repeats = self.in_zone(part, self.quota.zones[replica]);
+            self.quota.slots[replica] <= 0.0 || repeats > self.quota.zone_repeats
         };
         let seats =
             || (0..part.replica_set.len()).filter_map(|seat| Some((seat, part.replica_set[seat]?)));
         let worst = |a: &(usize, Place), b: &(usize, Place)| {
             self.excess_rate(a.1).total_cmp(&self.excess_rate(b.1)).then(b.cmp(a))
         };
-        let must = seats().filter(|(_, owner)| goes(*owner)).max_by(worst);
+        let must = seats().filter(|(_, replica)| goes(*replica)).max_by(worst);
         must.or_else(|| seats().max_by(worst).filter(|_| too_long)).map(|(seat, _)| seat)
     }
 
@@ -203,7 +203,7 @@ impl<'a> Draft<'a> {
 
     /// How many slots a member already shares with the part's other replicas.
     pub(super) fn in_common(&self, at: usize, member: Place, instead: Place) -> u32 {
-        let others = self.parts[at].owners().filter(|owner| *owner != instead);
+        let others = self.parts[at].replicas().filter(|replica| *replica != instead);
         self.pairs.with(member, others)
     }
 
@@ -212,11 +212,11 @@ impl<'a> Draft<'a> {
         let part = &mut self.parts[at];
         let slots = f64::from(part.slots);
         if let Some(old) = part.replica_set[seat].take() {
-            self.pairs.count(old, part.owners(), -i32::from(part.slots));
+            self.pairs.count(old, part.replicas(), -i32::from(part.slots));
             self.load[old] -= slots;
             self.held[old].remove(&at);
         }
-        self.pairs.count(member, part.owners(), part.slots.into());
+        self.pairs.count(member, part.replicas(), part.slots.into());
         part.replica_set[seat] = Some(member);
         self.load[member] += slots;
         self.held[member].insert(at);
@@ -228,7 +228,7 @@ impl<'a> Draft<'a> {
         let planned = |part: &Part| Planned {
             first: Slot::new(part.first).expect("parts begin at slots"),
             slots: part.slots,
-            replica_set: part.owners().map(number).collect(),
+            replica_set: part.replicas().map(number).collect(),
         };
         let mut planned: Vec<Planned> = self.parts.iter().map(planned).collect();
         planned.sort_by_key(|partition| partition.first);

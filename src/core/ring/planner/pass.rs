@@ -44,7 +44,7 @@ impl Draft<'_> {
     /// A part's new members.
     fn new_seats(&self, at: usize) -> impl Iterator<Item = Place> {
         let part = &self.parts[at];
-        part.owners().filter(|owner| !part.base.contains(owner))
+        part.replicas().filter(|replica| !part.base.contains(replica))
     }
 
     /// The member most above quota, by 1 or more.

@@ -72,8 +72,8 @@ fn most(ring: &Ring, absent: &[bool]) -> Vec<f64> {
     }
     for (at, partition) in ring.partitions.iter().enumerate() {
         let slots = ring.slots_of(at).count() as f64;
-        for owner in partition.heading() {
-            let place = ring.members.binary_search_by_key(&owner, |member| member.number);
+        for replica in partition.heading() {
+            let place = ring.members.binary_search_by_key(&replica, |member| member.number);
             let place = place.ok().filter(|place| absent[*place]);
             place.into_iter().for_each(|place| most[place] += slots);
         }

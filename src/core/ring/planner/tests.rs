@@ -69,13 +69,13 @@ fn judge(ring: &Ring, target: &Target) -> Judged {
                 .any(|n| repeats(&planned.replica_set, n) > target.zone_repeats),
         );
         moved += slots
-            * planned.replica_set.iter().filter(|owner| !replica_set.contains(owner)).count()
+            * planned.replica_set.iter().filter(|replica| !replica_set.contains(replica)).count()
                 as f64;
         let mut kept: Vec<MemberNumber> = vec![];
-        for owner in replica_set {
-            let leaving = ring.member(*owner).expect("a member").leaving;
-            if !leaving && repeats(&kept, owner) < target.zone_repeats {
-                kept.push(*owner);
+        for replica in replica_set {
+            let leaving = ring.member(*replica).expect("a member").leaving;
+            if !leaving && repeats(&kept, replica) < target.zone_repeats {
+                kept.push(*replica);
             }
         }
         forced += slots * planned.replica_set.len().saturating_sub(kept.len()) as f64;

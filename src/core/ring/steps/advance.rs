@@ -97,13 +97,14 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
     }
 
     fn living(&self, replica_set: &[MemberNumber]) -> usize {
-        replica_set.iter().filter(|owner| (self.lives)(**owner)).count()
+        replica_set.iter().filter(|replica| (self.lives)(**replica)).count()
     }
 
     /// Whether a member could settle after these replica sets.
     fn could_settle(&self, incoming: MemberNumber, sets: &[Vec<MemberNumber>]) -> bool {
         sets.iter().all(|set| {
-            let others = set.iter().filter(|owner| **owner != incoming && (self.lives)(**owner));
+            let others =
+                set.iter().filter(|replica| **replica != incoming && (self.lives)(**replica));
             others.count() >= self.ring.needed_by(incoming, set)
         })
     }
@@ -131,7 +132,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
     }
 
     fn loses_one(&self, partition: &Partition) -> bool {
-        partition.row.iter().any(|owner| self.leaving.contains(owner))
+        partition.row.iter().any(|replica| self.leaving.contains(replica))
     }
 
     /// The member with the fewest partitions that could take this one and settle after these sets. Members that wait
@@ -171,12 +172,12 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         let stuck = lacks && self.is_stuck(partition);
         let incoming =
             if stuck { self.outsider(partition, &[]) } else { self.newcomer(partition, &[]) };
-        let goes = |owner: &MemberNumber| {
-            !goal.contains(owner) && (!stuck || self.leaving.contains(owner))
+        let goes = |replica: &MemberNumber| {
+            !goal.contains(replica) && (!stuck || self.leaving.contains(replica))
         };
         // Down replicas go first: the set already counts them as failures.
         let outgoing =
-            replica_set.iter().copied().filter(goes).min_by_key(|owner| (self.lives)(*owner));
+            replica_set.iter().copied().filter(goes).min_by_key(|replica| (self.lives)(*replica));
         if lacks && (!stuck || incoming.is_some()) {
             let incoming =
                 incoming.filter(|it| self.has_room(*it) && self.can_settle(&replica_set));
@@ -191,7 +192,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
             *self.copying.entry(incoming).or_default() += 1;
         } else if let Some(lost) = outgoing {
             let rest: Vec<MemberNumber> =
-                replica_set.iter().copied().filter(|owner| *owner != lost).collect();
+                replica_set.iter().copied().filter(|replica| *replica != lost).collect();
             // A copy that no other member can take is not given up if too few would be left.
             let few = stuck && rest.len() < self.ring.wanted() / 2 + 1;
             if self.living(&rest) < rest.len() / 2 + 1 || few && !self.ring.lost.contains(&lost) {
@@ -268,7 +269,8 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
     }
 
     fn cover(&mut self, partition: &mut Partition, before: &[MemberNumber]) {
-        let covered = |owner: &&MemberNumber| self.progress.has(partition, **owner, Stage::Covered);
+        let covered =
+            |replica: &&MemberNumber| self.progress.has(partition, **replica, Stage::Covered);
         let majority = partition.row.len() / 2 + 1;
         if partition.row.iter().filter(covered).count() >= majority {
             (partition.change, partition.since) = (None, self.epoch);
@@ -276,7 +278,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         }
         // A replica is gone, and too few are left to cover: a new one is added in its place.
         let gone = |it: MemberNumber| self.leaving.contains(&it) || self.progress.misses(it);
-        let stays = |owner: &&MemberNumber| (self.lives)(**owner) || !gone(**owner);
+        let stays = |replica: &&MemberNumber| (self.lives)(**replica) || !gone(**replica);
         let few = partition.row.iter().filter(stays).count() < majority;
         let before = vec![before.to_vec(), partition.row.clone()];
         if let Some(incoming) = self.newcomer(partition, &before).filter(|_| few) {
@@ -289,7 +291,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
 }
 
 fn replace(replica_set: &mut [MemberNumber], old: MemberNumber, new: MemberNumber) {
-    replica_set.iter_mut().filter(|owner| **owner == old).for_each(|owner| *owner = new);
+    replica_set.iter_mut().filter(|replica| **replica == old).for_each(|replica| *replica = new);
 }
 
 impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {

@@ -320,7 +320,7 @@ fn give_up_other_goals(next: &mut Ring, may_own: impl Fn(MemberNumber) -> bool) 
         if leavers.is_empty() && at.row.len() >= wanted {
             continue;
         }
-        let stay = at.row.iter().copied().filter(|owner| leaver(owner).is_none());
+        let stay = at.row.iter().copied().filter(|replica| leaver(replica).is_none());
         let mut goal: Vec<MemberNumber> = stay.collect();
         for other in leavers.into_iter().filter_map(heir).chain(planned) {
             if goal.len() < wanted && !goal.contains(&other) {
@@ -357,8 +357,8 @@ pub fn plan_around(
     lives: impl Fn(MemberNumber) -> bool,
 ) -> Option<Ring> {
     let waits = |at: &&Partition| {
-        let mut coming = at.goal.iter().flatten().filter(|owner| !at.row.contains(owner));
-        at.incoming().is_some_and(&gone) || coming.any(|owner| gone(*owner))
+        let mut coming = at.goal.iter().flatten().filter(|replica| !at.row.contains(replica));
+        at.incoming().is_some_and(&gone) || coming.any(|replica| gone(*replica))
     };
     let waiting = |ring: &Ring| ring.partitions.iter().filter(waits).count();
     if ring.paused || ring.settings.manual || waiting(ring) == 0 {

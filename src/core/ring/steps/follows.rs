@@ -42,7 +42,8 @@ pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
 
 /// Whether one step leads from `old` to `new`.
 fn is_step(old: &Partition, new: &Partition) -> bool {
-    let without = |gone| old.row.iter().copied().filter(|owner| *owner != gone).collect::<Vec<_>>();
+    let without =
+        |gone| old.row.iter().copied().filter(|replica| *replica != gone).collect::<Vec<_>>();
     let with = |replica_set: Vec<_>, new| replica_set.into_iter().chain([new]).collect::<Vec<_>>();
     match (&old.change, &new.change) {
         (None | Some(Change::Prepare { .. }), None | Some(Change::Prepare { .. }))

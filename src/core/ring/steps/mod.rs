@@ -124,5 +124,5 @@ impl Progress {
 
 /// Whether two replica sets are equal, in any order.
 fn same(a: &[MemberNumber], b: &[MemberNumber]) -> bool {
-    a.len() == b.len() && a.iter().all(|owner| b.contains(owner))
+    a.len() == b.len() && a.iter().all(|replica| b.contains(replica))
 }

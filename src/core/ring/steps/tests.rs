@@ -33,7 +33,8 @@ fn ring_of(count: u16, copies: u8) -> Ring {
 fn reports(ring: &Ring, lives: &[MemberNumber]) -> Vec<Report> {
     let mut reports = vec![];
     for partition in &ring.partitions {
-        let up = |set: &[MemberNumber]| set.iter().filter(|owner| lives.contains(owner)).count();
+        let up =
+            |set: &[MemberNumber]| set.iter().filter(|replica| lives.contains(replica)).count();
         let mut say = |by: &MemberNumber, stage| {
             if lives.contains(by) {
                 let (first, since) = (partition.first, partition.since);
@@ -53,7 +54,7 @@ fn reports(ring: &Ring, lives: &[MemberNumber]) -> Vec<Report> {
             }
             Some(Change::Cover { lost, before }) => {
                 if lives.contains(lost) || up(before) >= enough(before.len()) {
-                    partition.row.iter().for_each(|owner| say(owner, Stage::Covered));
+                    partition.row.iter().for_each(|replica| say(replica, Stage::Covered));
                 }
             }
         }
@@ -366,13 +367,14 @@ fn a_newcomer_gets_all_rows_that_can_move_though_two_of_five_are_down() {
             .expect("granted");
         let stuck = |at: &Partition| down.iter().all(|number| at.row.contains(number));
         let comes =
-            |at: &Partition| at.goal.iter().flatten().any(|owner| *owner == MemberNumber(6));
+            |at: &Partition| at.goal.iter().flatten().any(|replica| *replica == MemberNumber(6));
         let waiting = |ring: &Ring| ring.partitions.iter().filter(|at| comes(at)).count();
         let cannot = ring.partitions.iter().filter(|at| stuck(at) && comes(at)).count();
         assert!(cannot >= Limits::default().copies && cannot < waiting(&ring), "{cannot}");
         let (incoming, epoch) = (MemberNumber(6), ring.epoch);
         for at in ring.partitions.iter_mut().filter(|at| begun && stuck(at) && comes(at)) {
-            let goes = at.row.iter().find(|owner| !at.goal.iter().flatten().any(|it| it == *owner));
+            let goes =
+                at.row.iter().find(|replica| !at.goal.iter().flatten().any(|it| it == *replica));
             at.change = Some(Change::Prepare { incoming, outgoing: goes.copied() });
             at.since = epoch;
         }

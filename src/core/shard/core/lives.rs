@@ -74,10 +74,10 @@ impl<D: Disk> Core<D> {
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
         // Where this node is no replica, it normally lacks its own dots because the replicas have them. That is in
         // doubt once it has discarded data, or an operator has given up the copies of a member.
-        let lost_here = gaps.iter().any(|slot| !view.owns(*slot) && discarded.contains(slot));
+        let lost_here = gaps.iter().any(|slot| !view.is_replica(*slot) && discarded.contains(slot));
         let given_up_before = self.view.as_ref().map_or(0, |before| before.ring.lost.len());
         let lost_elsewhere = view.ring.lost.len() > given_up_before && !gaps.is_empty();
-        let lost = lost_here || lost_elsewhere || gaps.iter().any(|slot| view.owns(*slot));
+        let lost = lost_here || lost_elsewhere || gaps.iter().any(|slot| view.is_replica(*slot));
         let lost = lost && holds(Rule::Retire);
         if !over && !lost {
             return;

@@ -55,12 +55,13 @@ impl Recovery {
         let mut missed = BTreeSet::new();
         for (slot, heard) in self.slots.iter().filter(|(slot, _)| slot.shard(classes) == class) {
             // A member that answers, and was not heard yet, will be.
-            let answers = |owner: &MemberNumber| view.is_up(*owner) && !heard.contains_key(owner);
+            let answers =
+                |replica: &MemberNumber| view.is_up(*replica) && !heard.contains_key(replica);
             let mut hoped = heard.clone();
             for set in sets(view.ring.partition(*slot)) {
-                hoped.extend(set.iter().copied().filter(answers).map(|owner| (owner, true)));
+                hoped.extend(set.iter().copied().filter(answers).map(|replica| (replica, true)));
                 if !suffices(&hoped, set, view) {
-                    missed.extend(others(set, view).filter(|owner| !hoped.contains_key(owner)));
+                    missed.extend(others(set, view).filter(|replica| !hoped.contains_key(replica)));
                 }
             }
         }
@@ -76,14 +77,14 @@ fn sets(partition: &Partition) -> impl Iterator<Item = &[MemberNumber]> {
 
 /// The members of a replica set that can be heard at all.
 fn others(set: &[MemberNumber], view: &View) -> impl Iterator<Item = MemberNumber> {
-    let there = |owner: &MemberNumber| *owner != view.me && !view.ring.lost.contains(owner);
+    let there = |replica: &MemberNumber| *replica != view.me && !view.ring.lost.contains(replica);
     set.iter().copied().filter(there)
 }
 
 /// Whether the members heard have everything that a quorum of this set can have acknowledged.
 fn suffices(heard: &Heard, set: &[MemberNumber], view: &View) -> bool {
-    let whole = others(set, view).filter(|owner| heard.get(owner) == Some(&true)).count();
-    whole >= enough(set.len()) || others(set, view).all(|owner| heard.contains_key(&owner))
+    let whole = others(set, view).filter(|replica| heard.get(replica) == Some(&true)).count();
+    whole >= enough(set.len()) || others(set, view).all(|replica| heard.contains_key(&replica))
 }
 
 impl<D: Disk> Core<D> {

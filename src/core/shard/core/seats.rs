@@ -135,8 +135,8 @@ impl<D: Disk> Core<D> {
         if self.replicas.others(slot).is_some() {
             return false;
         }
-        let owns = self.view.as_ref().is_some_and(|view| view.owns(slot));
-        (!owns && holds(Rule::SeatFirst)) || self.unsettled(slot)
+        let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
+        (!is_replica && holds(Rule::SeatFirst)) || self.unsettled(slot)
     }
 
     /// Whether a request was sent under another replica set than the one known here.
@@ -159,13 +159,13 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn vouches(
         &self,
         slot: Slot,
-        owner: MemberNumber,
+        replica: MemberNumber,
         level: Level,
         needed: usize,
     ) -> bool {
         let Some(view) = &self.view else { return false };
         match view.ring.partition(slot).settling() {
-            Some((settling, before)) if settling == owner && level != Level::Quorum => {
+            Some((settling, before)) if settling == replica && level != Level::Quorum => {
                 before.iter().all(|set| needed <= view.ring.needed(set).max(1))
             }
             Some(_) | None => true,

@@ -83,7 +83,7 @@ pub(in crate::shard) fn counted<D: Disk>(
     let behind = sync.behind(class, classes);
     let mut counted = Counted { hints, recovering, missed, behind, ..Counted::default() };
     for slot in core.store.occupied().filter(|slot| slot.shard(classes) == class) {
-        let first_live = view.ring.replica_set(slot).iter().find(|owner| view.is_up(**owner));
+        let first_live = view.ring.replica_set(slot).iter().find(|replica| view.is_up(**replica));
         if first_live == Some(&view.me) {
             counted.keys += core.store.key_count_in(slot);
             counted.bytes += core.store.bytes(slot);

@@ -15,9 +15,9 @@ use crate::wire::{Fetch, PeerMessage};
 
 /// Asks the next replica that is up.
 pub(super) fn ask_another<D: Disk>(core: &mut Core<D>, id: u64, get: &mut GetRequest) {
-    while let Some(owner) = get.spare.pop_front() {
-        if core.view.as_ref().is_some_and(|view| view.is_up(owner)) {
-            return fetch_from(core, id, get, owner);
+    while let Some(replica) = get.spare.pop_front() {
+        if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
+            return fetch_from(core, id, get, replica);
         }
     }
 }
@@ -26,16 +26,16 @@ pub(super) fn fetch_from<D: Disk>(
     core: &mut Core<D>,
     id: u64,
     get: &mut GetRequest,
-    owner: MemberNumber,
+    replica: MemberNumber,
 ) {
     let readable = get.own.dots().filter(|dot| !get.unreadable.contains(dot));
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
     let have = have.into_iter().chain(get.own.renewals().dots()).collect();
     let synced = get.wants_synced();
     let fetch = Fetch { key: get.key.clone(), have, synced };
-    core.send(owner, Head::key(get.token, id), PeerMessage::Fetch(fetch));
-    core.silent.asked(owner, core.now.elapsed);
-    get.asked.insert(owner);
+    core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
+    core.silent.asked(replica, core.now.elapsed);
+    get.asked.insert(replica);
 }
 
 /// Takes the current own copy as this node's answer.
@@ -66,6 +66,6 @@ pub(super) fn look_again<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
     let others = view.ring.replica_set(get.token.slot()).iter().copied();
-    get.spare = others.filter(|owner| *owner != view.me && view.is_up(*owner)).collect();
+    get.spare = others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
     look_here(core, get);
 }

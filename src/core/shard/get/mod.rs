@@ -116,8 +116,8 @@ pub(super) struct Gets {
 impl GetRequest {
     /// How many replicas answered that count.
     fn counted(&self) -> usize {
-        let counts = |owner: &&MemberNumber| {
-            self.replica_set.contains(owner) && !self.recovering.contains(owner)
+        let counts = |replica: &&MemberNumber| {
+            self.replica_set.contains(replica) && !self.recovering.contains(replica)
         };
         self.answers.keys().filter(counts).count()
     }
@@ -138,11 +138,11 @@ impl GetRequest {
     }
 
     /// Notes whether a replica's answer counts.
-    fn note(&mut self, owner: MemberNumber, recovering: bool) {
+    fn note(&mut self, replica: MemberNumber, recovering: bool) {
         if recovering {
-            self.recovering.insert(owner);
+            self.recovering.insert(replica);
         } else {
-            self.recovering.remove(&owner);
+            self.recovering.remove(&replica);
         }
     }
 
@@ -196,7 +196,7 @@ impl Gets {
             Ok(needed) => needed,
             Err(failure) => return core.refuse(asker, token, failure.code, failure.message),
         };
-        let up = replica_set.iter().filter(|owner| view.is_up(**owner)).count();
+        let up = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
         let counting = up - usize::from(core.recovering(slot));
         let soon_enough = needed <= up && view.settles(slot);
         if needed > counting.max(1) && !soon_enough {
@@ -209,8 +209,9 @@ impl Gets {
             return core.refuse(asker, token, FailureCode::LevelNotMet, message);
         }
         let answering = readers(view.ring.partition(slot));
-        let others = answering.iter().copied().filter(|owner| *owner != me);
-        let spare = core.silent.ranked(core.now.elapsed, others.filter(|owner| view.is_up(*owner)));
+        let others = answering.iter().copied().filter(|replica| *replica != me);
+        let spare =
+            core.silent.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.patience_divisor;
         let late = self.late(core, patience);

@@ -32,8 +32,8 @@ impl Gets {
         (get.since, get.replica_set) = (partition.since, readers(partition));
         get.needed = get.level.needed(partition.row.len());
         look_here(core, &mut get);
-        let others = get.replica_set.iter().copied().filter(|owner| *owner != view.me);
-        get.spare = others.filter(|owner| view.is_up(*owner)).collect();
+        let others = get.replica_set.iter().copied().filter(|replica| *replica != view.me);
+        get.spare = others.filter(|replica| view.is_up(*replica)).collect();
         for _ in get.counted()..get.needed {
             ask_another(core, id, &mut get);
         }
@@ -74,9 +74,9 @@ impl Gets {
         core: &Core<D>,
         id: u64,
         get: &mut GetRequest,
-        owner: MemberNumber,
+        replica: MemberNumber,
     ) {
-        get.elsewhere.insert(owner);
+        get.elsewhere.insert(replica);
         let soon = core.now.elapsed + core.config.replica_set_retry;
         self.waiting.rearm(id, soon.min(get.deadline));
     }
@@ -95,7 +95,7 @@ pub(super) fn may_settle<D: Disk>(core: &Core<D>, get: &GetRequest) -> bool {
 pub(super) fn ask_elsewhere<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let elsewhere = std::mem::take(&mut get.elsewhere);
     let (here, others): (Vec<_>, Vec<_>) =
-        elsewhere.into_iter().partition(|owner| core.is_me(*owner));
+        elsewhere.into_iter().partition(|replica| core.is_me(*replica));
     if !here.is_empty() && !get.loading {
         look_here(core, get);
     }

@@ -83,7 +83,9 @@ impl Hints {
         delta: &Delta<Value>,
     ) -> Option<Decline> {
         let mine = |view: &View| {
-            !view.owns(slot) && view.ring.replica_set(slot).contains(&owed_to) && !view.leaves()
+            !view.is_replica(slot)
+                && view.ring.replica_set(slot).contains(&owed_to)
+                && !view.leaves()
         };
         if !core.view.as_ref().is_some_and(mine) {
             Some(Decline::NotMine)
@@ -102,7 +104,7 @@ impl Hints {
     pub(super) fn check_hint_room<D: Disk>(
         &self,
         core: &Core<D>,
-        owners: usize,
+        replicas: usize,
         put: &Put,
     ) -> Result<(), Failure> {
         if core.view.as_ref().is_some_and(View::leaves) {
@@ -112,7 +114,7 @@ impl Hints {
         }
         let value = put.value.as_ref().map_or(0, bytes::Bytes::len);
         let each = HINT_OVERHEAD + (put.key.as_bytes().len() + value) as u64;
-        if self.bytes() + each * owners as u64 <= core.config.hint_bytes_max {
+        if self.bytes() + each * replicas as u64 <= core.config.hint_bytes_max {
             return Ok(());
         }
         Err(Failure::new(
@@ -296,8 +298,9 @@ impl Hints {
             let owed_to = MemberNumber(head.owed_to);
             let seated = partition.is_sent(owed_to);
             let heirs = self.heirs(id);
-            let owns = |heir: &MemberNumber| partition.row.contains(heir);
-            if seated && heirs.is_none() || heirs.is_some_and(|heirs| heirs.iter().all(owns)) {
+            let is_replica = |heir: &MemberNumber| partition.row.contains(heir);
+            if seated && heirs.is_none() || heirs.is_some_and(|heirs| heirs.iter().all(is_replica))
+            {
                 return None;
             }
             let replica_set = partition.row.iter().copied();

@@ -302,7 +302,7 @@ impl Puts {
             acks,
             level: put.level,
             since: put.others.since,
-            as_owner: true,
+            as_replica: true,
             elsewhere: BTreeSet::new(),
             patience_at,
             deadline: put.began + put.timeout,

@@ -97,7 +97,7 @@ pub(super) struct PutRequest {
     /// The epoch of the replica set that `seats` describes.
     since: Epoch,
     /// Whether the write was minted as a replica, not kept as hints.
-    as_owner: bool,
+    as_replica: bool,
     /// Members that know another replica set or ring than this node; they are asked again.
     elsewhere: BTreeSet<MemberNumber>,
     /// When replicas that have not answered count as late.
@@ -154,9 +154,9 @@ impl Puts {
         let token = Token::of(&put.key);
         // No node accepts a write of a retired actor any more, unless it has it already.
         let slot = token.slot();
-        let owner = core.view.as_ref().is_some_and(|view| view.owns(slot));
+        let replica = core.view.as_ref().is_some_and(|view| view.is_replica(slot));
         let taken = |delta: &Delta<Value>| {
-            if owner {
+            if replica {
                 !core.is_refused(slot, &put.key, delta, Reason::Write)
             } else {
                 !core.is_of_the_dead(delta)
@@ -220,12 +220,12 @@ impl Puts {
         let room = (core.config.operations_max, core.config.operation_bytes_max);
         self.operations.note(operation, &put.key, &delta, room);
         let view = core.view.clone().expect("admitted only with a ring");
-        let owner = view.owns(slot);
-        let live = if owner {
+        let replica = view.is_replica(slot);
+        let live = if replica {
             core.apply(slot, &put.key, delta.clone())
         } else {
-            for owner in view.ring.replica_set(slot) {
-                hints.keep(core, *owner, slot, &put.key, delta.clone());
+            for replica in view.ring.replica_set(slot) {
+                hints.keep(core, *replica, slot, &put.key, delta.clone());
             }
             Live { values: hints.hinted(core, &put.key).values.len(), others: false }
         };
@@ -246,7 +246,7 @@ impl Puts {
             came_early: overwrites && core.is_new_here(slot),
             level: put.level,
             since: core.replica_set_epoch(slot),
-            as_owner: owner,
+            as_replica: replica,
             elsewhere: BTreeSet::new(),
             patience_at,
             context: context_after(core, &view, &put.key, token, &seen, dot),
@@ -263,7 +263,7 @@ impl Puts {
             standing: BTreeMap::new(),
         };
         core.metrics.puts += 1;
-        send_out(core, &view, id, &mut request, owner);
+        send_out(core, &view, id, &mut request, replica);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
         self.waiting.insert(id, patience_at, bytes, request);
         match beside {
@@ -319,8 +319,8 @@ impl Puts {
         mut put: PutRequest,
         from: MemberNumber,
     ) {
-        if let Some(owner) = put.standing.remove(&from) {
-            put.acks.fallback(from, Some(owner));
+        if let Some(replica) = put.standing.remove(&from) {
+            put.acks.fallback(from, Some(replica));
         }
         self.settle(core, id, put);
     }
@@ -408,7 +408,7 @@ impl Puts {
             outcome,
             dot: Some(put.dot),
             context: std::mem::take(&mut put.context),
-            owners: put.acks.owners(),
+            owners: put.acks.replicas(),
             fallbacks: put.acks.fallbacks(),
             needed: put.acks.needed(),
             siblings: put.siblings,
@@ -439,9 +439,9 @@ fn count_own<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
     let (me, slot) = (view.me, put.token.slot());
-    if !put.as_owner {
+    if !put.as_replica {
         put.acks.fallback(me, None);
-    } else if view.owns(slot) {
+    } else if view.is_replica(slot) {
         if core.unsettled(slot) || put.came_early || !vouches_for(core, put, me) {
             // It counts as a hint until then.
             put.acks.fallback(me, Some(me));
@@ -453,8 +453,8 @@ fn count_own<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
     put.own_waits = false;
 }
 
-fn vouches_for<D: Disk>(core: &Core<D>, put: &PutRequest, owner: MemberNumber) -> bool {
-    core.vouches(put.token.slot(), owner, put.level, put.acks.needed().into())
+fn vouches_for<D: Disk>(core: &Core<D>, put: &PutRequest, replica: MemberNumber) -> bool {
+    core.vouches(put.token.slot(), replica, put.level, put.acks.needed().into())
 }
 
 fn size(put: &Put) -> usize {

@@ -109,12 +109,12 @@ impl Puts {
         let (token, id) = (Token::of(&put.key), core.ids.draw());
         let others = view.ring.replica_set(token.slot()).iter().copied();
         let asked: BTreeSet<MemberNumber> =
-            others.filter(|owner| *owner != view.me && view.is_up(*owner)).collect();
-        for owner in &asked {
+            others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
+        for replica in &asked {
             let fetch = Fetch { key: put.key.clone(), have: Vec::new(), synced: false };
-            core.send(*owner, Head::key(token, id), PeerMessage::Fetch(fetch));
+            core.send(*replica, Head::key(token, id), PeerMessage::Fetch(fetch));
         }
-        let here = if view.owns(token.slot()) {
+        let here = if view.is_replica(token.slot()) {
             core.copy_of(token.slot(), &put.key).values().to_vec()
         } else {
             hints.hinted(core, &put.key).values

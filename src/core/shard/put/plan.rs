@@ -41,11 +41,11 @@ pub(super) fn plan_put<D: Disk>(
         ));
     }
     // Without a copy of its own this node keeps a hint for each replica.
-    let owner = view.owns(token.slot());
-    let records = if owner { 1 } else { view.ring.replica_set(token.slot()).len() as u64 };
+    let replica = view.is_replica(token.slot());
+    let records = if replica { 1 } else { view.ring.replica_set(token.slot()).len() as u64 };
     let bytes = (put.key.as_bytes().len() + size(put)) as u64;
     core.check_disk(records * bytes, put.value.is_some())?;
-    if owner && put.value.is_some() {
+    if replica && put.value.is_some() {
         core.check_key_memory(&put.key)?;
     }
     let needed = needed_for_put(view, token, put)?;
@@ -56,7 +56,7 @@ pub(super) fn plan_put<D: Disk>(
     if earlier.is_none() {
         check_siblings(core, hints, view, token, put, &seen)?;
     }
-    if !owner {
+    if !replica {
         hints.check_hint_room(core, view.ring.replica_set(token.slot()).len(), put)?;
     }
     Ok(Plan { token, needed, seen, earlier })
@@ -66,17 +66,17 @@ pub(super) fn plan_put<D: Disk>(
 fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure> {
     let replica_set = view.ring.replica_set(token.slot());
     let needed = needed_of(put.level, replica_set.len())?;
-    let owners = replica_set.iter().filter(|owner| view.is_up(**owner)).count();
-    if owners >= needed {
+    let replicas = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
+    if replicas >= needed {
         return Ok(needed);
     }
     let fallbacks = view.ring.fallbacks(token);
     let fallbacks = fallbacks.iter().filter(|other| view.is_up(**other)).count();
-    let enough = owners + fallbacks >= needed;
+    let enough = replicas + fallbacks >= needed;
     if enough && !put.strict {
         return Ok(needed);
     }
-    let mut message = out_of_reach(put.level, needed, owners);
+    let mut message = out_of_reach(put.level, needed, replicas);
     if !put.strict && fallbacks > 0 {
         let plural = if fallbacks == 1 { "" } else { "s" };
         message.push_str(&format!(", plus {fallbacks} fallback{plural}"));
@@ -101,7 +101,7 @@ fn basis<D: Disk>(
     match &put.basis {
         Basis::Blind => Ok(DotSet::EMPTY),
         Basis::Context(sealed) => core.open(view, &put.key, sealed),
-        Basis::Overwrite if view.owns(slot) => {
+        Basis::Overwrite if view.is_replica(slot) => {
             Ok(core.copy_of(slot, &put.key).context(core.store.clock(slot)))
         }
         Basis::Overwrite => Ok(hints.hinted(core, &put.key).context),
@@ -116,7 +116,7 @@ fn check_siblings<D: Disk>(
     put: &Put,
     seen: &DotSet,
 ) -> Result<(), Failure> {
-    let dots: Vec<Dot> = if view.owns(token.slot()) {
+    let dots: Vec<Dot> = if view.is_replica(token.slot()) {
         core.copy_of(token.slot(), &put.key).dots().collect()
     } else {
         hints.hinted(core, &put.key).values.iter().map(|(dot, _)| *dot).collect()

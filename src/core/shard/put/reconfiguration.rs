@@ -36,7 +36,7 @@ impl Puts {
         mut put: PutRequest,
     ) {
         let partition = view.ring.partition(put.token.slot());
-        if put.since == partition.since || !put.as_owner {
+        if put.since == partition.since || !put.as_replica {
             return self.waiting.restore(id, put);
         }
         put.since = partition.since;
@@ -87,7 +87,7 @@ impl Puts {
         // Fallbacks must be asked again, too, early enough to answer before the deadline.
         let time_left = put.deadline.saturating_sub(core.now.elapsed);
         ask_all_anew(core, view, &mut put, time_left);
-        let is_replica = view.owns(slot);
+        let is_replica = view.is_replica(slot);
         put.looking = is_replica;
         put.came_early = core.is_new_here(slot);
         send_out(core, view, id, &mut put, true);

@@ -65,7 +65,7 @@ impl Puts {
         let slot = put.slot();
         let view = core.view.clone().expect("admitted only with a ring");
         let late = core.now.elapsed >= put.deadline && holds(Rule::TimeIsOver);
-        if late || !view.owns(slot) || core.disk_declines(&put.key, &put.delta).is_some() {
+        if late || !view.is_replica(slot) || core.disk_declines(&put.key, &put.delta).is_some() {
             return self.finish(core, id, put, Outcome::Unknown);
         }
         let uncovered = std::mem::take(&mut put.uncovered);

@@ -15,12 +15,12 @@ pub(super) fn send_out<D: Disk>(
     view: &View,
     id: u64,
     put: &mut PutRequest,
-    owner: bool,
+    replica: bool,
 ) {
     let replica_set: Vec<MemberNumber> =
         view.ring.replica_set(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
     for member in &replica_set {
-        let up = owner && view.is_up(*member);
+        let up = replica && view.is_up(*member);
         put.seats.insert(*member, if up { Seat::Asked } else { Seat::Away });
         if up {
             send_delta(core, id, put, *member);
@@ -29,7 +29,7 @@ pub(super) fn send_out<D: Disk>(
     send_incoming(core, view, put);
     // A fallback that coordinates keeps hints for all replicas itself; others are asked only for as many more disks
     // as the level needs.
-    let wanted = if owner { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
+    let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
     let away = replica_set.iter().filter(|member| put.seats.get(member) == Some(&Seat::Away));
     for member in away.take(wanted).copied().collect::<Vec<_>>() {
         hand_on(core, id, put, member);
@@ -87,7 +87,7 @@ pub(super) fn ask_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRe
 pub(super) fn send_incoming<D: Disk>(core: &mut Core<D>, view: &View, put: &PutRequest) {
     let incoming = view.ring.partition(put.token.slot()).incoming();
     let incoming = incoming.filter(|member| *member != view.me && view.is_up(*member));
-    if let Some(incoming) = incoming.filter(|_| put.as_owner) {
+    if let Some(incoming) = incoming.filter(|_| put.as_replica) {
         let unheard = core.ids.draw();
         send_delta(core, unheard, put, incoming);
     }

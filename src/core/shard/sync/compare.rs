@@ -170,7 +170,7 @@ impl Sync {
         let mut room = core.config.page_bytes;
         let (mut clocks, mut durable) = (Vec::new(), false);
         for slot in wanted.slots.into_iter().take(core.config.clocks_max) {
-            if !core.mine(slot) || !view.share(slot, from) && !view.owns(slot) {
+            if !core.mine(slot) || !view.share(slot, from) && !view.is_replica(slot) {
                 continue;
             }
             if !view.share(slot, from) {

@@ -92,8 +92,8 @@ impl Sync {
         let mut low = core.store.clock(slot).clone();
         let Some(view) = &core.view else { return DotSet::EMPTY };
         let heard = self.deletes.heard.get(&slot).map_or(&[][..], Vec::as_slice);
-        for owner in view.ring.replica_set(slot).iter().filter(|owner| **owner != view.me) {
-            match heard.iter().find(|(member, _)| member == owner) {
+        for replica in view.ring.replica_set(slot).iter().filter(|replica| **replica != view.me) {
+            match heard.iter().find(|(member, _)| member == replica) {
                 Some((_, theirs)) => low = low.meet(theirs),
                 None => return DotSet::EMPTY,
             }

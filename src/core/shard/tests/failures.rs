@@ -44,7 +44,7 @@ struct Run {
 }
 
 /// A cluster in which this many nodes are replicas of everything, and often compare their data.
-fn owners(count: u16) -> Run {
+fn replicas(count: u16) -> Run {
     let mut plan = Plan { nodes: count, replica_set: (1..=count).collect(), ..Plan::default() };
     plan.config.sync_interval = Duration::from_millis(200);
     plan.config.page_bytes = 200;
@@ -54,7 +54,7 @@ fn owners(count: u16) -> Run {
 impl Run {
     /// Both replicas have all keys; then one is cut off, and the other overwrites some and deletes some.
     fn new() -> Self {
-        let mut run = owners(2);
+        let mut run = replicas(2);
         for name in KEYS {
             run.write(name, Some("old"));
         }
@@ -208,7 +208,7 @@ fn a_clock_adopted_too_early_is_found_out() {
 /// Lets the n-th call of a node's disk fail while a key with a value is overwritten, or deleted. Returns whether there
 /// was one.
 fn write_with_a_failure(node: u16, n: u64, crash: Crash, (what, level): (&str, Level)) -> bool {
-    let mut run = owners(3);
+    let mut run = replicas(3);
     run.write("k", Some("old"));
     // The next value does not fit into the segment that this one begins.
     let long = format!("{:10000}", "new");
@@ -229,10 +229,12 @@ fn write_with_a_failure(node: u16, n: u64, crash: Crash, (what, level): (&str, L
         |run: &Run, node, dot| run.cluster.shard(node, slot).store().clock(slot).contains(dot);
     let (old, new) = (vec!["old"], Vec::from_iter(value.map(str::trim_end)));
     let may_be = match &reply {
-        Message::PutReply(PutReply { outcome, dot: Some(dot), owners, needed, .. }) => {
+        Message::PutReply(PutReply {
+            outcome, dot: Some(dot), owners: replicas, needed, ..
+        }) => {
             let disks = run.cluster.nodes().filter(|node| has(&run, *node, *dot)).count();
-            assert!(disks >= usize::from(*owners), "{why}: {owners} counted, {disks} have it");
-            assert_eq!(*outcome == Outcome::Ok, owners >= needed, "{why}: {reply:?}");
+            assert!(disks >= usize::from(*replicas), "{why}: {replicas} counted, {disks} have it");
+            assert_eq!(*outcome == Outcome::Ok, replicas >= needed, "{why}: {reply:?}");
             if *outcome == Outcome::Ok { vec![new] } else { vec![old, new] }
         }
         Message::Failure(_) => vec![old],

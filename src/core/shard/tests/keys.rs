@@ -152,11 +152,11 @@ fn a_write_that_only_hints_have_is_listed_and_so_is_what_it_replaces_no_more() {
     for number in 0..80 {
         let name = format!("k{number}");
         let token = Token::of(&Key::new("default", name.as_bytes()).expect("a key"));
-        let owners = cluster.ring.replica_set(token.slot());
-        let here = owners.iter().any(|owner| near.contains(&owner.0));
+        let replicas = cluster.ring.replica_set(token.slot());
+        let here = replicas.iter().any(|replica| near.contains(&replica.0));
         only_hints += usize::from(number >= 40 && !here);
         let expected = number >= 40 || number >= 20 && here;
-        assert_eq!(names.contains(&name), expected, "{name}, with replicas {owners:?}");
+        assert_eq!(names.contains(&name), expected, "{name}, with replicas {replicas:?}");
     }
     assert!(only_hints > 0);
 }

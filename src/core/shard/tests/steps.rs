@@ -45,7 +45,7 @@ pub(super) fn step(
         }
         (["lose", lost], None) => {
             let lost = member(lost)?;
-            partition.row.retain(|owner| *owner != lost);
+            partition.row.retain(|replica| *replica != lost);
             partition.former.push(lost);
             partition.change = Some(Change::Cover { lost, before: replica_set });
         }
@@ -65,7 +65,7 @@ pub(super) fn step(
 
 fn hand_over(partition: &mut Partition, outgoing: MemberNumber, incoming: MemberNumber) {
     let seats = partition.row.iter_mut();
-    seats.filter(|owner| **owner == outgoing).for_each(|owner| *owner = incoming);
+    seats.filter(|replica| **replica == outgoing).for_each(|replica| *replica = incoming);
     partition.former.retain(|member| *member != incoming);
     partition.former.push(outgoing);
 }

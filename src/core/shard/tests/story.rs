@@ -110,8 +110,8 @@ impl Story {
         if let Some(shards) = args.named.get("shards") {
             plan.shards = shards.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
-        if let Some(owners) = args.named.get("owners") {
-            plan.replica_set = owners.split(',').map(str::parse).collect::<Result<_, _>>()?;
+        if let Some(replicas) = args.named.get("owners") {
+            plan.replica_set = replicas.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
         if args.has("scrub") {
             plan.config.scrub_interval = Duration::from_secs(3);

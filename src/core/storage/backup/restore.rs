@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use super::manifest::{Manifest, Sum};
-use super::writer::{BackupError, failed, keep_owner, require_empty, sync};
+use super::writer::{BackupError, failed, keep_replica, require_empty, sync};
 use crate::storage::Notes;
 use crate::storage::files::directory::Directory;
 use crate::storage::files::notes::note_file;
@@ -80,12 +80,12 @@ fn copy(
     for shard in 0..manifest.logs.len() {
         sync(&data.join(format!("shard-{shard}")))?;
     }
-    keep_owner(backup, data).map_err(failed(data))?;
+    keep_replica(backup, data).map_err(failed(data))?;
     sync(data)?;
     for (name, document) in notes {
         let (path, bytes) = (data.join(note_file(name)), Notes::seal(document));
         write(&path, &bytes)?;
-        keep_owner(backup, &path).map_err(failed(&path))?;
+        keep_replica(backup, &path).map_err(failed(&path))?;
         sync(data)?;
         written += bytes.len() as u64;
     }

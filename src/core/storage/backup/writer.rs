@@ -193,7 +193,7 @@ impl BackupWriter {
         let lock = self.unfinished.join(LOCK);
         fs::remove_file(&lock).map_err(failed(&lock))?;
         if let Some(source) = &self.source {
-            keep_owner(source, &self.unfinished).map_err(failed(&self.unfinished))?;
+            keep_replica(source, &self.unfinished).map_err(failed(&self.unfinished))?;
         }
         sync(&self.unfinished)?;
         if self.unfinished.starts_with(&self.dir) {
@@ -275,7 +275,7 @@ fn require_empty_except(dir: &Path, allowed: &str) -> Result<(), BackupError> {
 
 /// Gives a path and all below it the owner of `source`, as far as this user may: a node that runs as another user than
 /// root must be able to use what root copied.
-pub(in crate::storage) fn keep_owner(source: &Path, path: &Path) -> io::Result<()> {
+pub(in crate::storage) fn keep_replica(source: &Path, path: &Path) -> io::Result<()> {
     let (wanted, found) = (fs::metadata(source)?, fs::symlink_metadata(path)?);
     if (wanted.uid(), wanted.gid()) != (found.uid(), found.gid()) {
         match lchown(path, Some(wanted.uid()), Some(wanted.gid())) {
@@ -285,7 +285,7 @@ pub(in crate::storage) fn keep_owner(source: &Path, path: &Path) -> io::Result<(
     }
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
-            keep_owner(source, &entry?.path())?;
+            keep_replica(source, &entry?.path())?;
         }
     }
     Ok(())

@@ -116,13 +116,13 @@ impl Body for PutReply {
             1 => Outcome::Unknown,
             _ => return Err(Malformed("an invalid outcome")),
         };
-        let owners = fields.reader.byte()?;
+        let replicas = fields.reader.byte()?;
         let fallbacks = fields.reader.byte()?;
         let needed = fields.reader.byte()?;
         let siblings = fields.reader.u16_le()?;
         let dot = if fields.flag()? { Some(fields.dot()?) } else { None };
         let context = Bytes::copy_from_slice(&fields.rest());
-        Ok(PutReply { outcome, dot, context, owners, fallbacks, needed, siblings })
+        Ok(PutReply { outcome, dot, context, owners: replicas, fallbacks, needed, siblings })
     }
 }
 

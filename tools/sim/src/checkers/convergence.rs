@@ -18,18 +18,20 @@ pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
         if dump.hints > 0 {
             return Some(format!("n{name} keeps {} hints", dump.hints));
         }
-        if let Some((slot, clock)) = dump.clocks.iter().find(|(slot, _)| !dump.owns.contains(slot))
+        if let Some((slot, clock)) =
+            dump.clocks.iter().find(|(slot, _)| !dump.is_replica.contains(slot))
         {
             return Some(format!(
                 "n{name} has clock {clock} of slot {slot}, which it does not own"
             ));
         }
     }
-    let slots: BTreeSet<_> = dumps.iter().flat_map(|dump| dump.owns.iter().copied()).collect();
+    let slots: BTreeSet<_> =
+        dumps.iter().flat_map(|dump| dump.is_replica.iter().copied()).collect();
     for slot in slots {
-        let mut owners = dumps.iter().filter(|dump| dump.owns.contains(&slot));
-        let Some(first) = owners.next() else { continue };
-        for other in owners {
+        let mut replicas = dumps.iter().filter(|dump| dump.is_replica.contains(&slot));
+        let Some(first) = replicas.next() else { continue };
+        for other in replicas {
             let (a, b) = (first.clocks.get(&slot), other.clocks.get(&slot));
             if a != b {
                 let show = |clock: Option<&DotSet>| {
@@ -48,9 +50,9 @@ pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
 pub(crate) fn unequal(history: &History, dumps: &[Dump]) -> Vec<Violation> {
     let mut found = Vec::new();
     for (key, place) in history.keys.iter().enumerate() {
-        let mut owners = dumps.iter().filter(|dump| dump.owns.contains(&place.slot));
-        let Some(first) = owners.next() else { continue };
-        for other in owners {
+        let mut replicas = dumps.iter().filter(|dump| dump.is_replica.contains(&place.slot));
+        let Some(first) = replicas.next() else { continue };
+        for other in replicas {
             let held =
                 |dump: &Dump| (dump.entries.get(&key).cloned(), dump.renewals.get(&key).cloned());
             let (a, b) = (held(first), held(other));
@@ -92,11 +94,11 @@ mod tests {
 
     use super::*;
 
-    fn dump(node: usize, owns: bool, clock: DotSet) -> Dump {
+    fn dump(node: usize, is_replica: bool, clock: DotSet) -> Dump {
         let slot = Slot::new(5).expect("a slot");
         Dump {
             node,
-            owns: owns.then_some(slot).into_iter().collect(),
+            is_replica: is_replica.then_some(slot).into_iter().collect(),
             clocks: (!clock.is_empty()).then_some((slot, clock)).into_iter().collect(),
             ..Dump::default()
         }

@@ -63,8 +63,8 @@ mod tests {
     use crate::history::{Kind, Op, OpId, Shown};
     use crate::renewals::Minted;
 
-    fn renew(story: &mut Story, value: OpId, deadline: u64, owners: u8) {
-        let id = story.push(Op { owners, ..op(Kind::Renew(Some(deadline)), &[]) });
+    fn renew(story: &mut Story, value: OpId, deadline: u64, replicas: u8) {
+        let id = story.push(Op { replicas, ..op(Kind::Renew(Some(deadline)), &[]) });
         let (dot, value) = (story.history.op(id).dots[0], story.history.op(value).dots[0]);
         // Each through another node, so that only acknowledgements order them.
         let dot = ringdove::causality::Dot::new(ringdove::causality::Actor::new(2, dot.counter), 1);
@@ -77,7 +77,9 @@ mod tests {
     fn may_show(renewals: &[(u64, u8)], deadline: Option<u64>) -> bool {
         let mut story = Story::new();
         let value = story.push(put(&[]));
-        renewals.iter().for_each(|(deadline, owners)| renew(&mut story, value, *deadline, *owners));
+        renewals
+            .iter()
+            .for_each(|(deadline, replicas)| renew(&mut story, value, *deadline, *replicas));
         let shown = Shown { dot: story.history.op(value).dots[0], stamp: 0, own: None, deadline };
         story.push(Op { deadlines: vec![shown], ..read(&[value]) });
         story.objections(&[value]).is_empty()

@@ -79,7 +79,7 @@ pub(super) mod tests {
             basis: Basis::Context,
             seen: seen.to_vec(),
             outcome: Outcome::Ok,
-            owners: 2,
+            replicas: 2,
             needed: 2,
             strict: true,
             tries: 1,

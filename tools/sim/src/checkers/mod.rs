@@ -79,7 +79,7 @@ pub(crate) struct Dump {
     /// The node's place.
     pub(crate) node: usize,
     /// The run's slots of which it is a replica.
-    pub(crate) owns: BTreeSet<Slot>,
+    pub(crate) is_replica: BTreeSet<Slot>,
     /// The clock of each slot that has one.
     pub(crate) clocks: BTreeMap<Slot, DotSet>,
     /// The live dots of each key that has any, by its place in the history.

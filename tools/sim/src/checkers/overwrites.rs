@@ -55,7 +55,7 @@ mod tests {
         assert!(story.objections(&[a, b]).contains(&"overwrite"));
         story.history.op_mut(a).returned = story.history.op(b).returned;
         assert!(!story.objections(&[a, b]).contains(&"overwrite"));
-        let few = story.push(Op { owners: 1, ..overwrite() });
+        let few = story.push(Op { replicas: 1, ..overwrite() });
         story.history.op_mut(few).seen = vec![b];
         assert!(!story.objections(&[b, few]).contains(&"overwrite"));
     }

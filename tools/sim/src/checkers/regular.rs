@@ -57,7 +57,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 /// replica sets change, each is a quorum of the set of its time.
 fn overlap(write: &Op, read: &Op, replica_set: Option<usize>) -> bool {
     match replica_set {
-        Some(replica_set) => usize::from(write.owners) + usize::from(read.owners) > replica_set,
+        Some(replica_set) => usize::from(write.replicas) + usize::from(read.replicas) > replica_set,
         None => write.is_quorum() && read.is_quorum(),
     }
 }
@@ -73,7 +73,7 @@ mod tests {
         let a = story.push(put(&[]));
         story.push(read(&[a]));
         let b = story.push(put(&[a]));
-        story.push(Op { owners: 1, ..read(&[a]) });
+        story.push(Op { replicas: 1, ..read(&[a]) });
         story.push(read(&[b]));
         assert_eq!(story.objections(&[b]), [""; 0]);
         story.push(read(&[a]));

@@ -51,7 +51,7 @@ mod tests {
     use ringdove::causality::Actor;
 
     fn read_above(floor: &[OpId], shown: &[OpId]) -> Op {
-        Op { basis: Basis::Context, seen: floor.to_vec(), owners: 1, ..read(shown) }
+        Op { basis: Basis::Context, seen: floor.to_vec(), replicas: 1, ..read(shown) }
     }
 
     #[test]
@@ -59,7 +59,7 @@ mod tests {
         let mut story = Story::new();
         let a = story.push(put(&[]));
         let b = story.push(put(&[a]));
-        story.push(Op { owners: 1, ..read(&[a]) });
+        story.push(Op { replicas: 1, ..read(&[a]) });
         story.push(read_above(&[a], &[a]));
         story.push(read_above(&[a], &[b]));
         assert_eq!(story.objections(&[b]), [""; 0]);

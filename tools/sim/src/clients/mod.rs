@@ -47,7 +47,7 @@ pub(crate) struct Waiting {
     pub(crate) start: u64,
     pub(crate) pauses: u64,
     /// Whether the node was a replica of the key when the request came.
-    pub(crate) owner: bool,
+    pub(crate) replica: bool,
     /// What its clock said then, and the error of that clock.
     pub(crate) wall_ms: u64,
     pub(crate) skew_ms: i64,
@@ -317,7 +317,7 @@ impl Clients {
         };
         let (start, pauses) = (node.starts, node.pauses);
         let waiting =
-            Waiting { op: id, node: op.node, start, pauses, owner: true, wall_ms: 0, skew_ms: 0 };
+            Waiting { op: id, node: op.node, start, pauses, replica: true, wall_ms: 0, skew_ms: 0 };
         self.waiting.insert(request, waiting);
         let (slot, token) = (place.slot, place.token);
         let frame = Frame { slot, epoch: Epoch(1), request, token, message };

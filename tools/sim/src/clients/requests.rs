@@ -76,7 +76,7 @@ impl Clients {
     ) {
         let (asked, now) = (&cluster.nodes[node], cluster.now);
         if let Some(waiting) = self.waiting.get_mut(&request) {
-            waiting.owner = asked.is_replica(slot);
+            waiting.replica = asked.is_replica(slot);
             (waiting.wall_ms, waiting.skew_ms) = (asked.now(now).wall_ms, asked.wall_skew_ms);
         }
     }
@@ -163,15 +163,15 @@ impl Clients {
                 let strict = self.strict(id) == Some(true);
                 let (replica_set, needed) = asked_of(cluster, id, slot, reply.needed);
                 let fallbacks = if strict { 0 } else { usize::from(reply.fallbacks) };
-                let owners = usize::from(reply.owners);
+                let replicas = usize::from(reply.owners);
                 if reply.dot.is_none()
-                    || owners + fallbacks < needed
-                    || owners + fallbacks > replica_set
+                    || replicas + fallbacks < needed
+                    || replicas + fallbacks > replica_set
                 {
                     let line = cluster.history.describe(id);
                     cluster.violate("level", format!("{line} is ok with {reply:?}"));
                 }
-                cluster.history.op_mut(id).owners = reply.owners;
+                cluster.history.op_mut(id).replicas = reply.owners;
                 cluster.history.op_mut(id).needed = reply.needed;
                 self.ended(cluster, id, Outcome::Ok);
                 if let Some(dot) = reply.dot.filter(|_| cluster.history.op(id).is_quorum()) {
@@ -193,7 +193,7 @@ impl Clients {
         cluster.counts.renewals += u64::from(reply.dot.is_some());
         let op = cluster.history.op_mut(id);
         // A delete that only fallbacks confirmed still changed something.
-        (op.owners, op.needed, op.may_be_minted) =
+        (op.replicas, op.needed, op.may_be_minted) =
             (reply.owners, reply.needed, reply.dot.is_some());
         self.ended(cluster, id, Outcome::Ok);
     }
@@ -229,7 +229,7 @@ impl Clients {
         self.remember(session, key, token);
         let op = cluster.history.op_mut(id);
         op.shown = shown;
-        op.owners = reply.answered;
+        op.replicas = reply.answered;
         op.needed = reply.needed;
         op.source = reply.source;
         self.ended(cluster, id, Outcome::Ok);
@@ -275,7 +275,7 @@ impl Clients {
 /// A replica that coordinates a read shows no value that had expired by its clock when the read came.
 fn unexpired(cluster: &mut Cluster, waiting: &Waiting, reply: &GetReply) {
     let clock_stayed = cluster.nodes[waiting.node].wall_skew_ms == waiting.skew_ms;
-    let expired = |at: u64| at <= waiting.wall_ms && waiting.owner && clock_stayed;
+    let expired = |at: u64| at <= waiting.wall_ms && waiting.replica && clock_stayed;
     let mut shown = reply.values.iter().filter_map(|(_, value)| value.meta.expires_at());
     if shown.any(expired) {
         let line = cluster.history.describe(waiting.op);
@@ -285,12 +285,12 @@ fn unexpired(cluster: &mut Cluster, waiting: &Waiting, reply: &GetReply) {
 
 /// A read must be answered in time if its node ran all the while.
 fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
-    let Waiting { op, node, start, pauses, owner, .. } = *waiting;
+    let Waiting { op, node, start, pauses, replica, .. } = *waiting;
     let node = &cluster.nodes[node];
     let ran = node.runs(start) && node.answers() && node.pauses == pauses;
     // Reads from hints wait for the disk as long as it takes, if the disk delays reads at all.
     let one = cluster.history.op(op).level == wire::Level::One;
-    let hints = cluster.mix.disks.later > 0.0 && !owner && one;
+    let hints = cluster.mix.disks.later > 0.0 && !replica && one;
     if ran && !hints && cluster.history.op(op).kind == Kind::Get {
         let line = cluster.history.describe(op);
         cluster.violate("bounded reads", format!("{line} was not answered"));

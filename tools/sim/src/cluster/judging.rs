@@ -26,7 +26,7 @@ impl Cluster {
             };
             for slot in &slots {
                 if self.ring.replica_set(*slot).contains(&node.number) {
-                    dump.owns.insert(*slot);
+                    dump.is_replica.insert(*slot);
                 }
                 let clock = store(*slot).clock(*slot);
                 if !clock.is_empty() {

@@ -75,7 +75,7 @@ impl Cluster {
             }
             // Partitions without keys have nothing to copy, so they change at once. A leader does so itself.
             if !self.mix.led && !keys.contains(&index) && partition.row.iter().any(gone) {
-                partition.row.iter_mut().filter(|owner| gone(owner)).for_each(|o| *o = number);
+                partition.row.iter_mut().filter(|replica| gone(replica)).for_each(|o| *o = number);
                 partition.since = epoch;
             }
         }
@@ -90,10 +90,12 @@ impl Cluster {
             let partition = self.ring.partition(at.slot);
             let (newcomer, sets) = self.pulls(partition);
             for set in &sets {
-                let others = set.iter().copied().filter(|owner| Some(*owner) != newcomer);
-                let others = others.filter(|owner| !self.ring.lost.contains(owner));
-                let (gone, there): (Vec<MemberNumber>, Vec<MemberNumber>) = others
-                    .partition(|owner| leaves(&self.ring, *owner) && self.nodes.is_gone(*owner));
+                let others = set.iter().copied().filter(|replica| Some(*replica) != newcomer);
+                let others = others.filter(|replica| !self.ring.lost.contains(replica));
+                let (gone, there): (Vec<MemberNumber>, Vec<MemberNumber>) =
+                    others.partition(|replica| {
+                        leaves(&self.ring, *replica) && self.nodes.is_gone(*replica)
+                    });
                 if there.len() < self.ring.needed(set).min(there.len() + gone.len()) {
                     lost.extend(gone);
                 }

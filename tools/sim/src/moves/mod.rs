@@ -101,7 +101,7 @@ impl Round<'_> {
             }
         }
         let cuts = !self.healed && self.moves.dice.chance(0.1);
-        if cuts && !ring.partitions[busy[0]].row.iter().any(|owner| leaves(&ring, *owner)) {
+        if cuts && !ring.partitions[busy[0]].row.iter().any(|replica| leaves(&ring, *replica)) {
             moved |= cut(Arc::make_mut(&mut ring), busy[0]);
         }
         moved.then(|| (Arc::unwrap_or_clone(ring), whole))
@@ -121,15 +121,16 @@ impl Round<'_> {
                 give_on.then(|| self.give_on(partition, next))?
             }
             Some(Change::Cover { before, .. }) => {
-                let covers = |owner: &&MemberNumber| {
-                    self.moves.has_reached(**owner, partition, Stage::Covered)
+                let covers = |replica: &&MemberNumber| {
+                    self.moves.has_reached(**replica, partition, Stage::Covered)
                 };
                 if partition.row.iter().filter(covers).count() > partition.row.len() / 2 {
                     next.change = None;
                     return Some(next);
                 }
                 // Too few replicas stay to cover.
-                let stay = partition.row.iter().filter(|owner| !leaves(self.ring, **owner)).count();
+                let stay =
+                    partition.row.iter().filter(|replica| !leaves(self.ring, **replica)).count();
                 let few = stay <= partition.row.len() / 2;
                 let gain = few || !self.healed && self.moves.dice.chance(0.1);
                 gain.then(|| self.gain_at_once(partition, before.clone(), next))?
@@ -158,7 +159,8 @@ impl Round<'_> {
                     // The replica set and its epoch stay: no request is refused because of this step.
                     return Some(Partition { former: left, ..partition.clone() });
                 }
-                let leaves = partition.row.iter().copied().find(|owner| leaves(self.ring, *owner));
+                let leaves =
+                    partition.row.iter().copied().find(|replica| leaves(self.ring, *replica));
                 match leaves {
                     Some(outgoing) if self.healed || self.moves.dice.chance(SUCCEEDED) => {
                         self.begin_to_succeed(partition, next, outgoing)
@@ -187,7 +189,10 @@ impl Round<'_> {
         let incoming = self.outsider(partition, true)?;
         let mut before = before.to_vec();
         before.push(partition.row.clone());
-        next.row.iter_mut().filter(|owner| **owner == settling).for_each(|owner| *owner = incoming);
+        next.row
+            .iter_mut()
+            .filter(|replica| **replica == settling)
+            .for_each(|replica| *replica = incoming);
         next.former.retain(|member| *member != incoming);
         next.former.push(settling);
         next.change = Some(Change::Settle { incoming, before });

@@ -20,9 +20,9 @@ impl World {
     /// All of the history: a line about the run, then a line for each operation.
     pub(crate) fn export(&self, seed: u64) -> String {
         let keys = self.cluster.history.keys.iter().map(|place| {
-            let owners: Vec<u16> =
-                self.cluster.ring.replica_set(place.slot).iter().map(|owner| owner.0).collect();
-            json!({ "key": place.name, "slot": place.slot.number(), "owners": owners })
+            let replicas: Vec<u16> =
+                self.cluster.ring.replica_set(place.slot).iter().map(|replica| replica.0).collect();
+            json!({ "key": place.name, "slot": place.slot.number(), "owners": replicas })
         });
         let run = json!({
             "format": FORMAT,
@@ -81,7 +81,7 @@ impl World {
             "returned": op.returned.as_ref().map(micros),
             "outcome": outcome,
             "shown": read.then(|| ids(&op.shown)),
-            "owners": op.owners,
+            "owners": op.replicas,
             "source": read.then_some(source),
             "dots": op.dots.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "excused": op.excused,

@@ -19,11 +19,11 @@ use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, Reason}
 impl Watch {
     /// A request of a client, from the client or forwarded by a member.
     pub(super) fn request(&mut self, turn: &mut Turn<'_>, asker: Asker, frame: Frame) -> Checked {
-        let owner = self.replica_set.contains(&turn.at.0);
-        let owner_up = self.replica_set.iter().any(|owner| turn.seat.up.contains(owner));
+        let replica = self.replica_set.contains(&turn.at.0);
+        let replica_up = self.replica_set.iter().any(|replica| turn.seat.up.contains(replica));
         match frame.message {
-            Message::Put(put) if owner || !owner_up => self.coordinate(turn, asker, put),
-            Message::Get(get) if owner => {
+            Message::Put(put) if replica || !replica_up => self.coordinate(turn, asker, put),
+            Message::Get(get) if replica => {
                 self.get(turn, asker, get);
                 Ok(())
             }
@@ -66,8 +66,8 @@ impl Watch {
         } else {
             turn.seat.hinted(&put.key).0
         };
-        let others = self.replica_set.iter().copied().filter(|owner| *owner != turn.at.0);
-        let asked = others.filter(|owner| turn.seat.up.contains(owner)).collect();
+        let others = self.replica_set.iter().copied().filter(|replica| *replica != turn.at.0);
+        let asked = others.filter(|replica| turn.seat.up.contains(replica)).collect();
         let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.patience_divisor;
         let until = turn.now + patience;
         let mut seek = Seek { asker, id: None, put, asked, until, found };
@@ -113,9 +113,9 @@ impl Watch {
         earlier: Option<Change>,
     ) {
         let slot = Token::of(&put.key).slot().number();
-        let owner = self.replica_set.contains(&turn.at.0);
+        let replica = self.replica_set.contains(&turn.at.0);
         let earlier = earlier.filter(|change| {
-            if owner {
+            if replica {
                 !turn.seat.refuses(slot, &place(&put.key), change, Reason::Write)
             } else {
                 !change.dots().iter().any(|(actor, _)| turn.seat.is_over(*actor))
@@ -127,7 +127,7 @@ impl Watch {
         let change = match earlier {
             Some(change) if self.reached(turn, &put) => Ok(change),
             Some(_) => Err(FailureCode::LevelNotMet),
-            None => self.seen(turn, &put, owner).map(|seen| self.minted(turn, &put, seen)),
+            None => self.seen(turn, &put, replica).map(|seen| self.minted(turn, &put, seen)),
         };
         let change = match change {
             Ok(change) => change,
@@ -141,7 +141,7 @@ impl Watch {
         let dot = *change.dots().first().expect("a write has a dot");
         let operation = Operation { key: put.key.clone(), first: dot, last: change.clone() };
         turn.seat.operations.entry(put.operation).or_insert(operation);
-        let siblings = if owner {
+        let siblings = if replica {
             let at = place(&put.key);
             turn.seat.slot(slot).apply(&at, &change);
             if overwrites {
@@ -174,7 +174,7 @@ impl Watch {
             siblings,
             needed: needed(put.level, self.replica_set.len()),
             strict: put.strict,
-            owners: BTreeSet::new(),
+            replicas: BTreeSet::new(),
             fallbacks: BTreeMap::new(),
             standing: BTreeMap::new(),
             batch: Some(batch),
@@ -182,8 +182,8 @@ impl Watch {
         // An attempt that is on the disk already need not wait for a sync.
         if batch <= turn.seat.synced {
             put.batch = None;
-            if owner {
-                put.owners.insert(turn.at.0);
+            if replica {
+                put.replicas.insert(turn.at.0);
             } else {
                 put.fallbacks.insert(turn.at.0, None);
             }
@@ -193,11 +193,12 @@ impl Watch {
 
     /// Whether as many nodes can be reached as a write needs.
     pub(super) fn reached(&self, turn: &Turn<'_>, put: &wire::Put) -> bool {
-        let owners = self.replica_set.iter().filter(|owner| turn.seat.up.contains(owner)).count();
+        let replicas =
+            self.replica_set.iter().filter(|replica| turn.seat.up.contains(replica)).count();
         let others =
             turn.seat.up.iter().filter(|member| !self.replica_set.contains(member)).count();
         let wanted = needed(put.level, self.replica_set.len());
-        let reached = owners + if put.strict { 0 } else { others };
+        let reached = replicas + if put.strict { 0 } else { others };
         wanted > 0 && wanted <= self.replica_set.len() && reached >= wanted
     }
 
@@ -206,7 +207,7 @@ impl Watch {
         &mut self,
         turn: &mut Turn<'_>,
         put: &wire::Put,
-        owner: bool,
+        replica: bool,
     ) -> Result<Dots, FailureCode> {
         if !self.reached(turn, put) {
             return Err(FailureCode::LevelNotMet);
@@ -216,14 +217,14 @@ impl Watch {
         let (hinted, hinted_context) = turn.seat.hinted(&put.key);
         let seen = match &put.basis {
             Basis::Blind => Dots::default(),
-            Basis::Overwrite if owner => copy.read(&at).context,
+            Basis::Overwrite if replica => copy.read(&at).context,
             Basis::Overwrite => hinted_context,
             Basis::Context(token) => {
                 let context = open_context(&self.ring.secret, &self.ring.dead, &put.key, token);
                 dots(&context.map_err(|_| FailureCode::BadContext)?)
             }
         };
-        let live = if owner { copy.entry(&at).values } else { hinted };
+        let live = if replica { copy.entry(&at).values } else { hinted };
         let kept = live.keys().filter(|dot| !seen.has(**dot)).count();
         let after = kept + usize::from(put.value.is_some());
         if after > self.config.siblings_max && after > live.len() {
@@ -262,7 +263,7 @@ impl Watch {
 
     pub(super) fn get(&mut self, turn: &mut Turn<'_>, asker: Asker, get: wire::Get) {
         let wanted = needed(get.level, self.replica_set.len());
-        let up = self.replica_set.iter().filter(|owner| turn.seat.up.contains(owner)).count();
+        let up = self.replica_set.iter().filter(|replica| turn.seat.up.contains(replica)).count();
         let slot = Token::of(&get.key).slot().number();
         let unjudged = turn.seat.missed.contains_key(&slot);
         let counting = up - usize::from(unjudged);

@@ -201,15 +201,15 @@ impl History {
 
     /// Actor IDs go out of use and are listed as retired, and copies come back that are older than that.
     fn death(&mut self) {
-        let owner = self.rng.random_range(1..=3);
+        let replica = self.rng.random_range(1..=3);
         match self.rng.random_range(0..10) {
-            0..2 if self.cluster.runs(owner) => self.cluster.crash(owner),
+            0..2 if self.cluster.runs(replica) => self.cluster.crash(replica),
             2..4 => {
-                self.cluster.save(owner, "old");
-                self.saved.push(owner);
+                self.cluster.save(replica, "old");
+                self.saved.push(replica);
             }
             4..7 => self.bury(),
-            7..9 if self.saved.contains(&owner) => self.cluster.restore(owner, "old", false),
+            7..9 if self.saved.contains(&replica) => self.cluster.restore(replica, "old", false),
             _ => self.cluster.wait(Duration::from_secs(4)),
         }
     }

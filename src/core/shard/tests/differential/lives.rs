@@ -74,8 +74,8 @@ impl Watch {
         }
         let (node, shards) = (turn.at.0, self.shards[&turn.at.0]);
         for slot in self.keys.iter().copied().filter(|slot| slot % shards == turn.at.1) {
-            let others = self.replica_set.iter().copied().filter(|owner| *owner != node);
-            let missed = others.map(|owner| (owner, self.durable(owner, slot))).collect();
+            let others = self.replica_set.iter().copied().filter(|replica| *replica != node);
+            let missed = others.map(|replica| (replica, self.durable(replica, slot))).collect();
             turn.seat.missed.insert(slot, missed);
         }
     }
@@ -90,8 +90,8 @@ impl Watch {
     }
 
     /// The clock that another replica has on its disk, and whether its copy counts.
-    pub(super) fn durable(&self, owner: u16, slot: u16) -> (Dots, bool) {
-        let seat = &self.seats[&(owner, slot % self.shards[&owner])];
+    pub(super) fn durable(&self, replica: u16, slot: u16) -> (Dots, bool) {
+        let seat = &self.seats[&(replica, slot % self.shards[&replica])];
         let clock = seat.durable.slots.get(&slot).map(|copy| copy.clock.clone());
         (clock.unwrap_or_default(), !seat.missed.contains_key(&slot))
     }
@@ -111,8 +111,8 @@ impl Watch {
             return Ok(());
         }
         let clock = seat.now.slots.get(&slot).map(|copy| copy.clock.clone()).unwrap_or_default();
-        let heard = |(owner, (then, counted)): (&u16, &(Dots, bool))| {
-            let (now, counts) = self.durable(*owner, slot);
+        let heard = |(replica, (then, counted)): (&u16, &(Dots, bool))| {
+            let (now, counts) = self.durable(*replica, slot);
             let has = then.within(&clock) || now.within(&clock);
             has.then_some(*counted || counts)
         };
@@ -194,12 +194,12 @@ impl Watch {
             return Ok(());
         }
         let reports = seat.reports.remove(&slot).unwrap_or_default();
-        for owner in self.replica_set.iter().filter(|owner| **owner != seat.member) {
-            let theirs = reports.get(owner);
+        for replica in self.replica_set.iter().filter(|replica| **replica != seat.member) {
+            let theirs = reports.get(replica);
             let theirs =
-                theirs.ok_or_else(|| format!("{next:?} folded, and n{owner} was not heard"))?;
+                theirs.ok_or_else(|| format!("{next:?} folded, and n{replica} was not heard"))?;
             check(theirs.about(&next).within(&own), || {
-                format!("{next:?} folded, and n{owner} has more of it: {theirs:?}, here {own:?}")
+                format!("{next:?} folded, and n{replica} has more of it: {theirs:?}, here {own:?}")
             })?;
         }
         self.counts.folds += 1;

@@ -46,7 +46,7 @@ pub(super) struct Put {
     pub(super) siblings: usize,
     pub(super) needed: usize,
     pub(super) strict: bool,
-    pub(super) owners: BTreeSet<u16>,
+    pub(super) replicas: BTreeSet<u16>,
     /// Fallbacks that keep it, and the replica that each stands for.
     pub(super) fallbacks: BTreeMap<u16, Option<u16>>,
     /// The same for fallbacks that were asked and have not answered yet.
@@ -57,14 +57,14 @@ pub(super) struct Put {
 
 impl Put {
     /// A replica has it: a fallback that stands for it does not count any more.
-    fn has(&mut self, owner: u16) {
-        self.owners.insert(owner);
-        self.fallbacks.retain(|_, stands_for| *stands_for != Some(owner));
+    fn has(&mut self, replica: u16) {
+        self.replicas.insert(replica);
+        self.fallbacks.retain(|_, stands_for| *stands_for != Some(replica));
     }
 
     pub(super) fn met(&self) -> bool {
         let fallbacks = if self.strict { 0 } else { self.fallbacks.len() };
-        self.owners.len() + fallbacks >= self.needed
+        self.replicas.len() + fallbacks >= self.needed
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) struct Get {
 
 impl Get {
     pub(super) fn counted(&self) -> usize {
-        self.answers.keys().filter(|owner| !self.catching.contains(owner)).count()
+        self.answers.keys().filter(|replica| !self.catching.contains(replica)).count()
     }
 
     pub(super) fn joined(&self) -> Said {
@@ -308,10 +308,10 @@ impl Seat {
             self.durable = image;
         }
         self.synced = self.synced.max(upto);
-        let owner = replica_set.contains(&self.member);
+        let replica = replica_set.contains(&self.member);
         for put in self.puts.iter_mut().filter(|put| put.batch.is_some_and(|at| at <= upto)) {
             put.batch = None;
-            if owner {
+            if replica {
                 put.has(self.member);
             } else {
                 put.fallbacks.insert(self.member, None);
@@ -322,10 +322,10 @@ impl Seat {
     /// A member keeps a hint of the delta that it was sent with this request.
     pub(super) fn on_kept(&mut self, from: u16, id: u64) {
         for put in self.puts.iter_mut().filter(|put| put.id == Some(id)) {
-            if let Some(owner) = put.standing.remove(&from)
-                && !put.owners.contains(&owner)
+            if let Some(replica) = put.standing.remove(&from)
+                && !put.replicas.contains(&replica)
             {
-                put.fallbacks.insert(from, Some(owner));
+                put.fallbacks.insert(from, Some(replica));
             }
         }
     }

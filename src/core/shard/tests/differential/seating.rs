@@ -197,10 +197,10 @@ impl Seating {
                 self.counts.dropped += 1;
                 let right = !partition.is_sent(me) && settling.is_none();
                 check(right, || "it dropped a copy that is to stay".to_owned())?;
-                for owner in &partition.row {
-                    let theirs = &self.nodes[&owner.0].durable[slot];
+                for replica in &partition.row {
+                    let theirs = &self.nodes[&replica.0].durable[slot];
                     check(had.within(theirs), || {
-                        format!("it dropped {had:?}, and {owner} has {theirs:?}")
+                        format!("it dropped {had:?}, and {replica} has {theirs:?}")
                     })?;
                 }
             }
@@ -213,9 +213,9 @@ impl Seating {
     fn check_settled(&self, at: u16, partition: &Partition, slot: u16, clock: &Dots) -> Checked {
         let Some((_, before)) = partition.settling() else { return Ok(()) };
         for set in before {
-            let others = set.iter().filter(|owner| owner.0 != at);
-            let has = |owner: &&MemberNumber| {
-                let fence = self.fences.get(&(partition.since.0, owner.0));
+            let others = set.iter().filter(|replica| replica.0 != at);
+            let has = |replica: &&MemberNumber| {
+                let fence = self.fences.get(&(partition.since.0, replica.0));
                 fence.is_some_and(|clocks| clocks[&slot].within(clock))
             };
             let wanted = enough(set.len()).min(others.clone().count());
@@ -249,11 +249,11 @@ impl Seating {
                 check(brought.iter().all(|dot| clock.has(*dot)), || {
                     "it is not on the disk".to_owned()
                 })?;
-                let owns = node
+                let is_replica = node
                     .ring
                     .as_ref()
                     .is_some_and(|ring| ring.replica_set(*slot).contains(&MemberNumber(at)));
-                let votes = reason != Reason::Write || owns && !shard.core.unsettled(*slot);
+                let votes = reason != Reason::Write || is_replica && !shard.core.unsettled(*slot);
                 check(votes, || "it acknowledges a write, and has no vote".to_owned())
             }
             Effect::Send(
@@ -331,7 +331,7 @@ pub(super) fn next_step(
     (a, b): (u16, u16),
     dice: u32,
 ) -> Option<String> {
-    let owns = |member: u16| partition.row.contains(&MemberNumber(member));
+    let is_replica = |member: u16| partition.row.contains(&MemberNumber(member));
     match &partition.change {
         None => {
             let gone =
@@ -339,7 +339,7 @@ pub(super) fn next_step(
             if let Some(former) = partition.former.iter().find(gone) {
                 return Some(format!("forget n{}", former.0));
             }
-            (!owns(a) && owns(b)).then(|| match dice {
+            (!is_replica(a) && is_replica(b)).then(|| match dice {
                 0 if partition.row.len() < 4 => format!("prepare n{a}"),
                 1 if partition.row.len() > 3 => format!("lose n{b}"),
                 _ => format!("prepare n{a} for n{b}"),
@@ -350,10 +350,11 @@ pub(super) fn next_step(
             if seating.is_told(partition, *incoming, Stage::Settled) {
                 return Some("whole".to_owned());
             }
-            (dice < 2 && before.len() < 3 && !owns(a)).then(|| format!("give n{a}"))
+            (dice < 2 && before.len() < 3 && !is_replica(a)).then(|| format!("give n{a}"))
         }
         Some(Change::Cover { .. }) => {
-            let covered = |owner: &MemberNumber| seating.is_told(partition, *owner, Stage::Covered);
+            let covered =
+                |replica: &MemberNumber| seating.is_told(partition, *replica, Stage::Covered);
             partition.row.iter().all(covered).then(|| "whole".to_owned())
         }
     }

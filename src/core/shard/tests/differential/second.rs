@@ -43,7 +43,7 @@ impl Watch {
         self.written.insert((slot, dot), (put.key.clone(), value));
         (put.dot, put.change, put.context) = (dot, change.clone(), context);
         (put.id, put.overwrites, put.uncovered) = (None, false, Dots::default());
-        put.owners.clear();
+        put.replicas.clear();
         put.fallbacks.clear();
         put.standing.clear();
         put.batch = Some(turn.batch);

@@ -379,8 +379,8 @@ impl Watch {
             let heard: Vec<Option<Dots>> = self
                 .replica_set
                 .iter()
-                .filter(|owner| **owner != at.0)
-                .map(|owner| seat.heard.get(&(number, *owner)).cloned())
+                .filter(|replica| **replica != at.0)
+                .map(|replica| seat.heard.get(&(number, *replica)).cloned())
                 .collect();
             let held = Slot {
                 clock: dots(store.clock(slot)),
