@@ -47,7 +47,7 @@ const PEERS_MAX: usize = 4096;
 pub(crate) struct Envelope {
     keys: Vec<GossipKey>,
     plain: bool,
-    life: u64,
+    run_id: u64,
     count: u64,
     /// The counts of each life that was heard. Only members add one, by a restart.
     heard: HashMap<u64, Window>,
@@ -62,7 +62,7 @@ struct GossipKey {
 /// The node behind an address.
 #[derive(Default)]
 struct Peer {
-    life: Option<u64>,
+    run_id: Option<u64>,
     /// The count of the last datagram for it.
     last: u64,
     /// That datagram, if it named no life: so no process has taken it, and it will be sent again.
@@ -93,7 +93,7 @@ pub(crate) enum Opened {
 /// The sealed part of a datagram.
 struct Letter<'a> {
     kind: u8,
-    life: u64,
+    run_id: u64,
     count: u64,
     to: u64,
     body: &'a [u8],
@@ -128,7 +128,7 @@ impl GossipKey {
         rand::fill(&mut nonce).expect("the system gives random bytes");
         let mut sealed = Vec::with_capacity(letter.body.len() + 64);
         sealed.push(letter.kind);
-        for number in [letter.life, letter.count, letter.to] {
+        for number in [letter.run_id, letter.count, letter.to] {
             sealed.extend_from_slice(&number.to_be_bytes());
         }
         sealed.extend_from_slice(letter.body);
@@ -145,19 +145,19 @@ impl GossipKey {
         let (numbers, body) = open.split_at_checked(25)?;
         let number =
             |at: usize| u64::from_be_bytes(numbers[at..at + 8].try_into().expect("8 bytes"));
-        Some(Letter { kind: numbers[0], life: number(1), count: number(9), to: number(17), body })
+        Some(Letter { kind: numbers[0], run_id: number(1), count: number(9), to: number(17), body })
     }
 }
 
 impl Envelope {
     /// For a process that begins now.
     pub(crate) fn new(secrets: Option<&Secrets>) -> Self {
-        let mut life = [0; 8];
-        rand::fill(&mut life).expect("the system gives random bytes");
+        let mut run_id = [0; 8];
+        rand::fill(&mut run_id).expect("the system gives random bytes");
         let mut envelope = Envelope {
             keys: Vec::new(),
             plain: false,
-            life: u64::from_be_bytes(life),
+            run_id: u64::from_be_bytes(run_id),
             count: 0,
             heard: HashMap::new(),
             peers: HashMap::new(),
@@ -184,15 +184,15 @@ impl Envelope {
         self.count += 1;
         let peer = self.peers.entry(to).or_default();
         peer.last = self.count;
-        let life = peer.life;
-        peer.unheard = life.is_none().then(|| datagram.clone());
-        let mut packets = self.packets(PAYLOAD, life.unwrap_or(0), &datagram);
-        packets.extend((self.plain && life.is_none()).then_some(datagram));
+        let run_id = peer.run_id;
+        peer.unheard = run_id.is_none().then(|| datagram.clone());
+        let mut packets = self.packets(PAYLOAD, run_id.unwrap_or(0), &datagram);
+        packets.extend((self.plain && run_id.is_none()).then_some(datagram));
         packets
     }
 
     fn packets(&self, kind: u8, to: u64, body: &[u8]) -> Vec<Vec<u8>> {
-        let letter = Letter { kind, life: self.life, count: self.count, to, body };
+        let letter = Letter { kind, run_id: self.run_id, count: self.count, to, body };
         self.keys.iter().map(|key| key.seal(&letter)).collect()
     }
 
@@ -215,25 +215,25 @@ impl Envelope {
         let Some(letter) = self.keys[at].open(head, nonce, &mut sealed) else {
             return Opened::Nothing;
         };
-        if letter.to != self.life {
+        if letter.to != self.run_id {
             return if letter.kind == PAYLOAD {
                 self.introduce(at, from, &letter)
             } else {
                 Opened::Nothing
             };
         }
-        if !self.heard.entry(letter.life).or_default().take(letter.count) {
+        if !self.heard.entry(letter.run_id).or_default().take(letter.count) {
             return Opened::Nothing;
         }
         match letter.kind {
             PAYLOAD => Opened::Datagram(letter.body.to_vec()),
-            _ => self.introduced(letter.life, letter.body),
+            _ => self.introduced(letter.run_id, letter.body),
         }
     }
 
     /// A datagram without an envelope counts only while that is allowed, and never from a node that can do better.
     fn open_plain(&self, from: SocketAddr, packet: &[u8]) -> Opened {
-        let knows_better = self.peers.get(&from).is_some_and(|peer| peer.life.is_some());
+        let knows_better = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
         if self.plain && !knows_better {
             Opened::Datagram(packet.to_vec())
         } else if packet.starts_with(MAGIC) {
@@ -245,7 +245,7 @@ impl Envelope {
 
     /// A packet under no secret that is known here. A node that has a known one, too, sends each datagram under all of its own.
     fn foreign(&self, from: SocketAddr) -> Opened {
-        let is_known = self.peers.get(&from).is_some_and(|peer| peer.life.is_some());
+        let is_known = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
         if is_known { Opened::Nothing } else { Opened::Foreign }
     }
 
@@ -253,18 +253,18 @@ impl Envelope {
     fn introduce(&mut self, key: usize, from: SocketAddr, about: &Letter<'_>) -> Opened {
         self.count += 1;
         let body = about.count.to_be_bytes();
-        let (life, count) = (self.life, self.count);
-        let letter = Letter { kind: INTRODUCTION, life, count, to: about.life, body: &body };
+        let (run_id, count) = (self.run_id, self.count);
+        let letter = Letter { kind: INTRODUCTION, run_id, count, to: about.run_id, body: &body };
         Opened::Send(from, vec![self.keys[key].seal(&letter)])
     }
 
     /// Another node answered the datagram with this count by an introduction.
-    fn introduced(&mut self, life: u64, count: &[u8]) -> Opened {
+    fn introduced(&mut self, run_id: u64, count: &[u8]) -> Opened {
         let Ok(count) = count.try_into().map(u64::from_be_bytes) else { return Opened::Nothing };
         let Some((&to, peer)) = self.peers.iter_mut().find(|(_, peer)| peer.last == count) else {
             return Opened::Nothing;
         };
-        peer.life = Some(life);
+        peer.run_id = Some(run_id);
         match peer.unheard.take() {
             Some(datagram) => Opened::Send(to, self.seal(to, datagram)),
             None => Opened::Nothing,

@@ -11,7 +11,7 @@ use super::{Cluster, eventually, get, key, put, values};
 #[test]
 fn the_first_client_of_a_restarted_member_is_served() {
     let mut cluster = Cluster::start(&[1, 2, 1]);
-    for life in 0..5 {
+    for actor_nonce in 0..5 {
         cluster.nodes[2].take().unwrap().stop();
         // Its first messages are lost, so it knows its ring for a moment, and no live member.
         cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
@@ -22,9 +22,9 @@ fn the_first_client_of_a_restarted_member_is_served() {
         });
         cluster.links.heal();
         let client = cluster.client(2);
-        let put = client.put(&key("k"), format!("{life}")).level(Level::Quorum);
+        let put = client.put(&key("k"), format!("{actor_nonce}")).level(Level::Quorum);
         rt::block_on(put.send()).unwrap();
-        assert_eq!(values(&get(&client, "k", Level::Quorum).unwrap()), [format!("{life}")]);
+        assert_eq!(values(&get(&client, "k", Level::Quorum).unwrap()), [format!("{actor_nonce}")]);
     }
 }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod actor_gc;
 mod backups;
 mod bursts;
 mod continuity;
@@ -19,7 +20,6 @@ mod hostile;
 mod http;
 mod joining;
 mod keys;
-mod lives;
 mod lost;
 mod memory;
 mod monitoring;

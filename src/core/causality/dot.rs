@@ -12,11 +12,13 @@ pub struct Actor(u64);
 
 impl Actor {
     /// The number of random bits that tell one member's actors apart.
-    pub const LIFE_BITS: u32 = 48;
+    pub const NONCE_BITS: u32 = 48;
 
     /// The actor of `member` whose random part is the low 48 bits of `life`.
-    pub fn new(member: u16, life: u64) -> Self {
-        Actor((u64::from(member) << Self::LIFE_BITS) | (life & ((1 << Self::LIFE_BITS) - 1)))
+    pub fn new(member: u16, actor_nonce: u64) -> Self {
+        Actor(
+            (u64::from(member) << Self::NONCE_BITS) | (actor_nonce & ((1 << Self::NONCE_BITS) - 1)),
+        )
     }
 
     /// The actor whose number this is. The inverse of [`Actor::bits`].
@@ -31,12 +33,12 @@ impl Actor {
 
     /// The member that writes or wrote under this name.
     pub fn member(self) -> u16 {
-        (self.0 >> Self::LIFE_BITS) as u16
+        (self.0 >> Self::NONCE_BITS) as u16
     }
 
     /// The random part.
-    pub fn life(self) -> u64 {
-        self.0 & ((1 << Self::LIFE_BITS) - 1)
+    pub fn nonce(self) -> u64 {
+        self.0 & ((1 << Self::NONCE_BITS) - 1)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::rules::{Rule, holds, without};
 #[derive(Clone, Default)]
 struct Copy {
     member: u16,
-    life: u64,
+    actor_nonce: u64,
     minted: u64,
     clock: DotSet,
     entries: BTreeMap<String, Entry<String>>,
@@ -24,12 +24,12 @@ struct Copy {
 
 impl Copy {
     fn new(member: u16) -> Self {
-        Copy { member, life: 1, ..Copy::default() }
+        Copy { member, actor_nonce: 1, ..Copy::default() }
     }
 
     fn mint(&mut self) -> Dot {
         self.minted += 1;
-        Dot::new(Actor::new(self.member, self.life), self.minted)
+        Dot::new(Actor::new(self.member, self.actor_nonce), self.minted)
     }
 
     fn apply(&mut self, key: &str, delta: Delta<String>) -> Applied {
@@ -64,11 +64,11 @@ impl Copy {
 
     /// The process ends and starts again from this image of its disk.
     fn start_from(&mut self, disk: &Copy, drawn: u64) {
-        let (life, minted) = (disk.life, disk.minted);
+        let (actor_nonce, minted) = (disk.actor_nonce, disk.minted);
         *self = disk.clone();
-        (self.life, self.minted) = match (holds(Rule::NewActor), holds(Rule::FreshActor)) {
-            (false, _) => (life, minted),
-            (true, false) => (life + 1, 0),
+        (self.actor_nonce, self.minted) = match (holds(Rule::NewActor), holds(Rule::FreshActor)) {
+            (false, _) => (actor_nonce, minted),
+            (true, false) => (actor_nonce + 1, 0),
             (true, true) => (drawn, 0),
         };
     }

@@ -9,17 +9,17 @@ use std::fmt::{self, Display};
 
 use super::{Actor, Dot, DotSet, Runs};
 
-const LIFE_SHOWN: u64 = 0xff_ffff;
+const NONCE_BITS_SHOWN: u64 = 0xff_ffff;
 
 impl Actor {
     /// Its text with this name for the member.
     pub fn called(self, member: impl Display) -> String {
-        format!("{member}~{:06x}", self.life() & LIFE_SHOWN)
+        format!("{member}~{:06x}", self.nonce() & NONCE_BITS_SHOWN)
     }
 
     fn of_text(text: &str) -> Option<Self> {
-        let (member, life) = text.split_once('~')?;
-        Some(Actor::new(member.parse().ok()?, u64::from_str_radix(life, 16).ok()?))
+        let (member, actor_nonce) = text.split_once('~')?;
+        Some(Actor::new(member.parse().ok()?, u64::from_str_radix(actor_nonce, 16).ok()?))
     }
 }
 
@@ -32,7 +32,10 @@ impl Display for Actor {
 impl Dot {
     /// The dot that is read from its text.
     pub fn as_in_text(self) -> Self {
-        Dot::new(Actor::new(self.actor.member(), self.actor.life() & LIFE_SHOWN), self.counter)
+        Dot::new(
+            Actor::new(self.actor.member(), self.actor.nonce() & NONCE_BITS_SHOWN),
+            self.counter,
+        )
     }
 }
 
@@ -93,7 +96,9 @@ mod tests {
 
     fn sets() -> impl Strategy<Value = DotSet> {
         let dot = (1..4u16, 0..3u64, 1..12u64);
-        let dot = dot.prop_map(|(member, life, n)| Dot::new(Actor::new(member, life << 20), n));
+        let dot = dot.prop_map(|(member, actor_nonce, n)| {
+            Dot::new(Actor::new(member, actor_nonce << 20), n)
+        });
         prop::collection::vec(dot, 0..30).prop_map(DotSet::from_iter)
     }
 
@@ -113,7 +118,7 @@ mod tests {
         #[test]
         fn minus_leaves_the_dots_that_only_one_set_has(one in sets(), other in sets()) {
             let left = one.minus(&other);
-            let dots = (1..4).flat_map(|member| (0..3).map(move |life| Actor::new(member, life << 20)));
+            let dots = (1..4).flat_map(|member| (0..3).map(move |actor_nonce| Actor::new(member, actor_nonce << 20)));
             for dot in dots.flat_map(|actor| (1..12).map(move |n| Dot::new(actor, n))) {
                 prop_assert_eq!(left.contains(dot), one.contains(dot) && !other.contains(dot));
             }

@@ -142,7 +142,7 @@ impl Asking {
         }
         let Phase::Member(members) = &core.phase else { return };
         let leader = members.leader();
-        let life = members.known.get(&leader).map_or(0, |known| known.boot);
+        let boot = members.known.get(&leader).map_or(0, |known| known.boot);
         let Some(leader) = members.ring.member(leader).map(|member| member.id) else { return };
         // The next leader would grant a decided change again.
         let due = |asked: &&mut PendingChange| asked.decided.is_none() && now >= asked.next_told;
@@ -150,8 +150,8 @@ impl Asking {
         let told: Vec<Wanted> = due
             .map(|asked| {
                 asked.next_told = now + AGAIN;
-                let before = asked.told.replace((leader, life));
-                asked.moved |= before.is_some_and(|before| before != (leader, life));
+                let before = asked.told.replace((leader, boot));
+                asked.moved |= before.is_some_and(|before| before != (leader, boot));
                 asked.wanted.clone()
             })
             .collect();
@@ -232,7 +232,7 @@ impl Asking {
             return false;
         };
         let over = |known: &Known| {
-            asked.told.is_some_and(|(id, life)| known.id == id && known.boot != life)
+            asked.told.is_some_and(|(id, boot)| known.id == id && known.boot != boot)
         };
         asked.moved || members.known.values().any(over)
     }

@@ -42,7 +42,7 @@ const IN_USE: Duration = Duration::from_secs(600);
 /// Actor IDs asked about at a time.
 const AT_A_TIME: usize = 256;
 /// The most actor IDs that a leader remembers.
-const LIVES_MAX: usize = 16_384;
+const MAX_CANDIDATES: usize = 16_384;
 
 /// What a node knows of actor IDs that the ring does not list.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ pub(super) struct Retirements {
     /// Answers to be sent.
     answers: BTreeMap<NodeId, Answers>,
     /// As the leader: the reported actor IDs.
-    lives: BTreeMap<Actor, Life>,
+    candidates: BTreeMap<Actor, Candidate>,
     next_ask: Now,
     /// The last one that was asked about, if there were too many for one message.
     asked_upto: Option<Actor>,
@@ -72,7 +72,7 @@ struct Answers {
 
 /// What a leader knows of an actor ID.
 #[derive(Debug, Default)]
-struct Life {
+struct Candidate {
     /// Until when it is taken to be in use.
     in_use: Option<Now>,
     /// Members that refuse it for good.
@@ -87,11 +87,11 @@ impl Retirements {
     }
 
     /// A leader asks this node to refuse these actor IDs.
-    fn refuse_lives(&mut self, core: &mut Core, from: NodeId, actors: Vec<Actor>) {
+    fn refuse_actors(&mut self, core: &mut Core, from: NodeId, actors: Vec<Actor>) {
         if core.number_of(from).is_none() {
             return;
         }
-        if self.asked.len() > LIVES_MAX {
+        if self.asked.len() > MAX_CANDIDATES {
             self.asked.clear();
         }
         let actors: Vec<Actor> = actors.into_iter().take(AT_A_TIME).collect();
@@ -122,7 +122,7 @@ impl Retirements {
     }
 
     /// Tells the leader which actor IDs the shards here see, and answers its questions.
-    fn speak_of_lives(&mut self, core: &mut Core) {
+    fn report_actors(&mut self, core: &mut Core) {
         let Phase::Member(members) = &core.phase else { return };
         let (leader, ring) = (members.leader(), &members.ring);
         let mut told = Vec::new();
@@ -142,14 +142,14 @@ impl Retirements {
                 told.push((to, ControlMessage::Lives(seen)));
             }
         }
-        self.tell_of_lives(core, told);
+        self.send_all(core, told);
     }
 
     /// A member, perhaps this one, speaks of actor IDs.
-    pub(super) fn hear_of_lives(&mut self, core: &mut Core, from: NodeId, message: ControlMessage) {
+    pub(super) fn on_message(&mut self, core: &mut Core, from: NodeId, message: ControlMessage) {
         match message {
-            ControlMessage::Lives(actors) => self.note_lives(core, from, actors),
-            ControlMessage::RefuseLives(actors) => self.refuse_lives(core, from, actors),
+            ControlMessage::Lives(actors) => self.note_candidates(core, from, actors),
+            ControlMessage::RefuseLives(actors) => self.refuse_actors(core, from, actors),
             ControlMessage::LivesRefused { refused, in_use } => {
                 self.note_refused(core, from, &refused, &in_use);
             }
@@ -158,31 +158,34 @@ impl Retirements {
     }
 
     /// Sends messages to members, perhaps to this node itself.
-    fn tell_of_lives(&mut self, core: &mut Core, told: Vec<(NodeId, ControlMessage)>) {
+    fn send_all(&mut self, core: &mut Core, told: Vec<(NodeId, ControlMessage)>) {
         let me = core.me.state.id;
         let (own, others): (Vec<_>, Vec<_>) = told.into_iter().partition(|(to, _)| *to == me);
-        own.into_iter().for_each(|(_, message)| self.hear_of_lives(core, me, message));
+        own.into_iter().for_each(|(_, message)| self.on_message(core, me, message));
         let others = others.into_iter().map(|(to, message)| Output::Tell(to, message));
         core.carry_out(others.collect());
     }
 
     /// A member's clocks name these actor IDs.
-    fn note_lives(&mut self, core: &Core, from: NodeId, actors: Vec<Actor>) {
+    fn note_candidates(&mut self, core: &Core, from: NodeId, actors: Vec<Actor>) {
         if core.number_of(from).is_none() {
             return;
         }
         let Phase::Member(members) = &core.phase else { return };
         let listed = &members.ring.dead;
         for actor in actors {
-            let lives = &mut self.lives;
-            if listed.contains(actor) || lives.contains_key(&actor) || lives.len() == LIVES_MAX {
+            let candidates = &mut self.candidates;
+            if listed.contains(actor)
+                || candidates.contains_key(&actor)
+                || candidates.len() == MAX_CANDIDATES
+            {
                 continue;
             }
             // If a member has a new actor ID, an older one may be out of use.
             let same = |other: &Actor| other.member() == actor.member();
-            let others = lives.iter_mut().filter(|(other, _)| same(other));
-            others.for_each(|(_, life)| life.in_use = None);
-            lives.insert(actor, Life::default());
+            let others = candidates.iter_mut().filter(|(other, _)| same(other));
+            others.for_each(|(_, run_id)| run_id.in_use = None);
+            candidates.insert(actor, Candidate::default());
             self.next_ask = core.me.now;
         }
     }
@@ -191,36 +194,37 @@ impl Retirements {
     fn note_refused(&mut self, core: &Core, from: NodeId, refused: &[Actor], in_use: &[Actor]) {
         let Some(by) = core.number_of(from) else { return };
         for actor in refused {
-            let Some(life) = self.lives.get_mut(actor) else { continue };
-            if life.refused_by.insert(by) && by.0 == actor.member() {
+            let Some(run_id) = self.candidates.get_mut(actor) else { continue };
+            if run_id.refused_by.insert(by) && by.0 == actor.member() {
                 // Its own member refuses it: now the others are asked.
-                life.in_use = None;
+                run_id.in_use = None;
                 self.next_ask = core.me.now;
             }
         }
         for actor in in_use {
-            if let Some(life) = self.lives.get_mut(actor) {
-                life.in_use = Some(core.me.now + IN_USE);
+            if let Some(run_id) = self.candidates.get_mut(actor) {
+                run_id.in_use = Some(core.me.now + IN_USE);
             }
         }
     }
 
     /// Asks members to refuse actor IDs that may be out of use, if all are up: while one is down, nothing can be
     /// listed.
-    fn ask_about_lives(&mut self, core: &mut Core) {
+    fn request_votes(&mut self, core: &mut Core) {
         let Phase::Member(members) = &core.phase else { return };
         if core.me.now < self.next_ask {
             return;
         }
         self.next_ask = core.me.now + ASKED_AGAIN;
         let (ring, now) = (&members.ring, core.me.now);
-        let open: Vec<(Actor, &Life)> = self.lives_in_turn(ring, now).collect();
+        let open: Vec<(Actor, &Candidate)> = self.next_candidates(ring, now).collect();
         if open.is_empty() || !ring.members.iter().all(|member| members.is_up(member.number)) {
             return;
         }
         let (mut asked, mut upto) = (Vec::new(), None);
         for member in &ring.members {
-            let asks = |(actor, life): &&(Actor, &Life)| life.asks(*actor, member.number, ring);
+            let asks =
+                |(actor, run_id): &&(Actor, &Candidate)| run_id.asks(*actor, member.number, ring);
             let some = open.iter().filter(asks).map(|(actor, _)| *actor);
             let some: Vec<Actor> = some.take(AT_A_TIME).collect();
             if some.len() == AT_A_TIME {
@@ -231,31 +235,31 @@ impl Retirements {
             }
         }
         self.asked_upto = upto;
-        self.tell_of_lives(core, asked);
+        self.send_all(core, asked);
     }
 
     /// Actor IDs that may be out of use, beginning after those that were asked about last, so that each gets its turn.
-    fn lives_in_turn<'a>(
+    fn next_candidates<'a>(
         &'a self,
         ring: &'a Ring,
         now: Now,
-    ) -> impl Iterator<Item = (Actor, &'a Life)> {
-        let lives = &self.lives;
+    ) -> impl Iterator<Item = (Actor, &'a Candidate)> {
+        let candidates = &self.candidates;
         let upto = self.asked_upto.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = self.asked_upto.into_iter().flat_map(|upto| lives.range(..=upto));
-        let all = lives.range((upto, Bound::Unbounded)).chain(rest);
-        let open = move |(actor, life): &(&Actor, &Life)| {
+        let rest = self.asked_upto.into_iter().flat_map(|upto| candidates.range(..=upto));
+        let all = candidates.range((upto, Bound::Unbounded)).chain(rest);
+        let open = move |(actor, run_id): &(&Actor, &Candidate)| {
             is_gone(ring, MemberNumber(actor.member()))
-                || life.in_use.is_none_or(|until| until <= now)
+                || run_id.in_use.is_none_or(|until| until <= now)
         };
-        all.filter(open).map(|(actor, life)| (*actor, life))
+        all.filter(open).map(|(actor, run_id)| (*actor, run_id))
     }
 
     /// Does what is due to retire actor IDs.
-    pub(super) fn see_to_lives(&mut self, core: &mut Core, leading: &Leading) {
-        self.speak_of_lives(core);
+    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leading) {
+        self.report_actors(core);
         if leading.drives(core) {
-            self.ask_about_lives(core);
+            self.request_votes(core);
         }
     }
 
@@ -264,17 +268,17 @@ impl Retirements {
         if !ring.away.is_empty() {
             return None;
         }
-        let all = |life: &Life| {
-            ring.members.iter().all(|member| life.refused_by.contains(&member.number))
+        let all = |run_id: &Candidate| {
+            ring.members.iter().all(|member| run_id.refused_by.contains(&member.number))
         };
-        let over = self.lives.iter().filter(|(_, life)| all(life));
+        let over = self.candidates.iter().filter(|(_, run_id)| all(run_id));
         let over: Vec<Actor> = over.map(|(actor, _)| *actor).collect();
         if over.is_empty() { None } else { list_dead(ring, &over) }
     }
 
     /// Forgets newly listed actor IDs.
     pub(super) fn listed(&mut self, ring: &Ring) {
-        self.lives.retain(|actor, _| !ring.dead.contains(*actor));
+        self.candidates.retain(|actor, _| !ring.dead.contains(*actor));
         self.asked.retain(|actor, _| !ring.dead.contains(*actor));
     }
 
@@ -292,9 +296,9 @@ impl Retirements {
             let known = members.known.get(number).and_then(|known| known.essentials);
             known.map_or(1, |essentials| usize::from(essentials.shards))
         };
-        let over = |(number, lives): (&MemberNumber, &BTreeSet<Actor>)| {
+        let over = |(number, candidates): (&MemberNumber, &BTreeSet<Actor>)| {
             let in_use = if is_away(&members.ring, *number) {
-                lives.len()
+                candidates.len()
             } else if *number == members.me {
                 usize::from(core.me.config.shards) - 1
             } else if is_gone(&members.ring, *number) {
@@ -302,7 +306,7 @@ impl Retirements {
             } else {
                 shards(number)
             };
-            lives.len().saturating_sub(in_use)
+            candidates.len().saturating_sub(in_use)
         };
         by_member.iter().map(over).sum()
     }
@@ -311,13 +315,14 @@ impl Retirements {
     pub(super) fn unconfirmed(&self, core: &Core) -> BTreeSet<MemberNumber> {
         let Phase::Member(members) = &core.phase else { return BTreeSet::new() };
         let ring = &members.ring;
-        let over = |(actor, life): &(&Actor, &Life)| {
+        let over = |(actor, run_id): &(&Actor, &Candidate)| {
             let own = MemberNumber(actor.member());
-            is_gone(ring, own) || life.refused_by.contains(&own)
+            is_gone(ring, own) || run_id.refused_by.contains(&own)
         };
         let all = ring.members.iter().map(|member| member.number);
-        let over: Vec<&Life> = self.lives.iter().filter(over).map(|(_, life)| life).collect();
-        all.filter(|number| over.iter().any(|life| !life.refused_by.contains(number))).collect()
+        let over: Vec<&Candidate> =
+            self.candidates.iter().filter(over).map(|(_, run_id)| run_id).collect();
+        all.filter(|number| over.iter().any(|run_id| !run_id.refused_by.contains(number))).collect()
     }
 }
 
@@ -333,7 +338,7 @@ fn is_away(ring: &Ring, number: MemberNumber) -> bool {
     ring.away.iter().any(|away| away.number == number)
 }
 
-impl Life {
+impl Candidate {
     /// Whether to ask a member to refuse it: its own member comes first.
     fn asks(&self, actor: Actor, member: MemberNumber, ring: &Ring) -> bool {
         let own = MemberNumber(actor.member());

@@ -24,7 +24,7 @@ pub(super) struct Myself {
     pub state: ControlState,
     pub seeds: Seeds,
     /// A random number of this process.
-    pub life: u64,
+    pub run_id: u64,
     pub now: Now,
     /// What hellos say of its earlier IDs.
     pub past: Option<Past>,
@@ -95,14 +95,14 @@ impl Myself {
             seeds.truncate(most - 4); // seeds are ASCII
             seeds.push_str(" ...");
         }
-        let (boot, life, card) = (self.state.boot, self.life, self.card());
+        let (boot, run_id, card) = (self.state.boot, self.run_id, self.card());
         let protocols = self.protocols();
         Hello {
             answer,
             round,
             at,
             boot,
-            life,
+            run_id,
             card,
             stage,
             seeds,
@@ -116,6 +116,6 @@ impl Myself {
 
     /// Whether this process itself said this.
     pub(super) fn is_me(&self, hello: &Hello) -> bool {
-        hello.card.id == self.state.id && hello.life == self.life
+        hello.card.id == self.state.id && hello.run_id == self.run_id
     }
 }

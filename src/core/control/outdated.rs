@@ -26,7 +26,7 @@ struct Refused {
     name: String,
     addr: SocketAddr,
     /// The random number of its process.
-    life: u64,
+    run_id: u64,
     heard: Now,
 }
 
@@ -41,16 +41,16 @@ impl Outdated {
     pub(super) fn refuses(&mut self, core: &mut Core, datagram: &Datagram) -> bool {
         let (needed, now) = (core.protocol(), core.me.now);
         self.nodes.retain(|_, node| now <= node.heard + REPORTED);
-        let (id, life, speaks) = match datagram {
+        let (id, run_id, speaks) = match datagram {
             Datagram::Hello(hello) if is_of_another_cluster(core, hello) => return false,
-            Datagram::Hello(hello) => (hello.card.id, hello.life, hello.protocols.speaks),
+            Datagram::Hello(hello) => (hello.card.id, hello.run_id, hello.protocols.speaks),
             Datagram::Probe(beat) | Datagram::Ack(beat) => {
-                (beat.head.from, beat.head.life, beat.protocols.speaks)
+                (beat.head.from, beat.head.run_id, beat.protocols.speaks)
             }
             // Other datagrams do not tell the protocol, but they name their process.
             other => {
-                let known = |from| self.nodes.get(from).map(|node| node.life);
-                return other.head().is_some_and(|head| known(&head.from) == Some(head.life));
+                let known = |from| self.nodes.get(from).map(|node| node.run_id);
+                return other.head().is_some_and(|head| known(&head.from) == Some(head.run_id));
             }
         };
         if speaks >= needed && self.nodes.is_empty() {
@@ -62,7 +62,7 @@ impl Outdated {
             self.nodes.retain(|other, node| *other != id && node.addr != addr);
             return false;
         }
-        let (node, is_new) = (Refused { name, addr, life, heard: now }, !self.has(id));
+        let (node, is_new) = (Refused { name, addr, run_id, heard: now }, !self.has(id));
         if is_new && self.nodes.len() >= MAX_NODES {
             return true;
         }

@@ -306,8 +306,8 @@ fn partitions(count: usize) -> String {
     if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") }
 }
 
-fn shown(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool) -> PlanShown {
-    let preview = preview(ring, planned, &lives);
+fn shown(ring: &Ring, planned: &Ring, run_ids: impl Fn(MemberNumber) -> bool) -> PlanShown {
+    let preview = preview(ring, planned, &run_ids);
     let either = |number| planned.member(number).or_else(|| ring.member(number));
     let name = |number| either(number).map(|member| member.name.clone()).unwrap_or_default();
     let member = |share: &Share| {
@@ -329,7 +329,7 @@ fn shown(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool) -> P
             slots_after: share.after,
             copies: share.copies,
             sends: share.sends,
-            down: !joins && !lives(share.member),
+            down: !joins && !run_ids(share.member),
         }
     };
     let link = |link: &Link| {

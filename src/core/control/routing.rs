@@ -97,7 +97,7 @@ impl Control {
             ControlMessage::Lives(_)
             | ControlMessage::RefuseLives(_)
             | ControlMessage::LivesRefused { .. } => {
-                self.closing.hear_of_lives(&mut self.core, from, message)
+                self.closing.on_message(&mut self.core, from, message)
             }
             ControlMessage::Prepare { .. }
             | ControlMessage::Promise { .. }
@@ -133,7 +133,7 @@ impl Control {
         self.deciding.compare_rings(&mut self.core);
         self.deciding.tell_leader(&mut self.core);
         self.asking.see_to_asked(&mut self.core, &self.leading);
-        self.closing.see_to_lives(&mut self.core, &self.leading);
+        self.closing.tick(&mut self.core, &self.leading);
         self.leading.see_who_leads(&mut self.core);
         upgrade::prepare(&mut self.core, &self.leading);
         if self.deciding.due(&mut self.core) && self.leading.drives(&self.core) {

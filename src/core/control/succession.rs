@@ -336,7 +336,7 @@ impl Succession {
                 lineage: ring.lineage.saturating_sub(1),
                 ..Mark::of(ring)
             };
-            let ballot = Ballot { round: 0, node: core.me.state.id, life: core.me.life };
+            let ballot = Ballot { round: 0, node: core.me.state.id, run_id: core.me.run_id };
             let silent = others().filter(|id| !voted(*id));
             let message = |id| {
                 let vote = Vote { ballot, ring: Box::new(ring.clone()) };
@@ -383,7 +383,7 @@ impl Succession {
         let old = core.me.state.id;
         core.me.state.keep(core.register.kept());
         core.me.state.succeed_in_place(None, true, &mut core.random);
-        core.register = Register::new(core.me.state.id, core.me.life, core.me.state.kept());
+        core.register = Register::new(core.me.state.id, core.me.run_id, core.me.state.kept());
         let mut founding = Founding::new(&core.me.state, core.me.now);
         founding.pending = Pending::NewId;
         core.phase = Phase::Founding(founding);

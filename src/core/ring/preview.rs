@@ -66,7 +66,7 @@ impl Preview {
 }
 
 /// The cost of getting from `ring` to the goals of `planned`, which follows it.
-pub fn preview(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool) -> Preview {
+pub fn preview(ring: &Ring, planned: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Preview {
     let mut shares: BTreeMap<MemberNumber, Share> = BTreeMap::new();
     for member in ring.members.iter().chain(&planned.members) {
         let leaves = planned.member(member.number).is_none_or(|member| member.leaving);
@@ -94,10 +94,10 @@ pub fn preview(ring: &Ring, planned: &Ring, lives: impl Fn(MemberNumber) -> bool
             continue;
         }
         replica_sets += 1;
-        let living = replica_set.iter().filter(|replica| lives(**replica)).count();
+        let living = replica_set.iter().filter(|replica| is_up(**replica)).count();
         at_risk += usize::from(living <= replica_set.len() / 2 + 1);
         for to in comes {
-            let Some(from) = source(&shares, replica_set, goes(), &lives, partition.first) else {
+            let Some(from) = source(&shares, replica_set, goes(), &is_up, partition.first) else {
                 continue;
             };
             *links.entry((from, to)).or_default() += slots;
@@ -124,13 +124,13 @@ fn source(
     shares: &BTreeMap<MemberNumber, Share>,
     replica_set: &[MemberNumber],
     mut goes: impl Iterator<Item = MemberNumber>,
-    lives: impl Fn(MemberNumber) -> bool,
+    is_up: impl Fn(MemberNumber) -> bool,
     first: Slot,
 ) -> Option<MemberNumber> {
     let sends = |replica: &MemberNumber| shares.get(replica).map_or(0, |share| share.sends);
-    let living = replica_set.iter().copied().filter(|replica| lives(*replica));
+    let living = replica_set.iter().copied().filter(|replica| is_up(*replica));
     let turn = |replica: &MemberNumber| replica.0.wrapping_add(first.number());
-    goes.find(|replica| lives(*replica))
+    goes.find(|replica| is_up(*replica))
         .or_else(|| living.min_by_key(|replica| (sends(replica), turn(replica))))
 }
 

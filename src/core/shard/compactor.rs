@@ -55,7 +55,9 @@ impl Compactor {
             self.next_pass = now + PASS.mul_f64(rng.random_range(1.0..1.5));
         }
         let reached = || retired.as_ref().unwrap_or(counters).reached().collect();
-        let wait = match store.compact(|| Counters { life: config.life, reached: reached() }) {
+        let wait = match store
+            .compact(|| Counters { actor_nonce: config.actor_nonce, reached: reached() })
+        {
             Ok(Compacted::More) => PAUSE,
             Ok(Compacted::NoRoom) => ROOM_AGAIN,
             Ok(Compacted::Emptied) => RELEASE_AGAIN,

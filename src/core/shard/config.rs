@@ -14,7 +14,7 @@ pub struct ShardConfig {
     pub shards: u16,
     /// 48 random bits, drawn afresh at every start. With the member's number they form the actor ID of all dots that
     /// this process mints.
-    pub life: u64,
+    pub actor_nonce: u64,
     /// The seed of all randomness. Mixed with `life`.
     pub seed: u64,
 
@@ -91,7 +91,7 @@ pub struct ShardConfig {
     pub scrub_bytes: u64,
 
     /// The time between two checks of a part of the clocks for actor IDs that the ring does not list.
-    pub lives_interval: Duration,
+    pub actor_gc_interval: Duration,
 
     /// Keys listed in one answer.
     pub list_max: u32,
@@ -108,7 +108,7 @@ impl Default for ShardConfig {
         ShardConfig {
             shard: 0,
             shards: 1,
-            life: 0,
+            actor_nonce: 0,
             seed: 0,
             timeout_default: Duration::from_secs(5),
             timeout_max: Duration::from_secs(60),
@@ -141,7 +141,7 @@ impl Default for ShardConfig {
             strips_per_round: 4_096,
             scrub_interval: Duration::from_secs(24 * 3600),
             scrub_bytes: 1 << 20,
-            lives_interval: Duration::from_secs(1),
+            actor_gc_interval: Duration::from_secs(1),
             list_max: 10_000,
             list_bytes_max: 4 << 20,
             list_steps: 20_000,

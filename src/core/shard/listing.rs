@@ -90,12 +90,12 @@ impl Listing {
 
 impl Listing {
     /// Checks some more clocks for actors that the ring does not list. `true` when all have been.
-    pub(super) fn look_for_lives<D: Disk>(&mut self, core: &mut Core<D>) -> bool {
+    pub(super) fn look_for_retired_actors<D: Disk>(&mut self, core: &mut Core<D>) -> bool {
         let now = core.now.elapsed;
         if self.next.is_some_and(|next| next > now) {
             return false;
         }
-        self.next = Some(now + core.config.lives_interval);
+        self.next = Some(now + core.config.actor_gc_interval);
         let (Some(own), dead) = (core.actor(), core.store.dead().clone()) else { return false };
         let from = self.at.take().unwrap_or(leading_slot(0));
         let others = |set: &DotSet| -> Vec<Actor> {

@@ -199,7 +199,7 @@ impl<D: Disk> Shard<D> {
         self.reseat(&view);
         self.go_on_with_ready();
         let Some(before) = before else {
-            self.look_for_lives();
+            self.look_for_retired_actors();
             return self.hints.deliver_all(&mut self.core);
         };
         // A member that went down will not answer: for every pending request its lane is lost.
@@ -338,7 +338,7 @@ impl<D: Disk> Shard<D> {
         self.hints.deliver_all(&mut self.core);
         self.go_on_with_ready();
         self.sync_tick();
-        self.look_for_lives();
+        self.look_for_retired_actors();
         self.sync.pull_more(&mut self.core);
         let gets = &self.gets;
         let rotten = self.compactor.go_on(&mut self.core, |going| gets.read_from(going));
@@ -370,8 +370,8 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Looks for actors that the ring does not list. Slots that no other member has are folded after each walk.
-    fn look_for_lives(&mut self) {
-        if self.listing.look_for_lives(&mut self.core) {
+    fn look_for_retired_actors(&mut self) {
+        if self.listing.look_for_retired_actors(&mut self.core) {
             self.sync.fold_alone(&mut self.core);
         }
     }

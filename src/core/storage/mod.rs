@@ -46,7 +46,7 @@ pub use backup::writer::{BackedUp, BackupError, BackupWriter};
 #[doc(hidden)]
 pub use detection::file::RestoreFile as Page;
 pub use detection::file::{Life, PageError, RestoreFile, Written};
-pub use detection::past::{LifeEnd, Witness, note_end};
+pub use detection::past::{RunEnd, Witness, note_end};
 pub use error::StoreError;
 pub use files::contents::{DiskCall, Fault};
 pub use files::directory::DirectoryError;

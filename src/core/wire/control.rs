@@ -44,7 +44,8 @@ pub struct Ballot {
     /// The proposer.
     pub node: NodeId,
     /// A random number of the proposer's process.
-    pub life: u64,
+    #[serde(rename = "life")]
+    pub run_id: u64,
 }
 
 /// A ring's identity. It also names the Paxos instance that decides on the next ring.

@@ -122,7 +122,8 @@ pub struct Hello {
     /// The sender's boot counter.
     pub boot: u64,
     /// A random number of the sender's process.
-    pub life: u64,
+    #[serde(rename = "life")]
+    pub run_id: u64,
     /// Its card.
     pub card: Card,
     /// Its stage.
@@ -154,7 +155,7 @@ impl Hello {
             round: 0,
             at,
             boot: 0,
-            life: 0,
+            run_id: 0,
             card,
             stage: Stage::Doubting,
             seeds: String::new(),

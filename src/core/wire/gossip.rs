@@ -338,7 +338,8 @@ pub struct Head {
     /// The sender's boot counter.
     pub boot: u64,
     /// A random number of the sender's process.
-    pub life: u64,
+    #[serde(rename = "life")]
+    pub run_id: u64,
     /// The sender's refutations since its boot.
     pub incarnation: u64,
     /// The epoch of the sender's ring.
@@ -353,15 +354,15 @@ type PackedHead = (ClusterId, NodeId, NodeId, u64, u64, u64, Epoch, u64, u64);
 
 impl From<Head> for PackedHead {
     fn from(it: Head) -> Self {
-        let Head { cluster, from, to, boot, life, incarnation, epoch, ring, fingerprint } = it;
-        (cluster, from, to, boot, life, incarnation, epoch, ring, fingerprint)
+        let Head { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint } = it;
+        (cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint)
     }
 }
 
 impl From<PackedHead> for Head {
     fn from(packed: PackedHead) -> Self {
-        let (cluster, from, to, boot, life, incarnation, epoch, ring, fingerprint) = packed;
-        Head { cluster, from, to, boot, life, incarnation, epoch, ring, fingerprint }
+        let (cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint) = packed;
+        Head { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint }
     }
 }
 

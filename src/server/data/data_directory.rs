@@ -30,7 +30,7 @@ use super::node_note::{
 use crate::control::ControlState;
 use crate::ring::NodeId;
 use crate::storage::{
-    Batch, Life, LifeEnd, LogEnd, MANIFEST, Notes, PageError, RealDisk, RestoreFile, note_end,
+    Batch, Life, LogEnd, MANIFEST, Notes, PageError, RealDisk, RestoreFile, RunEnd, note_end,
 };
 
 /// The space that is taken from a log for notes: the spare file, and a few small notes.
@@ -161,8 +161,8 @@ impl DataDirectory {
     }
 
     /// The random bits of the last process's actor ID, if there was a process.
-    pub(in crate::server) fn last_life(&self) -> Option<u64> {
-        (self.note.starts > 0).then_some(self.note.life)
+    pub(in crate::server) fn last_actor_nonce(&self) -> Option<u64> {
+        (self.note.starts > 0).then_some(self.note.actor_nonce)
     }
 
     /// Whether the directory was restored from a backup since its last start, or is a backup that was copied by hand.
@@ -269,9 +269,9 @@ impl DataDirectory {
     }
 
     /// How the previous process left the directory.
-    fn last_end(&self, ends: &[LogEnd]) -> LifeEnd {
+    fn last_end(&self, ends: &[LogEnd]) -> RunEnd {
         let ends = ends.iter().map(|end| end.batch.0).collect();
-        LifeEnd { life: self.note.life, control: self.found, ends }
+        RunEnd { actor_nonce: self.note.actor_nonce, control: self.found, ends }
     }
 
     /// Chooses and saves the actor ID: that of the previous process if the restore-detection file matches the ends of
@@ -289,19 +289,19 @@ impl DataDirectory {
             Some(page) => page.written(self.shards).map_err(|why| page_failed(page, why))?,
         };
         let drawn = draw()?;
-        let last = self.last_life().filter(|_| member);
-        let life = Life::after(last, written.as_ref(), ends, || drawn);
-        match life {
+        let last = self.last_actor_nonce().filter(|_| member);
+        let actor_nonce = Life::after(last, written.as_ref(), ends, || drawn);
+        match actor_nonce {
             Life::Kept(_) => log::info!("nothing written before is missing: the actor ID is kept"),
             Life::Drawn(_) => log::info!("a new actor ID is drawn"),
         }
-        if self.note.starts > 0 && life.life() != self.note.life {
+        if self.note.starts > 0 && actor_nonce.actor_nonce() != self.note.actor_nonce {
             let end = self.last_end(ends);
             note_end(&mut self.note.ended, end);
         }
         self.format.fetch_max(FORMAT, Ordering::Relaxed);
         self.note = self.current_note();
-        self.note.life = life.life();
+        self.note.actor_nonce = actor_nonce.actor_nonce();
         self.note.starts += 1;
         self.note.used_by = halves(id.0);
         if self.note.backup {
@@ -314,7 +314,7 @@ impl DataDirectory {
         (self.note.restored, self.note.backup, self.note.salvaged) = (false, false, false);
         self.notes.save(NODE, &encode_node(&self.note)).map_err(unwritten)?;
         if let Some(mut page) = page {
-            let begun = page.begin(life.life(), ends);
+            let begun = page.begin(actor_nonce.actor_nonce(), ends);
             match begun.and_then(|()| page.controlled(self.control(), self.control())) {
                 Ok(()) => self.page = Some(page),
                 Err(why) => {
@@ -324,7 +324,7 @@ impl DataDirectory {
             }
         }
         self.new.take().into_iter().for_each(NewDirectory::keep);
-        Ok((life.life(), self.page.clone()))
+        Ok((actor_nonce.actor_nonce(), self.page.clone()))
     }
 
     /// Writes a new directory's notes. The control state comes first: a directory with a node note is complete.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::pack::{pack, unpack};
 use crate::ring::PROTOCOL_UNSWITCHED;
-use crate::storage::{Batch, LifeEnd};
+use crate::storage::{Batch, RunEnd};
 use crate::wire::PROTOCOL_MAX;
 
 /// The names of the notes.
@@ -34,7 +34,8 @@ pub(in crate::server) struct NodeNote {
     /// How many shards it has.
     pub(in crate::server) shards: u16,
     /// The random bits of the last start's actor.
-    pub(in crate::server) life: u64,
+    #[serde(rename = "life")]
+    pub(in crate::server) actor_nonce: u64,
     /// How often it was started.
     pub(in crate::server) starts: u64,
     /// Tells this directory from all others except its copies; zeros in directories that are older than
@@ -43,7 +44,7 @@ pub(in crate::server) struct NodeNote {
     pub(in crate::server) directory: [u64; 2],
     /// The ends of earlier actor IDs' processes: a restore-detection file that names one of them is merely old.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::server) ended: Vec<LifeEnd>,
+    pub(in crate::server) ended: Vec<RunEnd>,
     /// The node ID under which the last process began; zeros in those made by earlier releases.
     #[serde(default)]
     pub(in crate::server) used_by: [u64; 2],

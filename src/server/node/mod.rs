@@ -155,7 +155,7 @@ impl Node {
         control.set_hold_protocol(options.hold_protocol);
         let ends = ends(&prepared);
         let begins = Begins { id, member: was_member, pages_named: config.pages.is_some() };
-        let (life, page) = directory.begin(page, &ends, begins)?;
+        let (actor_nonce, page) = directory.begin(page, &ends, begins)?;
         let directory = Arc::new(directory);
         let kept_logs = report_kept(&directory, notices.clone());
 
@@ -185,7 +185,7 @@ impl Node {
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
         let clock = Clock::start();
         let (failing, failed) = async_channel::unbounded();
-        let drivers = drive(&context, (life, page), &config, clock, prepared, &failing)?;
+        let drivers = drive(&context, (actor_nonce, page), &config, clock, prepared, &failing)?;
         let looped = ControlLoop {
             control,
             inbox: control_inbox,

@@ -69,8 +69,8 @@ impl Opening<'_> {
 
     /// Opens the shards, and salvages the damaged ones if that is allowed.
     fn open_shards(&mut self) -> Result<Vec<Prepared>, StartError> {
-        let (config, last_life) = (self.config, self.directory.last_life());
-        let options = Options { segment_bytes: config.segment_bytes, last_life };
+        let (config, last_actor_nonce) = (self.config, self.directory.last_actor_nonce());
+        let options = Options { segment_bytes: config.segment_bytes, last_actor_nonce };
         let mut decided = config.salvage.then_some(Decided::ByOperator);
         let mut prepared = Vec::new();
         for opened in open_all(self.directory, options, config) {

@@ -43,7 +43,7 @@ impl Drop for Watch {
 /// Starts the drivers' threads.
 pub(super) fn drive(
     context: &Arc<NodeContext>,
-    (life, page): (u64, Option<RestoreFile>),
+    (actor_nonce, page): (u64, Option<RestoreFile>),
     config: &NodeConfig,
     clock: Clock,
     prepared: Vec<Prepared>,
@@ -72,7 +72,7 @@ pub(super) fn drive(
         let shard = ShardConfig {
             shard: number,
             shards: context.shards,
-            life,
+            actor_nonce,
             seed: rand::rng().random(),
             requests_max: config.limits.requests,
             request_bytes_max: config.limits.request_bytes,

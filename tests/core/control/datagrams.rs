@@ -40,14 +40,14 @@ fn card() -> Card {
 
 fn hello(stage: Stage) -> Datagram {
     let seeds = "10.0.0.1:7400, 10.0.0.2:7400".to_owned();
-    let (answer, round, at, boot, life) = (false, 7, addr(1), 3, 0xfeed);
+    let (answer, round, at, boot, run_id) = (false, 7, addr(1), 3, 0xfeed);
     let leader = None;
     Datagram::Hello(Hello {
         answer,
         round,
         at,
         boot,
-        life,
+        run_id,
         card: card(),
         stage,
         seeds,
@@ -65,7 +65,7 @@ fn head() -> Head {
         from: card().id,
         to: NodeId(2),
         boot: 3,
-        life: 0xfeed,
+        run_id: 0xfeed,
         incarnation: 1,
         epoch: Epoch(1),
         ring: 0xdead_beef,
@@ -253,7 +253,7 @@ fn the_largest_datagrams_fit() {
     };
     let stage = Stage::Founded { cluster: ClusterId(big), proposal: big, ring: big };
     let seeds = "s".repeat(MAX_SEEDS_SHOWN);
-    let (answer, round, at, boot, life) = (true, big, far, big, big);
+    let (answer, round, at, boot, run_id) = (true, big, far, big, big);
     let leader = Some(far);
     let past = Some(Past {
         cluster: ClusterId(big),
@@ -274,7 +274,7 @@ fn the_largest_datagrams_fit() {
         round,
         at,
         boot,
-        life,
+        run_id,
         card,
         stage,
         seeds,
@@ -290,7 +290,7 @@ fn the_largest_datagrams_fit() {
         from: id,
         to: id,
         boot: big,
-        life: big,
+        run_id: big,
         incarnation: big,
         epoch: Epoch(u32::MAX),
         ring: big,
@@ -596,7 +596,7 @@ fn another_ring_of_the_same_founders_is_refused() {
                             Stage::Founded { cluster: ClusterId(1), proposal: *proposal, ring: 1 }
                         }
                     };
-                    let (answer, boot, life) = (true, 1, 2);
+                    let (answer, boot, run_id) = (true, 1, 2);
                     let leader = None;
                     let past = None;
                     let hello = Hello {
@@ -604,7 +604,7 @@ fn another_ring_of_the_same_founders_is_refused() {
                         round,
                         at,
                         boot,
-                        life,
+                        run_id,
                         card,
                         stage,
                         seeds,

@@ -319,11 +319,11 @@ fn a_checkpoint_keeps_the_counters_of_the_process() {
     store.stage_hint_done(hint);
     (1..60).for_each(|counter| put(&mut store, "other", counter));
     let reached = BTreeMap::from([(slot, 5), (other, 8)]);
-    compact_as(&mut store, &Counters { life: 77, reached });
+    compact_as(&mut store, &Counters { actor_nonce: 77, reached });
     drop(store);
-    let minted = |life| {
-        let options = Options { last_life: Some(life), ..SMALL };
-        Store::open(disk.clone(), options).expect("it opens").0.minted_by(life)
+    let minted = |actor_nonce| {
+        let options = Options { last_actor_nonce: Some(actor_nonce), ..SMALL };
+        Store::open(disk.clone(), options).expect("it opens").0.minted_by(actor_nonce)
     };
     assert_eq!([slot, other].map(|slot| minted(77).get(&slot).copied()), [Some(5), Some(8)]);
     assert!(minted(76).is_empty());

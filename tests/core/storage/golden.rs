@@ -13,7 +13,7 @@ use crate::oracle::{State, state};
 use crate::settle;
 
 /// Small, so that the fixture has two segments in one kilobyte each.
-const TINY: Options = Options { segment_bytes: 1024, last_life: None };
+const TINY: Options = Options { segment_bytes: 1024, last_actor_nonce: None };
 
 fn dot(member: u16, counter: u64) -> Dot {
     Dot::new(Actor::new(member, 0x51), counter)
@@ -148,19 +148,19 @@ fn a_real_directory_is_the_same_after_reopening() {
     let slot = Token::of(&key).slot();
     let big = value(&vec![7; ringdove::key::VALUE_BYTES_MAX], DotSet::EMPTY);
     let mut before = None;
-    for life in 1..=3 {
+    for actor_nonce in 1..=3 {
         let disk = RealDisk::open(dir.path()).expect("nobody else has it");
         // A value of 8 MiB is larger than the segments asked for here.
         let (mut store, opened) = Store::open(disk, TINY).expect("it opens");
-        assert_eq!((opened.batches, opened.torn_bytes), (life - 1, 0));
+        assert_eq!((opened.batches, opened.torn_bytes), (actor_nonce - 1, 0));
         if let Some(before) = &before {
             assert_eq!(&state(&mut store), before);
         }
-        let values = vec![(dot(1, life), Body::New(big.clone()))];
+        let values = vec![(dot(1, actor_nonce), Body::New(big.clone()))];
         store.stage_entry(
             slot,
             &key,
-            &[dot(1, life)],
+            &[dot(1, actor_nonce)],
             &[],
             Entry::from_parts(values, DotSet::EMPTY),
         );

@@ -21,7 +21,7 @@ use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::storage::{Body, MemoryDisk, Options, Place, ReadResult, Store, SyncHandle};
 
-const SMALL: Options = Options { segment_bytes: 4096, last_life: None };
+const SMALL: Options = Options { segment_bytes: 4096, last_actor_nonce: None };
 
 fn open(disk: &MemoryDisk) -> (Store<MemoryDisk>, u64) {
     let (store, opened) = Store::open(disk.clone(), SMALL).expect("it opens");
@@ -151,21 +151,21 @@ fn a_kept_life_counts_above_all_that_it_ever_wrote() {
     let (mut store, _) = open(&disk);
     let [slot, other] = [1, 2].map(|number| Slot::new(number).expect("a slot"));
     let key = Key::new("default", b"k").expect("a key");
-    let (life, before) = (77, 76);
-    let dot = |life: u64, counter| Dot::new(Actor::new(3, life), counter);
-    store.stage_entry(slot, &key, &[dot(life, 5), dot(before, 9)], &[], Entry::default());
+    let (actor_nonce, before) = (77, 76);
+    let dot = |actor_nonce: u64, counter| Dot::new(Actor::new(3, actor_nonce), counter);
+    store.stage_entry(slot, &key, &[dot(actor_nonce, 5), dot(before, 9)], &[], Entry::default());
     // Minted as a fallback: in no clock here, and delivered since.
-    let hint = store.stage_hint(4, other, &key, Delta::delete(dot(life, 8), DotSet::EMPTY));
+    let hint = store.stage_hint(4, other, &key, Delta::delete(dot(actor_nonce, 8), DotSet::EMPTY));
     store.stage_hint_done(hint);
     settle(&mut store);
     let end = store.end();
     drop(store);
-    let options = Options { last_life: Some(life), ..SMALL };
+    let options = Options { last_actor_nonce: Some(actor_nonce), ..SMALL };
     let (mut store, _) = Store::open(disk.clone(), options).expect("it opens");
     assert_eq!(store.end(), end, "opening changes nothing that a page says");
-    assert_eq!(store.minted_by(life), [(slot, 5), (other, 8)].into());
+    assert_eq!(store.minted_by(actor_nonce), [(slot, 5), (other, 8)].into());
     assert!(store.minted_by(before).is_empty(), "nobody may go on under another life");
-    store.stage_clock(slot, &DotSet::of(dot(life, 6)));
+    store.stage_clock(slot, &DotSet::of(dot(actor_nonce, 6)));
     settle(&mut store);
     assert_ne!(store.end(), end);
 }

@@ -134,7 +134,9 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
 
 /// Actor IDs to retire. Two of them write.
 fn doomed() -> impl Iterator<Item = Actor> {
-    [(9, 1), (5, 5), (3, 77), (6, 6)].into_iter().map(|(member, life)| Actor::new(member, life))
+    [(9, 1), (5, 5), (3, 77), (6, 6)]
+        .into_iter()
+        .map(|(member, actor_nonce)| Actor::new(member, actor_nonce))
 }
 
 /// Makes the same random changes to a store and to a [`State`], and remembers the state that each

@@ -60,7 +60,7 @@ impl Parcel {
 /// One node.
 pub trait Contestant {
     /// Starts node `place` of `count` for the `life`-th time (1, 2, …). It knows all other nodes and their addresses.
-    fn start(place: usize, count: usize, life: u64, seed: u64, now: Duration) -> Self;
+    fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self;
     /// Something arrived.
     fn deliver(&mut self, now: Duration, from: usize, parcel: Parcel);
     /// Time has passed.

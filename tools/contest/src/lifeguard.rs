@@ -74,9 +74,9 @@ impl Lifeguard {
 }
 
 impl Contestant for Lifeguard {
-    fn start(place: usize, count: usize, life: u64, seed: u64, now: Duration) -> Self {
+    fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self {
         let identity =
-            Identity::new(name(place), addr(place)).expect("a fine name").with_epoch(life);
+            Identity::new(name(place), addr(place)).expect("a fine name").with_epoch(run_id);
         let config = Config::lan(Security::InsecurePlaintext);
         let key: [u8; 32] = ChaCha8Rng::seed_from_u64(seed).random();
         let node =
@@ -86,7 +86,7 @@ impl Contestant for Lifeguard {
         for other in (0..count).filter(|other| *other != place) {
             it.node.add_member(instant(now), &name(other), addr(other)).expect("room for all");
         }
-        if life > 1 {
+        if run_id > 1 {
             let seeds = calls(place, count).map(addr).collect();
             it.node.command(instant(now), Command::Join { seeds });
         }

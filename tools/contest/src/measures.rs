@@ -130,10 +130,10 @@ pub fn change<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
     network.kill(changed);
     let mut reach = Reach::new(network, &[(count - 1).div_ceil(2), count - 1]);
     network.start(changed);
-    let life = network.lives[changed];
+    let run_id = network.run_ids[changed];
     network.watch(PATIENCE, |now, place, node| {
         if place != changed {
-            reach.note(now, place, node.look(changed, count).1 >= life);
+            reach.note(now, place, node.look(changed, count).1 >= run_id);
         }
         reach.over()
     });
@@ -276,9 +276,10 @@ fn one_view<C: Contestant>(network: &Network<C>) -> bool {
     network.nodes.iter().flatten().all(|node| {
         all.fill(NOTHING);
         node.survey(&mut all);
-        let right =
-            |((seen, life), latest): (&(Seen, u64), &u64)| *seen == Seen::Alive && life >= latest;
-        all.iter().zip(&network.lives).all(right)
+        let right = |((seen, run_id), latest): (&(Seen, u64), &u64)| {
+            *seen == Seen::Alive && run_id >= latest
+        };
+        all.iter().zip(&network.run_ids).all(right)
     })
 }
 

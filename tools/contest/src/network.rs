@@ -24,7 +24,7 @@ const GIVEN_UP: Duration = Duration::from_secs(10);
 pub struct Network<C> {
     pub now: Duration,
     pub nodes: Vec<Option<C>>,
-    pub lives: Vec<u64>,
+    pub run_ids: Vec<u64>,
     /// The fraction of all datagrams that is lost.
     pub loss: f64,
     /// Nodes below this index and the others cannot reach each other.
@@ -45,7 +45,7 @@ struct Entry {
     at: Duration,
     order: u64,
     node: usize,
-    life: u64,
+    run_id: u64,
     what: Option<(usize, Parcel)>,
 }
 
@@ -75,7 +75,7 @@ impl<C: Contestant> Network<C> {
         let mut network = Network {
             now: Duration::ZERO,
             nodes: (0..count).map(|_| None).collect(),
-            lives: vec![0; count],
+            run_ids: vec![0; count],
             loss: 0.0,
             split: None,
             sent: vec![0; count],
@@ -109,9 +109,9 @@ impl<C: Contestant> Network<C> {
 
     /// Starts a node, for the first time or again.
     pub fn start(&mut self, place: usize) {
-        self.lives[place] += 1;
+        self.run_ids[place] += 1;
         let seed = self.random.random();
-        let node = C::start(place, self.count(), self.lives[place], seed, self.now);
+        let node = C::start(place, self.count(), self.run_ids[place], seed, self.now);
         self.nodes[place] = Some(node);
         self.settle(place);
     }
@@ -123,8 +123,8 @@ impl<C: Contestant> Network<C> {
 
     fn put(&mut self, at: Duration, node: usize, what: Option<(usize, Parcel)>) {
         self.order += 1;
-        let (order, life) = (self.order, self.lives[node]);
-        self.queue.push(Reverse(Entry { at, order, node, life, what }));
+        let (order, run_id) = (self.order, self.run_ids[node]);
+        self.queue.push(Reverse(Entry { at, order, node, run_id, what }));
     }
 
     fn settle(&mut self, place: usize) {
@@ -227,7 +227,7 @@ impl<C: Contestant> Network<C> {
             self.queue.push(Reverse(Entry { at, ..entry }));
             return false;
         }
-        let ends = entry.life != self.lives[place];
+        let ends = entry.run_id != self.run_ids[place];
         let Some(node) = &mut self.nodes[place] else { return false };
         match entry.what {
             Some((from, parcel)) => node.deliver(self.now, from, parcel),

@@ -21,7 +21,7 @@ pub struct Ringdove {
     out: Vec<(usize, Parcel)>,
     born: Duration,
     me: usize,
-    life: u64,
+    run_id: u64,
 }
 
 /// Where a node listens.
@@ -87,7 +87,7 @@ impl Ringdove {
 }
 
 impl Contestant for Ringdove {
-    fn start(place: usize, count: usize, life: u64, seed: u64, now: Duration) -> Self {
+    fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self {
         let config = ControlConfig {
             name: format!("node-{place:04}"),
             advertise: addr(place),
@@ -97,9 +97,9 @@ impl Contestant for Ringdove {
             shards: 2,
         };
         let mut state = ControlState::new(&mut ChaCha8Rng::seed_from_u64(seed));
-        (state.id, state.boot, state.ring) = (id(place), life - 1, Some(ring(count)));
+        (state.id, state.boot, state.ring) = (id(place), run_id - 1, Some(ring(count)));
         let control = Control::new(config, state, seed).expect("a fine configuration");
-        let mut node = Ringdove { control, out: Vec::new(), born: now, me: place, life };
+        let mut node = Ringdove { control, out: Vec::new(), born: now, me: place, run_id };
         node.step(now, Event::Tick);
         node.step(now, Event::LogPosition(vec![1_000_000, 1_000_000]));
         node
@@ -131,7 +131,7 @@ impl Contestant for Ringdove {
 
     fn look(&self, other: usize, _count: usize) -> (Seen, u64) {
         if other == self.me {
-            return (Seen::Alive, self.life);
+            return (Seen::Alive, self.run_id);
         }
         match self.control.claim(MemberNumber(other as u16 + 1)) {
             // Nothing heard of it since this start.

@@ -20,12 +20,13 @@ use crate::contestant::{Contestant, Parcel, Seen, calls};
 pub struct Id {
     ip: [u8; 4],
     port: u16,
-    life: u16,
+    #[serde(rename = "life")]
+    run_id: u16,
 }
 
 impl Id {
-    fn new(place: usize, life: u64) -> Self {
-        Id { ip: [10, 0, (place >> 8) as u8, place as u8], port: 7400, life: life as u16 }
+    fn new(place: usize, run_id: u64) -> Self {
+        Id { ip: [10, 0, (place >> 8) as u8, place as u8], port: 7400, run_id: run_id as u16 }
     }
 
     fn place(&self) -> usize {
@@ -37,7 +38,7 @@ impl Identity for Id {
     type Addr = [u8; 4];
 
     fn renew(&self) -> Option<Self> {
-        Some(Id { life: self.life.wrapping_add(1), ..self.clone() })
+        Some(Id { run_id: self.run_id.wrapping_add(1), ..self.clone() })
     }
 
     fn addr(&self) -> [u8; 4] {
@@ -45,7 +46,7 @@ impl Identity for Id {
     }
 
     fn win_addr_conflict(&self, other: &Self) -> bool {
-        self.life > other.life
+        self.run_id > other.run_id
     }
 }
 
@@ -72,9 +73,9 @@ impl Swim {
 }
 
 impl Contestant for Swim {
-    fn start(place: usize, count: usize, life: u64, seed: u64, now: Duration) -> Self {
+    fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self {
         let size = NonZeroU32::new(count as u32).expect("some nodes");
-        let (random, me) = (ChaCha8Rng::seed_from_u64(seed), Id::new(place, life));
+        let (random, me) = (ChaCha8Rng::seed_from_u64(seed), Id::new(place, run_id));
         let foca = Foca::new(me, Config::new_lan(size), random, PostcardCodec);
         let (runtime, timers) = (AccumulatingRuntime::new(), BTreeMap::new());
         let mut node = Swim { foca, runtime, timers, order: 0, out: Vec::new() };
@@ -83,7 +84,7 @@ impl Contestant for Swim {
         let members = others.map(|other| Member::alive(Id::new(other, 1)));
         // Errors that foca reports do not stop the simulation.
         let _ = node.foca.apply_many(members, false, &mut node.runtime);
-        if life > 1 {
+        if run_id > 1 {
             for other in calls(place, count) {
                 let _ = node.foca.announce(Id::new(other, 1), &mut node.runtime);
             }
@@ -121,17 +122,17 @@ impl Contestant for Swim {
 
     fn survey(&self, all: &mut [(Seen, u64)]) {
         let me = self.foca.identity().clone();
-        all[me.place()] = (Seen::Alive, u64::from(me.life));
+        all[me.place()] = (Seen::Alive, u64::from(me.run_id));
         for member in self.foca.iter_membership_state() {
-            let (place, life) = (member.id().place(), u64::from(member.id().life));
+            let (place, run_id) = (member.id().place(), u64::from(member.id().run_id));
             // One place may be listed with several `life` numbers: the latest counts.
-            if place < all.len() && place != me.place() && life >= all[place].1 {
+            if place < all.len() && place != me.place() && run_id >= all[place].1 {
                 let seen = match member.state() {
                     State::Alive => Seen::Alive,
                     State::Suspect => Seen::Suspect,
                     State::Down => Seen::Down,
                 };
-                all[place] = (seen, life);
+                all[place] = (seen, run_id);
             }
         }
     }

@@ -49,7 +49,7 @@ pub(crate) struct Node {
     /// How often it was stopped or went on.
     pub(crate) pauses: u64,
     /// The random part of its last actor ID, from its directory.
-    pub(crate) last_life: Option<u64>,
+    pub(crate) last_actor_nonce: Option<u64>,
     /// The restore-detection file of the last process, as long as there is power.
     pub(crate) page: Option<Written>,
     /// Whether its disks went back in time since it ran, and only that file shows it.
@@ -75,7 +75,7 @@ pub(crate) struct Copy {
     /// One for each shard.
     pub(crate) disks: Vec<MemoryDisk>,
     /// The random part of the actor ID that it names.
-    pub(crate) last_life: Option<u64>,
+    pub(crate) last_actor_nonce: Option<u64>,
     /// Whether a bit had flipped in what was copied.
     pub(crate) rotten: bool,
     /// The ring of that time.
@@ -164,7 +164,7 @@ impl Node {
             full: false,
             starts: 0,
             pauses: 0,
-            last_life: None,
+            last_actor_nonce: None,
             page: None,
             page_knows: false,
             was_another: false,
@@ -184,7 +184,7 @@ impl Node {
         let stores = || process.shards.iter().map(|running| running.shard.store());
         let whole = stores().all(|store| !store.unwritten() && store.poisoned().is_none());
         let ends = stores().map(Store::end).collect();
-        whole.then(|| Written { life: process.actor.life(), ends })
+        whole.then(|| Written { actor_nonce: process.actor.nonce(), ends })
     }
 
     /// Ends its process at once, and leaves what a killed one leaves. Returns whether there was one.
@@ -201,9 +201,9 @@ impl Node {
     /// A copy of its disks as they are, with the actor ID that they name.
     pub(crate) fn copy(&self, seed: u64) -> Copy {
         let disks = self.disks.iter().map(|disk| disk.copy(seed)).collect();
-        let (last_life, ring) = (self.last_life, Arc::clone(&self.ring));
+        let (last_actor_nonce, ring) = (self.last_actor_nonce, Arc::clone(&self.ring));
         let (number, joined) = (self.number, self.joined);
-        Copy { disks, last_life, rotten: self.rotten, ring, number, joined }
+        Copy { disks, last_actor_nonce, rotten: self.rotten, ring, number, joined }
     }
 
     /// Replaces its disks by a copy, or with `None` by empty ones.
@@ -215,7 +215,7 @@ impl Node {
                 None => disk.restore(&MemoryDisk::new(0)),
             }
         }
-        self.last_life = copy.and_then(|copy| copy.last_life);
+        self.last_actor_nonce = copy.and_then(|copy| copy.last_actor_nonce);
         self.rotten = copy.is_some_and(|copy| copy.rotten);
         self.ever_restored = true;
         self.was_another = copy.is_some_and(|copy| copy.number != self.number);
@@ -234,7 +234,7 @@ impl Node {
         assert!(self.process.is_none(), "a node runs once at a time");
         self.starts += 1;
         let shards = self.disks.len() as u16;
-        let options = Options { last_life: self.last_life, ..start.options };
+        let options = Options { last_actor_nonce: self.last_actor_nonce, ..start.options };
         let open = |disk: &MemoryDisk| Store::open(disk.clone(), options).map(|(store, _)| store);
         let mut stores: Vec<_> = self.disks.iter().map(open).collect::<Result<_, _>>()?;
         let ends = |stores: &[Store<MemoryDisk>]| stores.iter().map(Store::end).collect();
@@ -251,15 +251,15 @@ impl Node {
         self.page_knows = false;
         let ends: Vec<LogEnd> = ends(&stores);
         // A node that has not joined yet has written nothing under its new number.
-        let last = self.last_life.filter(|_| self.joined);
-        let life = Life::after(last, self.page.as_ref(), &ends, || start.drawn);
-        self.last_life = Some(life.life());
+        let last = self.last_actor_nonce.filter(|_| self.joined);
+        let actor_nonce = Life::after(last, self.page.as_ref(), &ends, || start.drawn);
+        self.last_actor_nonce = Some(actor_nonce.actor_nonce());
         let mut running = Vec::new();
         for (index, store) in stores.into_iter().enumerate() {
             let config = ShardConfig {
                 shard: index as u16,
                 shards,
-                life: life.life(),
+                actor_nonce: actor_nonce.actor_nonce(),
                 seed: start.seed.wrapping_add(index as u64),
                 ..start.config.clone()
             };
@@ -279,12 +279,12 @@ impl Node {
         }
         self.process = Some(Process {
             start: self.starts,
-            actor: Actor::new(self.number.0, life.life()),
+            actor: Actor::new(self.number.0, actor_nonce.actor_nonce()),
             since: start.at,
             shards: running,
             paused: None,
         });
-        Ok(life)
+        Ok(actor_nonce)
     }
 
     /// Whether synced data are missing from a disk of its running process, and it has not caught up.

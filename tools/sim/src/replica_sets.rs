@@ -57,7 +57,7 @@ pub(crate) struct OldCopy {
 
 impl ReplicaSets {
     pub(crate) fn new(mix: &Mix) -> Self {
-        let options = Options { segment_bytes: mix.disks.segment_bytes, last_life: None };
+        let options = Options { segment_bytes: mix.disks.segment_bytes, last_actor_nonce: None };
         ReplicaSets { change: mix.moves.is_some(), options, quorums: Vec::new(), forgot: false }
     }
 

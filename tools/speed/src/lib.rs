@@ -61,8 +61,11 @@ impl Nodes {
         let start = |number: u16| {
             let (store, _) =
                 Store::open(QuickDisk::default(), Options::default()).expect("an empty disk");
-            let config =
-                ShardConfig { life: number.into(), seed: number.into(), ..ShardConfig::default() };
+            let config = ShardConfig {
+                actor_nonce: number.into(),
+                seed: number.into(),
+                ..ShardConfig::default()
+            };
             let mut shard = Shard::new(store, config);
             let others = (1..=NODES).filter(|other| *other != number);
             let peer = Peer { liveness: Liveness::Up, shards: 1 };

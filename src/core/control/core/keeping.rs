@@ -166,7 +166,7 @@ impl Core {
         self.me.state.id = NodeId(hasher.finish128().as_u128());
         self.me.state.share = Secret(self.random.random());
         self.me.state.vote = None;
-        self.register = Register::new(self.me.state.id, self.me.life, Kept::default());
+        self.register = Register::new(self.me.state.id, self.me.run_id, Kept::default());
         let sentence = format!(
             "the founder set changed after node ID {old} voted; continuing with node ID {}",
             self.me.state.id

@@ -124,12 +124,12 @@ impl Core {
     pub(super) fn new(config: ControlConfig, state: ControlState, seed: u64) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let founded = state.vote.as_ref().map_or((0, 0), |vote| (vote.hash(), vote.ring().hash()));
-        let life = random.random();
-        let register = Register::new(state.id, life, state.kept());
+        let run_id = random.random();
+        let register = Register::new(state.id, run_id, state.kept());
         let seeds = Seeds::new(&config.seeds);
         Core {
             me: Myself {
-                life,
+                run_id,
                 seeds,
                 config,
                 committed: state.protocol,

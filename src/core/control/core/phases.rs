@@ -115,7 +115,7 @@ impl Core {
         let voice = Voice {
             id: self.me.state.id,
             boot: self.me.state.boot,
-            life: self.me.life,
+            run_id: self.me.run_id,
             name: self.me.config.name.clone(),
             addr: self.me.config.advertise,
             shards: self.me.config.shards,

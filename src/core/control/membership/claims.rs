@@ -91,9 +91,9 @@ impl Membership {
         self.detector.suspicions.remove(&of);
         match claim.rank {
             Rank::Alive => {
-                let another_life = before.is_none_or(|before| before.boot < claim.boot);
+                let another_run_id = before.is_none_or(|before| before.boot < claim.boot);
                 if let Some(known) = self.known.get_mut(&of)
-                    && another_life
+                    && another_run_id
                 {
                     (known.doubted, known.unreachable) = (false, false);
                 }
@@ -268,7 +268,7 @@ mod tests {
         }
 
         #[test]
-        fn lives_and_refutations_win(a in claim(), b in claim()) {
+        fn run_ids_and_refutations_win(a in claim(), b in claim()) {
             prop_assert!(a < Claim::alive(a.boot + 1, 0), "a restart beats whatever was said before");
             if a.rank != Rank::Left {
                 prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same life refutes");

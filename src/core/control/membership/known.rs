@@ -164,15 +164,15 @@ impl Known {
             self.doubled |= self.life.is_some() && now > self.life_since + STRAGGLING;
             return Err(if self.doubled { Ignored::Doubled } else { Ignored::Stale });
         }
-        let life = (head.boot, head.life);
+        let run_id = (head.boot, head.run_id);
         match self.life {
-            Some(known) if known == life => {}
+            Some(known) if known == run_id => {}
             Some(known) if known.0 == head.boot => {
                 self.doubled = true;
                 return Err(Ignored::Doubled);
             }
             Some(_) | None => {
-                (self.life, self.life_since) = (Some(life), now);
+                (self.life, self.life_since) = (Some(run_id), now);
                 self.their_seq = 0;
                 (self.doubled, self.rolled_back, self.log_compared) = (false, false, false);
             }
@@ -185,7 +185,7 @@ impl Known {
     pub fn lived(&mut self, boot: u64, now: Now) {
         if self.boot < boot {
             self.boot = boot;
-            if self.life.is_some_and(|life| life.0 < boot) {
+            if self.life.is_some_and(|run_id| run_id.0 < boot) {
                 self.life_since = now;
             }
         }

@@ -278,7 +278,7 @@ impl Membership {
             return Err(Ignored::Foreign);
         }
         if head.from == self.voice.id {
-            let doubled = head.life != self.voice.life && head.boot >= self.voice.boot;
+            let doubled = head.run_id != self.voice.run_id && head.boot >= self.voice.boot;
             return Err(if doubled { Ignored::Doubled } else { Ignored::Misdirected });
         }
         let Some(from) = self.numbers.get(&head.from).copied() else {

@@ -34,7 +34,7 @@ fn voice(ring: &Ring) -> Voice {
     Voice {
         id: me.id,
         boot: 1,
-        life: 1,
+        run_id: 1,
         name: me.name.clone(),
         addr: me.addr,
         shards: 1,
@@ -86,7 +86,7 @@ fn speaker(members: &Membership, from: u16, epoch: u32) -> (SocketAddr, Head) {
         from: from.id,
         to: members.voice.id,
         boot: 3,
-        life: 9,
+        run_id: 9,
         incarnation: 0,
         epoch: ring.epoch,
         ring: ring.hash(),

@@ -26,7 +26,7 @@ use crate::wire::gossip::{
 pub(in crate::control) struct Voice {
     pub id: NodeId,
     pub boot: u64,
-    pub life: u64,
+    pub run_id: u64,
     pub name: String,
     pub addr: SocketAddr,
     pub shards: u16,
@@ -93,7 +93,7 @@ impl Membership {
             from: self.voice.id,
             to,
             boot: self.voice.boot,
-            life: self.voice.life,
+            run_id: self.voice.run_id,
             incarnation: self.voice.incarnation,
             epoch: self.ring.epoch,
             ring: self.ring_hash,

@@ -136,7 +136,7 @@ impl Fork {
 pub struct Register {
     me: NodeId,
     /// A random number of this process.
-    life: u64,
+    run_id: u64,
     kept: Kept,
     /// The mark of the ring that is kept.
     mark: Option<Mark>,
@@ -161,13 +161,13 @@ pub struct Register {
 
 impl Register {
     /// The register of node `me`, going on from what it kept. `life` is a random number of the process.
-    pub fn new(me: NodeId, life: u64, kept: Kept) -> Self {
+    pub fn new(me: NodeId, run_id: u64, kept: Kept) -> Self {
         let mark = kept.ring.as_deref().map(Mark::of);
         let promised = kept.votes.promised.map_or(0, |ballot| ballot.round);
         let nonce = holds(Rule::BallotNonce);
         Register {
             me,
-            life: if nonce { life } else { 0 },
+            run_id: if nonce { run_id } else { 0 },
             mark,
             version: 0,
             handed: VecDeque::new(),

@@ -87,7 +87,7 @@ impl Register {
         }
         let promised = self.kept.votes.promised.filter(|_| holds(Rule::BallotNonce));
         self.round = self.round.max(promised.map_or(0, |ballot| ballot.round)) + 1;
-        let ballot = Ballot { round: self.round, node: self.me, life: self.life };
+        let ballot = Ballot { round: self.round, node: self.me, run_id: self.run_id };
         for member in &ring.members {
             out.push(Output::Tell(member.id, ControlMessage::Prepare { after, ballot }));
         }

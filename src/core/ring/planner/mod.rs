@@ -55,8 +55,8 @@ pub fn ideal(ring: &Ring) -> Vec<f64> {
 }
 
 /// The target for a ring, given which members are up; `None` if no member stays.
-pub fn plan(ring: &Ring, lives: impl Fn(MemberNumber) -> bool) -> Option<Target> {
-    let quota = Quota::of(ring, lives)?;
+pub fn plan(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Target> {
+    let quota = Quota::of(ring, is_up)?;
     let staying = quota.slots.iter().filter(|slots| **slots > 0.0).count();
     let mut draft = Draft::of(ring, &quota);
     draft.cut(staying.saturating_mul(PARTITIONS_PER_MEMBER).min(usize::from(SLOTS)));

@@ -25,7 +25,7 @@ pub(super) struct Quota {
 
 impl Quota {
     /// `None` if no member stays.
-    pub(super) fn of(ring: &Ring, lives: impl Fn(MemberNumber) -> bool) -> Option<Quota> {
+    pub(super) fn of(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Quota> {
         let zones = zones(ring);
         let weight = |at: usize| {
             let member = &ring.members[at];
@@ -40,9 +40,9 @@ impl Quota {
         staying.iter().for_each(|at| *sizes.entry(zones[*at]).or_default() += 1);
         let room = |repeats: usize| sizes.values().map(|size| repeats.min(*size)).sum::<usize>();
         let zone_repeats = (1..=copies).find(|repeats| room(*repeats) >= copies)?;
-        let lives = |at: usize| lives(ring.members[at].number);
-        let few = staying.iter().filter(|at| lives(**at)).count() < copies;
-        let absent: Vec<bool> = (0..ring.members.len()).map(|at| !few && !lives(at)).collect();
+        let is_up = |at: usize| is_up(ring.members[at].number);
+        let few = staying.iter().filter(|at| is_up(**at)).count() < copies;
+        let absent: Vec<bool> = (0..ring.members.len()).map(|at| !few && !is_up(at)).collect();
         let most = most(ring, &absent);
         let mut slots = vec![0.0; ring.members.len()];
         let all = f64::from(SLOTS);

@@ -48,7 +48,7 @@ struct Known<'a, F> {
 pub fn advance(
     ring: &Ring,
     progress: &Progress,
-    lives: impl Fn(MemberNumber) -> bool,
+    is_up: impl Fn(MemberNumber) -> bool,
     limits: Limits,
 ) -> Option<Ring> {
     let mut next = successor(ring);
@@ -59,7 +59,7 @@ pub fn advance(
         paused: ring.paused,
         leaving: leaving.collect(),
         progress,
-        lives,
+        lives: is_up,
         limits,
         copying: BTreeMap::new(),
     };

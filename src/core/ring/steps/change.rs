@@ -94,7 +94,7 @@ fn refused<T>(what: impl Into<String>, next: impl Into<String>) -> Result<T, Ref
 pub fn apply_changes(
     ring: &Ring,
     ring_changes: &[RingChange],
-    lives: impl Fn(MemberNumber) -> bool,
+    is_up: impl Fn(MemberNumber) -> bool,
 ) -> Result<Ring, Refused> {
     let mut next = successor(ring);
     for ring_change in ring_changes {
@@ -110,7 +110,7 @@ pub fn apply_changes(
     let anew = !same || ring_changes.iter().any(asked);
     if anew && ring_changes.iter().any(|ring_change| plans(ring_change, &next)) {
         // A joining node has said that it is ready.
-        let may_own = |number| ring.member(number).is_none() || lives(number);
+        let may_own = |number| ring.member(number).is_none() || is_up(number);
         set_goals(&mut next, may_own);
         if ring_changes.iter().all(|ring_change| matches!(ring_change, RingChange::Abort)) {
             give_up_other_goals(&mut next, may_own);
@@ -354,7 +354,7 @@ pub(super) fn undo(partition: &mut Partition, epoch: Epoch) {
 pub fn plan_around(
     ring: &Ring,
     gone: impl Fn(MemberNumber) -> bool,
-    lives: impl Fn(MemberNumber) -> bool,
+    is_up: impl Fn(MemberNumber) -> bool,
 ) -> Option<Ring> {
     let waits = |at: &&Partition| {
         let mut coming = at.goal.iter().flatten().filter(|replica| !at.row.contains(replica));
@@ -368,13 +368,13 @@ pub fn plan_around(
     let epoch = next.epoch;
     let prepared = |at: &&mut Partition| at.incoming().is_some_and(&gone);
     next.partitions.iter_mut().filter(prepared).for_each(|at| undo(at, epoch));
-    set_goals(&mut next, lives);
+    set_goals(&mut next, is_up);
     (waiting(&next) < waiting(ring)).then_some(next)
 }
 
 /// Plans again: cuts partitions as planned, and gives each its planned replica set as a goal.
-pub fn set_goals(next: &mut Ring, lives: impl Fn(MemberNumber) -> bool) {
-    let Some(target) = plan(next, lives) else { return };
+pub fn set_goals(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
+    let Some(target) = plan(next, is_up) else { return };
     let planned = target.partitions.into_iter().map(|planned| {
         let now = next.partition(planned.first);
         // A partition in a change may have to turn back, and then needs its goal.

@@ -30,13 +30,13 @@ fn ring_of(count: u16, copies: u8) -> Ring {
 }
 
 /// The reports of live members about a ring's partitions now.
-fn reports(ring: &Ring, lives: &[MemberNumber]) -> Vec<Report> {
+fn reports(ring: &Ring, is_up: &[MemberNumber]) -> Vec<Report> {
     let mut reports = vec![];
     for partition in &ring.partitions {
         let up =
-            |set: &[MemberNumber]| set.iter().filter(|replica| lives.contains(replica)).count();
+            |set: &[MemberNumber]| set.iter().filter(|replica| is_up.contains(replica)).count();
         let mut say = |by: &MemberNumber, stage| {
-            if lives.contains(by) {
+            if is_up.contains(by) {
                 let (first, since) = (partition.first, partition.since);
                 reports.push(Report { first, since, by: *by, stage });
             }
@@ -53,13 +53,13 @@ fn reports(ring: &Ring, lives: &[MemberNumber]) -> Vec<Report> {
                 }
             }
             Some(Change::Cover { lost, before }) => {
-                if lives.contains(lost) || up(before) >= enough(before.len()) {
+                if is_up.contains(lost) || up(before) >= enough(before.len()) {
                     partition.row.iter().for_each(|replica| say(replica, Stage::Covered));
                 }
             }
         }
     }
-    for member in ring.members.iter().filter(|m| m.leaving && lives.contains(&m.number)) {
+    for member in ring.members.iter().filter(|m| m.leaving && is_up.contains(&m.number)) {
         let (first, since) = (ring.partitions[0].first, ring.partitions[0].since);
         reports.push(Report { first, since, by: member.number, stage: Stage::Delivered });
     }
@@ -77,13 +77,13 @@ fn drive(ring: &mut Ring, down: &[MemberNumber], rng: &mut ChaCha8Rng) -> usize 
     let (mut progress, mut epochs, mut idle) = (Progress::default(), 0, 0);
     down.iter().for_each(|member| progress.miss(*member));
     while idle < 20 {
-        let lives: Vec<MemberNumber> = ring.members.iter().map(|member| member.number).collect();
-        let lives: Vec<MemberNumber> =
-            lives.into_iter().filter(|number| !down.contains(number)).collect();
-        let all = reports(ring, &lives);
+        let is_up: Vec<MemberNumber> = ring.members.iter().map(|member| member.number).collect();
+        let is_up: Vec<MemberNumber> =
+            is_up.into_iter().filter(|number| !down.contains(number)).collect();
+        let all = reports(ring, &is_up);
         let some = rng.random_range(0..=all.len());
         all.sample(rng, some).for_each(|report| progress.note(ring, *report));
-        let up = |number| lives.contains(&number);
+        let up = |number| is_up.contains(&number);
         let next = plan_around(ring, |number| progress.misses(number), up);
         let next = next.or_else(|| advance(ring, &progress, up, Limits::default()));
         idle += 1;
@@ -201,11 +201,11 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut ring = ring_of(4, 3);
     ring = apply_changes(&ring, &[RingChange::Leave(MemberNumber(2))], |_| true).expect("granted");
-    let lives = [1, 2, 3, 4].map(MemberNumber);
+    let is_up = [1, 2, 3, 4].map(MemberNumber);
     let mut progress = Progress::default();
     for _ in 0..2 {
         ring = advance(&ring, &progress, |_| true, Limits::default()).expect("a step");
-        reports(&ring, &lives).into_iter().for_each(|report| progress.note(&ring, report));
+        reports(&ring, &is_up).into_iter().for_each(|report| progress.note(&ring, report));
     }
     let settles = |ring: &Ring| ring.partitions.iter().filter(|p| p.settling().is_some()).count();
     assert!(settles(&ring) > 0, "some rows were switched");
@@ -267,12 +267,12 @@ fn a_newcomer_that_dies_while_it_settles_is_replaced_when_it_is_to_leave() {
     ring.partitions[0].since = ring.epoch;
     ring.partitions[0].former = vec![replica_set[0]];
     ring.check().expect("a ring");
-    let lives = |number: MemberNumber| number != others[0];
+    let is_up = |number: MemberNumber| number != others[0];
     // It is merely down: the step waits.
-    let none = advance(&ring, &Progress::default(), lives, Limits::default());
+    let none = advance(&ring, &Progress::default(), is_up, Limits::default());
     assert!(none.is_none_or(|next| next.partitions[0] == ring.partitions[0]));
     let ring = apply_changes(&ring, &[RingChange::Leave(others[0])], |_| true).expect("granted");
-    let next = advance(&ring, &Progress::default(), lives, Limits::default()).expect("a step");
+    let next = advance(&ring, &Progress::default(), is_up, Limits::default()).expect("a step");
     legal(&next, &ring);
     let Some(Change::Settle { incoming, before }) = &next.partitions[0].change else {
         panic!("{:?}", next.partitions[0])
@@ -334,11 +334,11 @@ fn who_is_to_leave_goes_when_it_says_that_it_keeps_nothing() {
     }
     ring.members[3].leaving = true;
     ring.check().expect("a ring");
-    let step_with = |progress: &Progress, lives: bool, departures: usize| {
+    let step_with = |progress: &Progress, is_up: bool, departures: usize| {
         let limits = Limits { departures, ..Limits::default() };
-        advance(&ring, progress, |number| lives || number != leaver, limits)
+        advance(&ring, progress, |number| is_up || number != leaver, limits)
     };
-    let step = |progress: &Progress, lives: bool| step_with(progress, lives, 1);
+    let step = |progress: &Progress, is_up: bool| step_with(progress, is_up, 1);
     let mut progress = Progress::default();
     assert_eq!((step(&progress, true), step(&progress, false)), (None, None));
     let (first, since) = (ring.partitions[0].first, ring.partitions[0].since);
@@ -360,10 +360,10 @@ fn is_there(partition: &Partition) -> bool {
 #[test]
 fn a_newcomer_gets_all_rows_that_can_move_though_two_of_five_are_down() {
     let down = [4, 5].map(MemberNumber);
-    let lives = |number: MemberNumber| !down.contains(&number);
+    let is_up = |number: MemberNumber| !down.contains(&number);
     for begun in [false, true] {
         let mut rng = ChaCha8Rng::seed_from_u64(2);
-        let mut ring = apply_changes(&ring_of(5, 3), &[RingChange::Admit(newcomer(6))], lives)
+        let mut ring = apply_changes(&ring_of(5, 3), &[RingChange::Admit(newcomer(6))], is_up)
             .expect("granted");
         let stuck = |at: &Partition| down.iter().all(|number| at.row.contains(number));
         let comes =
@@ -410,10 +410,10 @@ fn who_leaves_or_is_replaced_goes_though_a_third_member_is_down() {
 #[test]
 fn rows_go_elsewhere_when_their_newcomer_is_gone() {
     let (old, gone) = (MemberNumber(4), MemberNumber(5));
-    let lives = |number| number != gone;
+    let is_up = |number| number != gone;
     let ring = apply_changes(&ring_of(5, 3), &[RingChange::Leave(old)], |_| true).expect("granted");
     let ring = advance(&ring, &Progress::default(), |_| true, Limits::default()).expect("a step");
-    let around = |ring: &Ring| plan_around(ring, |number| number == gone, lives);
+    let around = |ring: &Ring| plan_around(ring, |number| number == gone, is_up);
     let mut next = around(&ring).expect("there are others");
     legal(&next, &ring);
     assert_eq!(around(&next), None, "once is enough");
@@ -466,8 +466,8 @@ fn a_seat_goes_to_nobody_who_cannot_settle() {
     ring.check().expect("a ring");
     let mut progress = Progress::default();
     [down, gone].into_iter().for_each(|number| progress.miss(number));
-    let takes = |lives: &[MemberNumber]| {
-        let next = advance(&ring, &progress, |it| lives.contains(&it), Limits::default());
+    let takes = |is_up: &[MemberNumber]| {
+        let next = advance(&ring, &progress, |it| is_up.contains(&it), Limits::default());
         let at = next.map_or(ring.partitions[0].clone(), |next| next.partitions[0].clone());
         at.settling().map(|(incoming, _)| incoming)
     };
@@ -489,8 +489,8 @@ fn who_leaves_together_with_its_predecessor_is_remembered() {
     ring.check().expect("a ring");
     let mut progress = Progress::default();
     [old, new].into_iter().for_each(|number| progress.miss(number));
-    let lives = |number: MemberNumber| number < old;
-    let next = advance(&ring, &progress, lives, Limits::default()).expect("both go");
+    let is_up = |number: MemberNumber| number < old;
+    let next = advance(&ring, &progress, is_up, Limits::default()).expect("both go");
     let away: Vec<MemberNumber> = next.away.iter().map(|away| away.number).collect();
     assert_eq!((next.members.len(), away), (3, vec![new]));
 }

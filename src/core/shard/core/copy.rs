@@ -36,7 +36,7 @@ impl<D: Disk> Core<D> {
     /// The dot that will be minted next in a slot.
     pub(in crate::shard) fn next_dot(&self, slot: Slot) -> Dot {
         let view = self.view.as_ref().expect("nothing is minted before there is a ring");
-        Dot::new(Actor::new(view.me.0, self.life), self.counters.last(slot) + 1)
+        Dot::new(Actor::new(view.me.0, self.actor_nonce), self.counters.last(slot) + 1)
     }
 
     /// The next dot of this shard's actor in a slot. Never the same twice.

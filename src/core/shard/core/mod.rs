@@ -3,6 +3,7 @@
 //! Invariant: nothing here calls a part. What a part must do later is in a list ([`Ready`]), and the shard gives it to
 //! that part.
 
+mod actors;
 #[cfg(any(test, feature = "canaries"))]
 mod alike;
 mod asker;
@@ -10,7 +11,6 @@ pub(super) mod classes;
 pub(super) mod copy;
 pub(super) mod counters;
 pub(super) mod counts;
-mod lives;
 pub(super) mod loads;
 pub(super) mod overload;
 pub(super) mod pace;
@@ -64,7 +64,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) now: Now,
     pub(super) view: Option<View>,
     /// The random part of the actor ID: the process's, or a later one of this shard alone.
-    pub(super) life: u64,
+    pub(super) actor_nonce: u64,
     /// Dots minted under this actor ID, by slot. A new actor starts at 0, one that is kept goes on where it was.
     pub(super) counters: Counters,
     /// The counters of the process's actor ID, once this shard has changed to another one. The next process may go on
@@ -95,12 +95,12 @@ impl<D: Disk> Core<D> {
     /// The core of a shard that keeps its data in `store`.
     pub(super) fn new(store: Store<D>, config: ShardConfig) -> Self {
         config.check();
-        let mut rng = ChaCha8Rng::seed_from_u64(config.seed ^ config.life.rotate_left(16));
+        let mut rng = ChaCha8Rng::seed_from_u64(config.seed ^ config.actor_nonce.rotate_left(16));
         Core {
             now: Now::default(),
             view: None,
-            life: config.life,
-            counters: Counters::of(store.minted_by(config.life)),
+            actor_nonce: config.actor_nonce,
+            counters: Counters::of(store.minted_by(config.actor_nonce)),
             retired: None,
             ids: Ids(rng.random()),
             unsynced: Unsynced::after(store.end().batch),

@@ -374,8 +374,8 @@ impl Story {
             }
             "heal" => cluster.heal(),
             "refuse" => {
-                let life = args.number("life")?.ok_or("life=")?;
-                cluster.refuse(Actor::new(args.node(0)?, life));
+                let actor_nonce = args.number("life")?.ok_or("life=")?;
+                cluster.refuse(Actor::new(args.node(0)?, actor_nonce));
             }
             "outdate" => cluster.forget_dead(args.node(0)?, 1),
             "learn" if args.plain.is_empty() => cluster.all_learn(),
@@ -441,8 +441,8 @@ impl goldenscript::Runner for Story {
                 self.request(&args, Token::of(&get.key), Message::Get(get))?;
             }
             "list" => {
-                let life = args.number("life")?.ok_or("life=")?;
-                let (actor, late) = (Actor::new(args.node(0)?, life), args.late()?);
+                let actor_nonce = args.number("life")?.ok_or("life=")?;
+                let (actor, late) = (Actor::new(args.node(0)?, actor_nonce), args.late()?);
                 if let Err(node) = self.cluster().list_dead(actor, &late) {
                     shown = format!("n{node} does not confirm\n");
                 }

@@ -12,9 +12,9 @@ use crate::wire::{
 
 /// `n1:2`: the second write of node 1; `n1'3:2` in its third process.
 pub(super) fn dot(dot: Dot) -> String {
-    let (member, life) = (dot.actor.member(), dot.actor.life());
-    let life = if life == 1 { String::new() } else { format!("'{life}") };
-    format!("n{member}{life}:{}", dot.counter)
+    let (member, actor_nonce) = (dot.actor.member(), dot.actor.nonce());
+    let actor_nonce = if actor_nonce == 1 { String::new() } else { format!("'{actor_nonce}") };
+    format!("n{member}{actor_nonce}:{}", dot.counter)
 }
 
 fn list(items: impl IntoIterator<Item = impl Display>) -> String {

@@ -63,7 +63,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     /// The random part of its actor ID.
-    pub life: u64,
+    pub actor_nonce: u64,
     /// The ends of its logs, by shard.
     pub ends: Vec<LogEnd>,
 }
@@ -86,18 +86,22 @@ impl Life {
         ends: &[LogEnd],
         draw: impl FnOnce() -> u64,
     ) -> Life {
-        let whole = |life: &u64| page.is_some_and(|page| page.life == *life && page.ends == ends);
+        let whole = |actor_nonce: &u64| {
+            page.is_some_and(|page| page.actor_nonce == *actor_nonce && page.ends == ends)
+        };
         match last {
-            Some(life) if whole(&life) || !holds(Rule::NewActor) => Life::Kept(life),
-            Some(life) if !holds(Rule::FreshActor) => Life::Drawn(life + 1),
-            Some(_) | None => Life::Drawn(draw() & ((1 << Actor::LIFE_BITS) - 1)),
+            Some(actor_nonce) if whole(&actor_nonce) || !holds(Rule::NewActor) => {
+                Life::Kept(actor_nonce)
+            }
+            Some(actor_nonce) if !holds(Rule::FreshActor) => Life::Drawn(actor_nonce + 1),
+            Some(_) | None => Life::Drawn(draw() & ((1 << Actor::NONCE_BITS) - 1)),
         }
     }
 
     /// The value, kept or drawn.
-    pub fn life(self) -> u64 {
+    pub fn actor_nonce(self) -> u64 {
         match self {
-            Life::Kept(life) | Life::Drawn(life) => life,
+            Life::Kept(actor_nonce) | Life::Drawn(actor_nonce) => actor_nonce,
         }
     }
 }
@@ -162,8 +166,8 @@ impl RestoreFile {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             read => read?,
         }
-        let life = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
-        let header = self.header_of(shards, life);
+        let actor_nonce = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
+        let header = self.header_of(shards, actor_nonce);
         if bytes[..HEADER_BYTES] != header
             || bytes[HEADER_BYTES..HEADER_BYTES + 4] != crc32c::crc32c(&header).to_le_bytes()
         {
@@ -178,7 +182,7 @@ impl RestoreFile {
             })
         });
         let ends: Option<Vec<LogEnd>> = lines.collect();
-        Ok(ends.map(|ends| Written { life, ends }))
+        Ok(ends.map(|ends| Written { actor_nonce, ends }))
     }
 
     /// The checksums of the control states that the last process may have left, if it noted them in this boot.
@@ -188,8 +192,8 @@ impl RestoreFile {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             read => read?,
         }
-        let life = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
-        let header = self.header_of(shards, life);
+        let actor_nonce = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
+        let header = self.header_of(shards, actor_nonce);
         let (said, crc) = bytes[CONTROL_AT..].split_at(8);
         if bytes[..HEADER_BYTES] != header || crc != line_crc(&header, said).to_le_bytes() {
             return Ok(None);
@@ -201,20 +205,20 @@ impl RestoreFile {
 
     /// The evidence from the previous process, if it ran in this boot with this number of shards.
     pub fn witness(&self, shards: u16) -> io::Result<Option<Witness>> {
-        let Some(life) = self.life(shards)? else { return Ok(None) };
+        let Some(actor_nonce) = self.actor_nonce(shards)? else { return Ok(None) };
         let ends = self.written(shards)?.map(|written| written.ends);
-        Ok(Some(Witness { life, control: self.control(shards)?, ends }))
+        Ok(Some(Witness { actor_nonce, control: self.control(shards)?, ends }))
     }
 
     /// The random part of the previous process's actor ID, from the header.
-    fn life(&self, shards: u16) -> io::Result<Option<u64>> {
+    fn actor_nonce(&self, shards: u16) -> io::Result<Option<u64>> {
         let mut bytes = [0; HEADER_BYTES];
         match self.file.read_exact_at(&mut bytes, 0) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             read => read?,
         }
-        let life = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
-        Ok((bytes == self.header_of(shards, life)).then_some(life))
+        let actor_nonce = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
+        Ok((bytes == self.header_of(shards, actor_nonce)).then_some(actor_nonce))
     }
 
     /// Keeps a copy of the control state that is about to be written.
@@ -257,7 +261,7 @@ impl RestoreFile {
     }
 
     /// Starts this process's record.
-    pub fn begin(&mut self, life: u64, ends: &[LogEnd]) -> io::Result<()> {
+    pub fn begin(&mut self, actor_nonce: u64, ends: &[LogEnd]) -> io::Result<()> {
         let shards = u16::try_from(ends.len()).expect("a node has at most 64 shards");
         // In doubt until all of it is written.
         self.file.write_all_at(&[0; LINES_AT], 0)?;
@@ -265,7 +269,7 @@ impl RestoreFile {
         if self.file.metadata()?.len() < len {
             self.file.set_len(len)?;
         }
-        self.header = self.header_of(shards, life);
+        self.header = self.header_of(shards, actor_nonce);
         for (shard, end) in (0..).zip(ends) {
             self.ended(shard, Some(*end))?;
         }
@@ -295,14 +299,14 @@ impl RestoreFile {
         &self.path
     }
 
-    fn header_of(&self, shards: u16, life: u64) -> [u8; HEADER_BYTES] {
+    fn header_of(&self, shards: u16, actor_nonce: u64) -> [u8; HEADER_BYTES] {
         let mut header = Vec::with_capacity(HEADER_BYTES);
         header.extend_from_slice(&MAGIC);
         header.put_u16_le(FORMAT);
         header.put_u16_le(shards);
         header.extend_from_slice(&self.directory.to_le_bytes());
         header.extend_from_slice(&self.boot);
-        header.put_u64_le(life);
+        header.put_u64_le(actor_nonce);
         header.try_into().expect("the fields are as long as the header")
     }
 }
@@ -342,7 +346,7 @@ mod tests {
         assert!(matches!(refused, Err(PageError::InUse(_))), "{refused:?}");
         drop(page);
         let page = RestoreFile::open(pages.path(), 7).unwrap();
-        let written = Written { life: 9, ends: vec![end(3, 5), end(1, 8)] };
+        let written = Written { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
         assert_eq!(page.written(2).unwrap(), Some(written.clone()));
         assert_eq!(page.written(4).unwrap(), None, "of another number of shards");
         let mut later = page.clone();
@@ -402,7 +406,7 @@ mod tests {
     #[test]
     fn a_life_is_kept_only_by_who_ends_where_it_ended() {
         let ends = [end(3, 5), end(1, 8)];
-        let page = Written { life: 9, ends: ends.to_vec() };
+        let page = Written { actor_nonce: 9, ends: ends.to_vec() };
         let draw = || u64::MAX;
         let drawn = Life::Drawn((1 << 48) - 1);
         assert_eq!(Life::after(Some(9), Some(&page), &ends, draw), Life::Kept(9));

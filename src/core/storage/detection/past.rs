@@ -15,13 +15,14 @@ use crate::storage::LogEnd;
 /// The most batch numbers that a directory keeps for earlier actor IDs: the oldest IDs are dropped first.
 const KEPT_ENDS: usize = 4096;
 /// The least number of earlier actor IDs that it keeps, however many shards it has.
-const KEPT_LIVES: usize = 256;
+const MAX_RUNS_KEPT: usize = 256;
 
 /// The state in which the last process with some actor ID left a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LifeEnd {
+pub struct RunEnd {
     /// The random part of the actor ID.
-    pub life: u64,
+    #[serde(rename = "life")]
+    pub actor_nonce: u64,
     /// The checksum of the control state on the disk.
     pub control: u32,
     /// The last batch of each shard's log.
@@ -32,7 +33,7 @@ pub struct LifeEnd {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Witness {
     /// The random part of the process's actor ID.
-    pub life: u64,
+    pub actor_nonce: u64,
     /// The checksums of the control states that it may have left; `None` when that is in doubt.
     pub control: Option<[u32; 2]>,
     /// The ends of its logs, by shard; `None` when that is in doubt.
@@ -41,11 +42,11 @@ pub struct Witness {
 
 impl Witness {
     /// Whether a directory that is in the state `now` went back in time; `before` has its earlier states.
-    pub fn sees_loss(&self, now: &LifeEnd, logs: &[LogEnd], before: &[LifeEnd]) -> bool {
-        if self.life == now.life {
+    pub fn sees_loss(&self, now: &RunEnd, logs: &[LogEnd], before: &[RunEnd]) -> bool {
+        if self.actor_nonce == now.actor_nonce {
             return !self.came_before(now);
         }
-        match before.iter().rev().find(|end| end.life == self.life) {
+        match before.iter().rev().find(|end| end.actor_nonce == self.actor_nonce) {
             Some(then) => !self.came_before(then),
             // The directory does not know that process: nothing is missing only if it wrote nothing.
             None => !self.came_before(now) || self.ends.as_ref().is_some_and(|ends| ends != logs),
@@ -53,12 +54,12 @@ impl Witness {
     }
 
     /// Whether the directory went on elsewhere from a state in `before`: then the file proves nothing.
-    pub fn is_old(&self, now: &LifeEnd, logs: &[LogEnd], before: &[LifeEnd]) -> bool {
-        self.life != now.life && !self.sees_loss(now, logs, before)
+    pub fn is_old(&self, now: &RunEnd, logs: &[LogEnd], before: &[RunEnd]) -> bool {
+        self.actor_nonce != now.actor_nonce && !self.sees_loss(now, logs, before)
     }
 
     /// Whether a directory in this state has all data that the process left.
-    fn came_before(&self, end: &LifeEnd) -> bool {
+    fn came_before(&self, end: &RunEnd) -> bool {
         let logs = self.ends.iter().flatten().map(|written| written.batch.0);
         self.control.is_none_or(|states| states.contains(&end.control))
             && logs.zip(&end.ends).all(|(written, end)| written <= *end)
@@ -66,9 +67,9 @@ impl Witness {
 }
 
 /// Notes the end of an actor ID, and drops the oldest ones when there are too many.
-pub fn note_end(ends: &mut Vec<LifeEnd>, end: LifeEnd) {
-    let most = (KEPT_ENDS / end.ends.len().max(1)).max(KEPT_LIVES);
-    ends.retain(|other| other.life != end.life);
+pub fn note_end(ends: &mut Vec<RunEnd>, end: RunEnd) {
+    let most = (KEPT_ENDS / end.ends.len().max(1)).max(MAX_RUNS_KEPT);
+    ends.retain(|other| other.actor_nonce != end.actor_nonce);
     ends.push(end);
     ends.drain(..ends.len().saturating_sub(most));
 }
@@ -88,17 +89,17 @@ mod tests {
         /// The actor ID and boot counter of each start.
         starts: Vec<(u64, u32)>,
         boot: u32,
-        life: u64,
-        lives: Vec<(u64, u32, Vec<u64>)>,
+        actor_nonce: u64,
+        runs: Vec<(u64, u32, Vec<u64>)>,
     }
 
     impl Directory {
         /// The checksum of the control state depends on its boot counter and its votes, which are the odd numbers.
-        fn end(&self) -> LifeEnd {
+        fn end(&self) -> RunEnd {
             let votes = self.held.iter().filter(|number| *number % 2 == 1);
             let control = votes.fold(self.boot, |sum, vote| sum.wrapping_mul(0x0100_0193) ^ vote);
             let writes = self.held.iter().filter(|number| *number % 2 == 0);
-            LifeEnd { life: self.life, control, ends: vec![writes.count() as u64] }
+            RunEnd { actor_nonce: self.actor_nonce, control, ends: vec![writes.count() as u64] }
         }
 
         fn logs(&self) -> Vec<LogEnd> {
@@ -107,23 +108,24 @@ mod tests {
             vec![LogEnd { batch: Batch(writes.count() as u64), link }]
         }
 
-        fn before(&self) -> Vec<LifeEnd> {
-            let end = |(life, control, ends): &(u64, u32, Vec<u64>)| LifeEnd {
-                life: *life,
+        fn before(&self) -> Vec<RunEnd> {
+            let end = |(actor_nonce, control, ends): &(u64, u32, Vec<u64>)| RunEnd {
+                actor_nonce: *actor_nonce,
                 control: *control,
                 ends: ends.clone(),
             };
-            self.lives.iter().map(end).collect()
+            self.runs.iter().map(end).collect()
         }
 
-        fn start(&mut self, life: u64) {
+        fn start(&mut self, actor_nonce: u64) {
             let mut lives = self.before();
-            if life != self.life {
+            if actor_nonce != self.actor_nonce {
                 note_end(&mut lives, self.end());
             }
-            self.lives = lives.into_iter().map(|end| (end.life, end.control, end.ends)).collect();
-            (self.life, self.boot) = (life, self.boot + 1);
-            self.starts.push((life, self.boot));
+            self.runs =
+                lives.into_iter().map(|end| (end.actor_nonce, end.control, end.ends)).collect();
+            (self.actor_nonce, self.boot) = (actor_nonce, self.boot + 1);
+            self.starts.push((actor_nonce, self.boot));
         }
     }
 
@@ -141,8 +143,8 @@ mod tests {
 
     /// Whether a directory's file is taken as proof of a loss; `notes`: whether the directory's notes are read.
     fn sees_loss(file: &Directory, directory: &Directory, notes: bool) -> bool {
-        let LifeEnd { life, control, .. } = file.end();
-        let witness = Witness { life, control: Some([control; 2]), ends: Some(file.logs()) };
+        let RunEnd { actor_nonce, control, .. } = file.end();
+        let witness = Witness { actor_nonce, control: Some([control; 2]), ends: Some(file.logs()) };
         let before = if notes { directory.before() } else { Vec::new() };
         witness.sees_loss(&directory.end(), &directory.logs(), &before)
     }
@@ -188,8 +190,9 @@ mod tests {
                     "started here",
                     self.then(|it| {
                         let same = it.file.as_ref() == Some(&it.directory);
-                        let life = if same { it.directory.life } else { u64::from(it.next) + 100 };
-                        it.directory.start(life);
+                        let actor_nonce =
+                            if same { it.directory.actor_nonce } else { u64::from(it.next) + 100 };
+                        it.directory.start(actor_nonce);
                         (it.file, it.runs) = (Some(it.directory.clone()), Some(true));
                     }),
                 ));
@@ -200,8 +203,13 @@ mod tests {
 
     /// The first story, breadth first, with a false report of a loss, or without one that the file proves.
     fn wrong(notes: bool) -> Option<Vec<&'static str>> {
-        let directory =
-            Directory { held: Vec::new(), starts: Vec::new(), boot: 0, life: 1, lives: Vec::new() };
+        let directory = Directory {
+            held: Vec::new(),
+            starts: Vec::new(),
+            boot: 0,
+            actor_nonce: 1,
+            runs: Vec::new(),
+        };
         let first = World { directory, backup: None, file: None, runs: None, next: 1 };
         let (mut seen, mut open) = (BTreeSet::new(), VecDeque::from([(Vec::new(), first)]));
         while let Some((story, world)) = open.pop_front() {
@@ -239,11 +247,11 @@ mod tests {
 
     #[test]
     fn the_oldest_lives_are_forgotten_first() {
-        let end = |life| LifeEnd { life, control: 0, ends: vec![0; 64] };
+        let end = |actor_nonce| RunEnd { actor_nonce, control: 0, ends: vec![0; 64] };
         let mut ends = Vec::new();
-        (0..300).for_each(|life| note_end(&mut ends, end(life)));
-        assert_eq!((ends.len(), ends[0].life), (KEPT_LIVES, 300 - KEPT_LIVES as u64));
+        (0..300).for_each(|actor_nonce| note_end(&mut ends, end(actor_nonce)));
+        assert_eq!((ends.len(), ends[0].actor_nonce), (MAX_RUNS_KEPT, 300 - MAX_RUNS_KEPT as u64));
         note_end(&mut ends, end(100));
-        assert_eq!(ends.iter().filter(|end| end.life == 100).count(), 1);
+        assert_eq!(ends.iter().filter(|end| end.actor_nonce == 100).count(), 1);
     }
 }

@@ -39,7 +39,7 @@ pub(in crate::storage) const NAMES: [&str; 2] = ["checkpoint-1", "checkpoint-2"]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counters {
     /// The random part of the actor ID.
-    pub life: u64,
+    pub actor_nonce: u64,
     /// Its highest counter in each slot, in the log or not.
     pub reached: BTreeMap<Slot, u64>,
 }
@@ -105,7 +105,7 @@ impl Checkpoint {
         out.put_u32_le(first);
         before.write(&mut out);
         out.put_u64_le(made_after.0);
-        out.put_u64_le(counters.life);
+        out.put_u64_le(counters.actor_nonce);
         out.put_varint(counters.reached.len() as u64);
         for (slot, counter) in &counters.reached {
             out.put_u16_le(slot.number());
@@ -139,7 +139,7 @@ impl Checkpoint {
     fn fields(reader: &mut Reader<'_>, format: u16) -> Result<Self, Malformed> {
         let (next, last) = (reader.u32_le()?, LogEnd::read(reader)?);
         let front = Run { from: 1, next, before: LogEnd::default(), last };
-        let (made_after, life) = (Batch(reader.u64_le()?), reader.u64_le()?);
+        let (made_after, actor_nonce) = (Batch(reader.u64_le()?), reader.u64_le()?);
         let count = reader.count(3)?;
         let counter = |_| {
             let slot = Slot::new(reader.u16_le()?).ok_or(Malformed("an invalid slot"))?;
@@ -158,7 +158,7 @@ impl Checkpoint {
         }
         let removed = Removed::of(runs).ok_or(Malformed("an invalid list of removed segments"))?;
         let records = reader.rest().to_vec();
-        let counters = Counters { life, reached };
+        let counters = Counters { actor_nonce, reached };
         Ok(Checkpoint { removed, made_after, counters, records })
     }
 }

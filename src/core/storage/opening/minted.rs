@@ -14,27 +14,27 @@ use crate::storage::log::record::Record;
 /// The highest counters of one actor ID, by slot.
 #[derive(Debug)]
 pub(in crate::storage) struct Minted {
-    life: Option<u64>,
+    actor_nonce: Option<u64>,
     /// By slot number; 0 without any. Every record of an opened log comes by here.
     highest: Vec<u64>,
 }
 
 impl Minted {
     /// No counters yet for this actor ID.
-    pub(in crate::storage) fn of(life: Option<u64>) -> Self {
-        Minted { life, highest: vec![0; usize::from(SLOTS)] }
+    pub(in crate::storage) fn of(actor_nonce: Option<u64>) -> Self {
+        Minted { actor_nonce, highest: vec![0; usize::from(SLOTS)] }
     }
 
     /// Updates the counters from a checkpoint.
     pub(in crate::storage) fn join(&mut self, counters: &Counters) {
-        if self.life == Some(counters.life) {
+        if self.actor_nonce == Some(counters.actor_nonce) {
             counters.reached.iter().for_each(|(slot, counter)| self.raise(*slot, *counter));
         }
     }
 
     /// Updates the counters from a record.
     pub(in crate::storage) fn note(&mut self, record: &Record) {
-        if self.life.is_none() {
+        if self.actor_nonce.is_none() {
             return;
         }
         match record {
@@ -54,8 +54,8 @@ impl Minted {
 
     /// Updates the counters from dots.
     pub(in crate::storage) fn dots(&mut self, slot: Slot, dots: impl Iterator<Item = Dot>) {
-        let life = self.life;
-        dots.filter(|dot| Some(dot.actor.life()) == life)
+        let actor_nonce = self.actor_nonce;
+        dots.filter(|dot| Some(dot.actor.nonce()) == actor_nonce)
             .for_each(|dot| self.raise(slot, dot.counter));
     }
 
@@ -65,8 +65,8 @@ impl Minted {
     }
 
     /// The counters of this actor ID: none unless it is the one that was given at the start.
-    pub(in crate::storage) fn by(&self, life: u64) -> BTreeMap<Slot, u64> {
-        if self.life != Some(life) {
+    pub(in crate::storage) fn by(&self, actor_nonce: u64) -> BTreeMap<Slot, u64> {
+        if self.actor_nonce != Some(actor_nonce) {
             return BTreeMap::new();
         }
         let reached = Slot::all().zip(self.highest.iter().copied());

@@ -51,8 +51,11 @@ pub(super) struct Reading {
 
 impl Reading {
     /// Begins behind a checkpoint.
-    pub(super) fn after(start: &Checkpoint, last_life: Option<u64>) -> Result<Self, StoreError> {
-        let mut replay = Replay::new(last_life);
+    pub(super) fn after(
+        start: &Checkpoint,
+        last_actor_nonce: Option<u64>,
+    ) -> Result<Self, StoreError> {
+        let mut replay = Replay::new(last_actor_nonce);
         replay.minted.join(&start.counters);
         replay.checkpoint(start)?;
         let (first, before) = start.removed.start();

@@ -53,12 +53,12 @@ pub(in crate::storage) struct Recovered {
 /// Reads a log, and repairs its end. No batch up to `known_synced` is cut off as a torn tail.
 pub(in crate::storage) fn recover<D: Disk>(
     disk: &mut D,
-    last_life: Option<u64>,
+    last_actor_nonce: Option<u64>,
     known_synced: Batch,
 ) -> Result<Recovered, StoreError> {
     let (start, differ) = Checkpoint::load(disk)?.unwrap_or_default();
     let (mut segments, left) = Segments::list(disk, start.removed.clone())?;
-    let mut reading = Reading::after(&start, last_life)?;
+    let mut reading = Reading::after(&start, last_actor_nonce)?;
     let unkeyed = read_all(disk, &segments, &start, &mut reading)?;
     if let Some(vouching) = reading.vouching {
         return Err(reading.damage(&format!("batch {}", vouching.0)));

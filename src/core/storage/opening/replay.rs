@@ -54,8 +54,8 @@ pub(in crate::storage) struct Replay {
 
 impl Replay {
     /// Begins with an empty index. It will find the counters of the actor ID with this random part.
-    pub(in crate::storage) fn new(last_life: Option<u64>) -> Self {
-        Replay { index: Index::new(), minted: Minted::of(last_life), key: Vec::new() }
+    pub(in crate::storage) fn new(last_actor_nonce: Option<u64>) -> Self {
+        Replay { index: Index::new(), minted: Minted::of(last_actor_nonce), key: Vec::new() }
     }
 
     /// Applies the records of a checkpoint, which lie in no segment.

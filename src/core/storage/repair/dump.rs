@@ -92,7 +92,7 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
             before.batch.0,
             made_after.0,
             counters.reached.len(),
-            counters.life
+            counters.actor_nonce
         )?;
         for run in removed.inner() {
             let (from, to, batch) = (run.from, run.next - 1, run.last.batch.0);

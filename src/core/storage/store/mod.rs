@@ -39,12 +39,12 @@ pub struct Options {
     pub segment_bytes: u32,
     /// The random part of the previous process's actor ID, if it is known: opening finds the counters that it reached,
     /// so that this process can continue them ([`Store::minted_by`]).
-    pub last_life: Option<u64>,
+    pub last_actor_nonce: Option<u64>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Options { segment_bytes: 64 << 20, last_life: None }
+        Options { segment_bytes: 64 << 20, last_actor_nonce: None }
     }
 }
 
@@ -113,7 +113,7 @@ impl<D: Disk> Store<D> {
         options: Options,
         synced: Batch,
     ) -> Result<(Self, Opened), StoreError> {
-        let recovered = recover(&mut disk, options.last_life, synced)?;
+        let recovered = recover(&mut disk, options.last_actor_nonce, synced)?;
         let Recovered { index, segments, last, link, segment, offset, torn_bytes, .. } = recovered;
         let segment_bytes = options.segment_bytes;
         let staging = Staging::new(Batch(last.0 + 1), segment, offset, segment_bytes);
@@ -184,8 +184,8 @@ impl<D: Disk> Store<D> {
 
     /// The highest counter that actors with this random part had reached in each slot when the log was opened, whether
     /// or not their writes are still there. Empty unless it is [`Options::last_life`].
-    pub fn minted_by(&self, life: u64) -> BTreeMap<Slot, u64> {
-        self.minted.by(life)
+    pub fn minted_by(&self, actor_nonce: u64) -> BTreeMap<Slot, u64> {
+        self.minted.by(actor_nonce)
     }
 
     /// Refuses writes from now on, because an append or a sync failed. The first reason stays.

@@ -80,7 +80,7 @@ impl Ringdove {
         while self.compacted + PAUSE <= Instant::now() {
             self.compacted += PAUSE;
             if self.store.compacts() {
-                let counters = || Counters { life: 1, reached: self.counters.clone() };
+                let counters = || Counters { actor_nonce: 1, reached: self.counters.clone() };
                 self.store.compact(counters).map_err(|cannot| cannot.why.to_string())?;
             }
         }

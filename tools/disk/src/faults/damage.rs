@@ -150,7 +150,7 @@ impl Whole {
         if let Some(what) = found.differs_from(&expected) {
             return Err(format!("{what} is wrong, and nothing says so"));
         }
-        let written = Written { life: 1, ends: vec![self.end] };
+        let written = Written { actor_nonce: 1, ends: vec![self.end] };
         let shorter = written.reaches_beyond(&[store.end()]);
         if opened.batches < self.journal.acknowledged() && !shorter {
             return Err("acknowledged writes are missing, and nothing says so".to_owned());

@@ -16,7 +16,7 @@ use super::change::{Change, Kind};
 use super::journal::Journal;
 
 /// Small segments, so that old ones are emptied and removed all the time.
-pub const SMALL: Options = Options { segment_bytes: 4096, last_life: None };
+pub const SMALL: Options = Options { segment_bytes: 4096, last_actor_nonce: None };
 
 /// The directory ID under which the restore-detection file is kept.
 pub const ID: u128 = 1;

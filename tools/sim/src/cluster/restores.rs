@@ -16,7 +16,8 @@ use crate::cluster::Cluster;
 impl Cluster {
     /// Whether a log opens although one of its live values is unreadable: a start does not read segments that have key files.
     pub(crate) fn has_rotten_value(&self, node: usize) -> bool {
-        let options = Options { segment_bytes: self.mix.disks.segment_bytes, last_life: None };
+        let options =
+            Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
         let disks = self.nodes[node].disks.iter().filter(|_| self.counts.flips > 0);
         disks.filter_map(|disk| Store::open(disk.copy(0), options).ok()).any(|(mut store, _)| {
             let entries = store.occupied().flat_map(|slot| store.walk(slot, None));
@@ -40,7 +41,8 @@ impl Cluster {
 
     /// Replaces each damaged log by its intact part. Returns whether that worked for all.
     pub(crate) fn salvage(&mut self, node: usize) -> bool {
-        let options = Options { segment_bytes: self.mix.disks.segment_bytes, last_life: None };
+        let options =
+            Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
         for disk in &self.nodes[node].disks {
             match Store::open(disk.copy(0), options) {
                 Ok(_) => continue,
@@ -99,7 +101,7 @@ impl Cluster {
             self.nodes.iter().flat_map(|node| (0..node.disks.len()).map(move |shard| (node, shard)))
         {
             let segment_bytes = self.mix.disks.segment_bytes;
-            let options = Options { segment_bytes, last_life: None };
+            let options = Options { segment_bytes, last_actor_nonce: None };
             let disk = node.disks[shard].durable_copy(0);
             let Ok((store, _)) = Store::open(disk, options) else { continue };
             // The running process may have dropped it, and its disk will follow.

@@ -66,9 +66,9 @@ pub(crate) trait Watch {
 enum Item {
     Datagram { to: SocketAddr, from: SocketAddr, bytes: Vec<u8> },
     Told { to: SocketAddr, from: NodeId, message: Box<ControlMessage> },
-    Persisted { at: usize, life: u64, number: u64, fits: bool },
-    Resolved { at: usize, life: u64, seed: String },
-    Tick { at: usize, life: u64 },
+    Persisted { at: usize, run_id: u64, number: u64, fits: bool },
+    Resolved { at: usize, run_id: u64, seed: String },
+    Tick { at: usize, run_id: u64 },
 }
 
 /// One machine with its disk, and what it told the rest of its node.
@@ -83,7 +83,7 @@ pub(crate) struct Node {
     /// Whether its disk is full.
     pub(crate) full: bool,
     pub(crate) machine: Option<Control>,
-    life: u64,
+    run_id: u64,
     pub(crate) born: Duration,
     /// How far its clock is ahead of its uptime.
     pub(crate) skew: Duration,
@@ -172,7 +172,7 @@ impl<W: Watch> Machines<W> {
                 writing: Vec::new(),
                 full: false,
                 machine: None,
-                life: 0,
+                run_id: 0,
                 born: Duration::ZERO,
                 skew: Duration::ZERO,
                 wall_ahead_ms: 0,
@@ -200,7 +200,7 @@ impl<W: Watch> Machines<W> {
         node.machine
             .insert(machine.expect("a fine configuration"))
             .set_hold_protocol(node.holds_protocol);
-        (node.life, node.born, node.paused) = (node.life + 1, self.now, Duration::ZERO);
+        (node.run_id, node.born, node.paused) = (node.run_id + 1, self.now, Duration::ZERO);
         node.view = None;
         self.step(at, Event::Tick);
     }
@@ -240,9 +240,9 @@ impl<W: Watch> Machines<W> {
     fn happen(&mut self, item: Item) {
         let at = match &item {
             Item::Datagram { to, .. } | Item::Told { to, .. } => self.place_of(*to),
-            Item::Persisted { at, life, .. }
-            | Item::Resolved { at, life, .. }
-            | Item::Tick { at, life } => (self.nodes[*at].life == *life).then_some(*at),
+            Item::Persisted { at, run_id, .. }
+            | Item::Resolved { at, run_id, .. }
+            | Item::Tick { at, run_id } => (self.nodes[*at].run_id == *run_id).then_some(*at),
         };
         let Some(at) = at else { return };
         let now = self.clock(at);
@@ -287,18 +287,18 @@ impl<W: Watch> Machines<W> {
         let now = self.clock(at);
         let node = &mut self.nodes[at];
         let Some(machine) = &mut node.machine else { return };
-        let (mut effects, life) = (Vec::new(), node.life);
+        let (mut effects, run_id) = (Vec::new(), node.run_id);
         let wall_ms = WALL_START_MS + self.now.as_millis() as u64;
         machine.set_wall_clock(wall_ms.saturating_add_signed(node.wall_ahead_ms));
         machine.step(now, event, &mut effects);
         let due = machine.next_deadline();
         assert!(due > now, "a machine that is always due");
         self.ids.insert(machine.id(), at);
-        self.later(due - now, Item::Tick { at, life });
-        effects.into_iter().for_each(|effect| self.carry_out(at, life, effect));
+        self.later(due - now, Item::Tick { at, run_id });
+        effects.into_iter().for_each(|effect| self.carry_out(at, run_id, effect));
     }
 
-    fn carry_out(&mut self, at: usize, life: u64, effect: Effect) {
+    fn carry_out(&mut self, at: usize, run_id: u64, effect: Effect) {
         let node = &mut self.nodes[at];
         match effect {
             Effect::Datagram(to, bytes) => {
@@ -307,18 +307,18 @@ impl<W: Watch> Machines<W> {
             }
             Effect::Tell { to, at: known, message } => self.tell(at, to, known, message),
             Effect::Persist(number, _) if node.full => {
-                self.later(LEAST, Item::Persisted { at, life, number, fits: false });
+                self.later(LEAST, Item::Persisted { at, run_id, number, fits: false });
             }
             Effect::Persist(number, state) => {
                 node.writing.push((number, self.watch.writes(at, state)));
                 let after = self.weather.late(&mut self.dice, self.weather.disk);
-                self.later(after, Item::Persisted { at, life, number, fits: true });
+                self.later(after, Item::Persisted { at, run_id, number, fits: true });
             }
             Effect::Publish(view) => {
                 self.watch.published(&self.nodes, &self.ids, at, &view);
                 self.nodes[at].view = Some(view);
             }
-            Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, life, seed }),
+            Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, run_id, seed }),
             Effect::Dial(routes) => node.routes = routes,
             Effect::Refuse(actors) => node.refused.extend(actors),
             Effect::Answer(waits, outcome) => {

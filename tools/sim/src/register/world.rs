@@ -230,8 +230,8 @@ impl World {
     fn leads(&self, at: usize) -> bool {
         let machine = &self.machines[at];
         let Some(ring) = machine.ring() else { return false };
-        let lives = |id| self.machines.iter().any(|other| other.up && other.id == id);
-        let living = ring.members.iter().filter(|member| lives(member.id));
+        let is_up = |id| self.machines.iter().any(|other| other.up && other.id == id);
+        let living = ring.members.iter().filter(|member| is_up(member.id));
         living.min_by_key(|member| (member.since, member.number)).map(|member| member.id)
             == Some(machine.id)
     }

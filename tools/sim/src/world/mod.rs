@@ -52,7 +52,7 @@ pub(crate) struct World {
     pub(crate) moves: Moves,
     /// Reads with a floor that are not answered yet.
     pub(crate) floors: Floors,
-    life_dice: Dice,
+    actor_nonce_dice: Dice,
     detector_dice: Dice,
     effects: Vec<Effect>,
     steps: u64,
@@ -90,7 +90,7 @@ impl World {
             closing: RetirementPlan::new(seed),
             moves: Moves::new(seed),
             floors: Floors::default(),
-            life_dice: Dice::new(seed, "lives"),
+            actor_nonce_dice: Dice::new(seed, "lives"),
             detector_dice: Dice::new(seed, "detectors"),
             effects: Vec::new(),
             steps: 0,

@@ -25,13 +25,13 @@ impl World {
         let was_member = self.cluster.nodes[node].joined
             || self.cluster.ring.member(self.cluster.number(node)).is_some();
         let start = Start {
-            drawn: self.life_dice.bits(),
-            seed: self.life_dice.bits(),
+            drawn: self.actor_nonce_dice.bits(),
+            seed: self.actor_nonce_dice.bits(),
             at: self.cluster.now,
             config: self.cluster.mix.config.clone(),
             options: Options {
                 segment_bytes: self.cluster.mix.disks.segment_bytes,
-                last_life: None,
+                last_actor_nonce: None,
             },
             next: (self.cluster.mix.renews && was_member).then(|| self.cluster.nodes.next_number()),
         };
@@ -41,8 +41,8 @@ impl World {
             self.cluster.nodes.renumber(node);
             self.is_renewed(node);
         }
-        let life = match started {
-            Ok(life) => life,
+        let actor_nonce = match started {
+            Ok(actor_nonce) => actor_nonce,
             Err(why) => return self.does_not_start(node, &why),
         };
         if std::mem::take(&mut self.cluster.nodes[node].rotten) {
@@ -54,9 +54,11 @@ impl World {
         }
         self.closing.starts(node);
         self.cluster.counts.restarts += u64::from(again);
-        self.cluster.counts.lives_kept += u64::from(matches!(life, Life::Kept(_)));
+        self.cluster.counts.lives_kept += u64::from(matches!(actor_nonce, Life::Kept(_)));
         self.cluster.counts.recoveries += u64::from(self.cluster.nodes[node].recovers());
-        self.cluster.trace.line(self.cluster.now, || format!("n{} starts, {life:x?}", node + 1));
+        self.cluster
+            .trace
+            .line(self.cluster.now, || format!("n{} starts, {actor_nonce:x?}", node + 1));
         self.cluster.nodes[node].believes.clear();
         self.cluster.meet_members(node);
         for shard in 0..self.cluster.nodes[node].disks.len() {

@@ -136,12 +136,12 @@ impl World {
         let next = match self.cluster.leads() {
             Some(leader) => {
                 let up = self.moves.seen_by(&self.cluster, leader);
-                let lives = |number| up.contains(&number);
+                let is_up = |number| up.contains(&number);
                 let next = self
                     .moves
-                    .with_who_is_ready(&mut self.cluster, lives)
-                    .or_else(|| self.moves.planned(&mut self.cluster, lives));
-                next.or_else(|| self.moves.stepped(&self.cluster, lives))
+                    .with_who_is_ready(&mut self.cluster, is_up)
+                    .or_else(|| self.moves.planned(&mut self.cluster, is_up));
+                next.or_else(|| self.moves.stepped(&self.cluster, is_up))
             }
             // All have lost their disks. An operator begins anew with the nodes that are there.
             None if self.cluster.nodes.iter().all(|node| !node.joined) => {

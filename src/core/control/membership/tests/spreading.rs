@@ -93,8 +93,8 @@ fn the_second_process_of_a_life_is_told_if_it_is_behind() {
     for (first, second, told) in [(5, 4, true), (5, 5, true), (5, 6, false)] {
         let of = MemberNumber(3);
         let mut world = World::new(14, &["a"; 4]);
-        let probe = |world: &World, life, seq, position| {
-            let head = Head { life, ..world.head(of) };
+        let probe = |world: &World, run_id, seq, position| {
+            let head = Head { run_id, ..world.head(of) };
             let (log, news) = (vec![7, position], Vec::new());
             Datagram::Probe(Beat { log, news, ..super::beat(head, seq) })
         };

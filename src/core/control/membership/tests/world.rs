@@ -46,7 +46,7 @@ impl World {
             from: ring.member(from).expect("a member").id,
             to: self.members.voice.id,
             boot: 1,
-            life: 9,
+            run_id: 9,
             incarnation: 0,
             epoch: ring.epoch,
             ring: ring.hash(),

@@ -90,7 +90,7 @@ impl Cluster {
                 let saved = place.saved.get(name).expect("a copy was put aside");
                 place.disk.restore(saved);
                 if noticed {
-                    let options = Options { segment_bytes: SEGMENT_BYTES, last_life: None };
+                    let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
                     let (mut store, _) = Store::open(place.disk.clone(), options).expect("sound");
                     store.begin_recovering().expect("room");
                 }
@@ -134,7 +134,7 @@ impl Cluster {
         place.shard = None;
         place.disk.kill();
         place.disk.fail_call(n, fault);
-        let options = Options { segment_bytes: SEGMENT_BYTES, last_life: None };
+        let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
         drop(Store::open(place.disk.clone(), options));
         let reached = place.disk.fault_reached();
         self.strike(node, power);

@@ -230,25 +230,25 @@ impl Cluster {
 
     /// Starts a node in a new process.
     pub(in crate::shard) fn start(&mut self, node: u16) {
-        let life = self.lives.entry(node).or_default();
-        *life += 1;
-        let life = *life;
-        self.start_as(node, life, None);
+        let actor_nonce = self.lives.entry(node).or_default();
+        *actor_nonce += 1;
+        let actor_nonce = *actor_nonce;
+        self.start_as(node, actor_nonce, None);
     }
 
     /// Restarts a node after a clean stop: the new process resumes the actor ID of the one before.
     pub(in crate::shard) fn resume(&mut self, node: u16) {
-        let life = self.lives[&node];
-        self.start_as(node, life, Some(life));
+        let actor_nonce = self.lives[&node];
+        self.start_as(node, actor_nonce, Some(actor_nonce));
     }
 
-    fn start_as(&mut self, node: u16, life: u64, last_life: Option<u64>) {
+    fn start_as(&mut self, node: u16, actor_nonce: u64, last_actor_nonce: Option<u64>) {
         let shards = self.shards(node);
         for index in 0..shards {
             let mut config = ShardConfig {
                 shard: index,
                 shards,
-                life,
+                actor_nonce,
                 seed: u64::from(node),
                 ..self.plan.config.clone()
             };
@@ -256,12 +256,12 @@ impl Cluster {
                 config.key_memory_max = 0;
             }
             let place = self.places.get_mut(&(node, index)).expect("made with the cluster");
-            let options = Options { segment_bytes: SEGMENT_BYTES, last_life };
+            let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce };
             let (store, _) = Store::open(place.disk.clone(), options).expect("a sound disk");
             place.jobs.clear();
             let shard = place.shard.insert(Shard::new(store, config));
             if let Some(watch) = &mut self.watch {
-                watch.started((node, index), life, shard);
+                watch.started((node, index), actor_nonce, shard);
             }
         }
         if let Some(seating) = &mut self.seating {

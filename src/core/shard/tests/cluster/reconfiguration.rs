@@ -39,14 +39,14 @@ impl Cluster {
     }
 
     /// The actors of ended processes that clocks still name.
-    pub(in crate::shard) fn past_lives(&self) -> Vec<Actor> {
+    pub(in crate::shard) fn past_actors(&self) -> Vec<Actor> {
         let mut named = BTreeSet::new();
         for shard in self.places.values().filter_map(|place| place.shard.as_ref()) {
             for slot in shard.store().slots() {
                 named.extend(shard.store().clock(slot).rows().map(|(actor, _)| actor));
             }
         }
-        let over = |actor: &Actor| actor.life() < self.lives[&actor.member()];
+        let over = |actor: &Actor| actor.nonce() < self.lives[&actor.member()];
         named.into_iter().filter(over).collect()
     }
 

@@ -226,7 +226,7 @@ impl History {
             self.read();
         }
         self.cluster.settle();
-        if let Some(actor) = self.cluster.past_lives().choose(&mut self.rng).copied() {
+        if let Some(actor) = self.cluster.past_actors().choose(&mut self.rng).copied() {
             // A node that still needs it says so: then it is not listed this time.
             let _ = self.cluster.list_dead(actor, &[]);
         }

@@ -21,9 +21,9 @@
 //! replicas change, only these changes and the answers to quorums are followed: not how copies are joined, nor where
 //! hints go. Actors are listed only while replica sets stay as they are, and all nodes hear of that at once.
 
+mod actors;
 mod hears;
 mod history;
-mod lives;
 mod reference;
 mod salvage;
 mod says;

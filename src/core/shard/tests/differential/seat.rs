@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::lives::Missed;
+use super::actors::Missed;
 use super::reference::{Change, Dot, Dots, Place, Said, Slot, Values, Written, join, place};
 use crate::causality::{self, DotSet, Value};
 use crate::key::Key;
@@ -200,7 +200,7 @@ const REPLACED_MOST: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Seat {
     pub(super) member: u16,
-    pub(super) life: u64,
+    pub(super) actor_nonce: u64,
     pub(super) now: Image,
     /// Data appended and not synced, by batch.
     pub(super) images: BTreeMap<Batch, Image>,
@@ -242,9 +242,9 @@ pub(super) struct Seat {
 
 impl Seat {
     /// A new process starts with the contents of the disk.
-    pub(super) fn start(&mut self, life: u64) {
+    pub(super) fn start(&mut self, actor_nonce: u64) {
         let Seat { member, now, durable, saved, .. } = std::mem::take(self);
-        *self = Seat { member, life, now, durable, saved, ..Seat::default() };
+        *self = Seat { member, actor_nonce, now, durable, saved, ..Seat::default() };
     }
 
     pub(super) fn slot(&mut self, slot: u16) -> &mut Slot {
@@ -371,7 +371,7 @@ impl Seat {
             // Others have their own writes on their own disks.
             let mut replaced = older.change.dots();
             replaced.retain(|(actor, _)| {
-                actor >> causality::Actor::LIFE_BITS == u64::from(self.member)
+                actor >> causality::Actor::NONCE_BITS == u64::from(self.member)
             });
             replaced.extend(&older.change.replaced);
             let fit = hint.change.replaced.len() + replaced.len() <= REPLACED_MOST;

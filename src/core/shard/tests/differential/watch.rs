@@ -254,7 +254,7 @@ impl Watch {
     pub(in crate::shard) fn started(
         &mut self,
         at: (u16, u16),
-        life: u64,
+        actor_nonce: u64,
         shard: &Shard<MemoryDisk>,
     ) {
         let mut seat = self.seats.remove(&at).expect("one of the cluster's");
@@ -262,7 +262,7 @@ impl Watch {
             true => self.follow_salvage(&mut seat, shard),
             false => Ok(()),
         };
-        seat.start(life);
+        seat.start(actor_nonce);
         let compared = saved.and_then(|()| self.compare(&mut seat, at, shard, false));
         if let (Err(why), None) = (compared, &self.difference) {
             self.difference = Some(format!("n{} as it starts: {why}", at.0));

@@ -211,7 +211,7 @@ impl Watch {
 impl Seat {
     /// The actor that it writes as.
     pub(super) fn actor(&self) -> u64 {
-        (u64::from(self.member) << 48) | self.life
+        (u64::from(self.member) << 48) | self.actor_nonce
     }
 
     /// These actors will be listed as retired: no write of theirs is accepted any more.

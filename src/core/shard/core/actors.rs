@@ -19,7 +19,7 @@ use crate::wire::Reason;
 impl<D: Disk> Core<D> {
     /// The actor that this shard writes as. `None` before the first view.
     pub fn actor(&self) -> Option<Actor> {
-        self.view.as_ref().map(|view| Actor::new(view.me.0, self.life))
+        self.view.as_ref().map(|view| Actor::new(view.me.0, self.actor_nonce))
     }
 
     /// How many dots this shard's actor has minted in a slot, whether or not its copy has them.
@@ -68,7 +68,7 @@ impl<D: Disk> Core<D> {
     /// Changes to a new actor ID if the current one is refused or listed, or if some of its dots may be lost for good.
     /// A context that names a later dot could then never be stripped while the ID is in use.
     pub(in crate::shard) fn retire_if_over(&mut self, view: &View) {
-        let own = Actor::new(view.me.0, self.life);
+        let own = Actor::new(view.me.0, self.actor_nonce);
         let over = self.store.refuses(own) || self.store.dead().contains(own);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
@@ -87,7 +87,7 @@ impl<D: Disk> Core<D> {
             self.store.stage_refused(own);
             self.staged();
         }
-        let new = Actor::new(view.me.0, self.rng.random::<u64>() & ((1 << Actor::LIFE_BITS) - 1));
+        let new = Actor::new(view.me.0, self.rng.random::<u64>() & ((1 << Actor::NONCE_BITS) - 1));
         self.retire(own, new);
         self.effects.push(Effect::Retired(own, new));
     }
@@ -101,7 +101,7 @@ impl<D: Disk> Core<D> {
 
     /// Another shard of this node retired its actor ID. It will be listed, so no shard may go on under it.
     pub(in crate::shard) fn on_retire(&mut self, old: Actor, new: Actor) {
-        if old.life() == self.life && holds(Rule::RetireTogether) {
+        if old.nonce() == self.actor_nonce && holds(Rule::RetireTogether) {
             self.retire(old, new);
         }
     }
@@ -109,10 +109,10 @@ impl<D: Disk> Core<D> {
     /// Changes to a new actor ID.
     fn retire(&mut self, old: Actor, new: Actor) {
         let before = std::mem::take(&mut self.counters);
-        if self.life == self.config.life {
+        if self.actor_nonce == self.config.actor_nonce {
             self.retired = Some(before);
         }
-        self.life = new.life();
+        self.actor_nonce = new.nonce();
         self.metrics.retired += 1;
         log::info!("shard {}: actor ID {old} is retired; new writes use {new}", self.config.shard);
     }
