@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::ClientError;
 use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{Level, Message, PROTOCOL_LIFETIMES, Put, Welcome, check_writer, ttl_of};
+use crate::wire::{Level, Message, PROTOCOL_TTLS, Put, Welcome, check_writer, ttl_of};
 
 pub(super) fn check_put(put: &Put) -> Result<(), ClientError> {
     check_level(put.level)?;
@@ -21,7 +21,7 @@ pub(super) fn check_put(put: &Put) -> Result<(), ClientError> {
 /// A node of an earlier release would store a value with a lifetime, and go on showing it.
 pub(super) fn check_protocol(message: &Message, node: &Welcome) -> Result<(), ClientError> {
     match message {
-        Message::Put(put) if ttl_of(put).is_some() && node.protocol < PROTOCOL_LIFETIMES => {
+        Message::Put(put) if ttl_of(put).is_some() && node.protocol < PROTOCOL_TTLS => {
             let words = format!(
                 "node {} has an earlier release, which cannot delete expired values; upgrade all nodes first",
                 node.name

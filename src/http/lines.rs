@@ -8,7 +8,7 @@ use super::content::not_text;
 use super::headers;
 use super::problem::Problem;
 use super::query::Query;
-use super::writes::{Written, basis, operation_of, with_lifetime, writer};
+use super::writes::{Written, basis, operation_of, with_ttl_header, writer};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::show::{get_json, put_json};
 use crate::text::{Decoder, NotText};
@@ -161,7 +161,7 @@ pub(crate) fn request(line: &[u8], shared: &Shared) -> Result<(Message, Asked), 
         timeout_ms: shared.timeout_ms,
         forwarded: false,
     };
-    let put = with_lifetime(put, line.ttl)?;
+    let put = with_ttl_header(put, line.ttl)?;
     let asked = Asked::Write(Written::of(&put));
     Ok((Message::Put(put), asked))
 }

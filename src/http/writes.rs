@@ -56,11 +56,11 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put
         forwarded: false,
     };
     query.end()?;
-    with_lifetime(put, headers::text(headers, &TTL)?)
+    with_ttl_header(put, headers::text(headers, &TTL)?)
 }
 
 /// The write with the lifetime of its value, if it has one.
-pub(super) fn with_lifetime(put: Put, ttl: Option<String>) -> Result<Put, Problem> {
+pub(super) fn with_ttl_header(put: Put, ttl: Option<String>) -> Result<Put, Problem> {
     let Some(text) = ttl else { return Ok(put) };
     with_ttl_ms(put, ttl_ms(&text)?)
 }
@@ -145,7 +145,7 @@ impl BatchTtl {
     pub(crate) fn apply(&self, message: Message) -> Result<Message, Problem> {
         match message {
             Message::Put(put) if put.value.is_some() && ttl_of(&put).is_none() => {
-                with_lifetime(put, self.0.clone()).map(Message::Put)
+                with_ttl_header(put, self.0.clone()).map(Message::Put)
             }
             other => Ok(other),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::*;
 use super::node::{Node, node, serving, welcome};
 use super::{block_on, connect, key, put_reply};
-use crate::wire::{Greeting, Outcome, PROTOCOL_LIFETIMES, ttl_of, writer_of};
+use crate::wire::{Greeting, Outcome, PROTOCOL_TTLS, ttl_of, writer_of};
 
 const AN_HOUR: Duration = Duration::from_secs(3600);
 
@@ -31,7 +31,7 @@ fn a_node_that_would_keep_the_value_for_ever_is_not_sent_it() {
     let (addr, script) = node(|listener| {
         let mut node = Node::accept(&listener);
         node.hello();
-        let protocol = PROTOCOL_LIFETIMES - 1;
+        let protocol = PROTOCOL_TTLS - 1;
         node.greet(&Greeting::Welcome(Welcome { protocol, ..welcome(true) }));
         node.closed();
     });

@@ -6,7 +6,7 @@
 //! Invariant: bytes that are read here are a whole [`DotSet`] or [`Value`](super::Value), in its one encoding. Not here:
 //! sets with gaps, which are read as [`DotSet`]s.
 
-use super::{Actor, Dead, Dot, DotSet, Resolve, lifetime};
+use super::{Actor, Dead, Dot, DotSet, Resolve, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
@@ -207,7 +207,7 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
         return Ok(None);
     }
     let writer = str::from_utf8(writer).map_err(|_| Malformed("a name that is not UTF-8"))?;
-    let (_, ttl_ms) = lifetime::split(writer);
+    let (_, ttl_ms) = ttl::split(writer);
     Ok(ttl_ms.map(|ms| stamp.saturating_add(ms)))
 }
 
@@ -226,10 +226,10 @@ pub fn show_deadline(
     let mut reader = Reader::new(&out[start..]);
     let (_format, _operation, stamp) = (reader.byte()?, reader.u128_le()?, reader.u64_le()?);
     let from = out.len() - reader.rest().len();
-    let (name, _) = lifetime::split(reader.text()?);
+    let (name, _) = ttl::split(reader.text()?);
     let to = out.len() - reader.rest().len();
     let mut writer = Vec::new();
-    writer.put_run(lifetime::join(name, deadline.map(|at| at.saturating_sub(stamp))).as_bytes());
+    writer.put_run(ttl::join(name, deadline.map(|at| at.saturating_sub(stamp))).as_bytes());
     out.splice(from..to, writer);
     Ok(())
 }
@@ -296,7 +296,7 @@ mod tests {
             let expires_at = ValueRef::read(&bytes, seen).map(|read| read.expires_at());
             prop_assert_eq!(expires_at, Some(value.meta.expires_at()));
             let mut again = Vec::new();
-            ValueRef::put(&mut again, (5, 6, &lifetime::join(&value.meta.writer, ttl)), &context, b"tea");
+            ValueRef::put(&mut again, (5, 6, &ttl::join(&value.meta.writer, ttl)), &context, b"tea");
             prop_assert_eq!(&again, &bytes);
             for len in 0..bytes.len() {
                 prop_assert_eq!(ValueRef::read(&bytes[..len], seen), None);

@@ -29,10 +29,10 @@ mod dot;
 mod dotset;
 mod entry;
 mod join;
-pub mod lifetime;
 mod renewal;
 mod runs;
 mod text;
+pub mod ttl;
 mod value;
 
 #[cfg(test)]

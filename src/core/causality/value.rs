@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Dead, Dot, DotSet, Renewals, Resolve, Unresolved, lifetime};
+use super::{Dead, Dot, DotSet, Renewals, Resolve, Unresolved, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const FORMAT: u8 = 1;
@@ -50,7 +50,7 @@ impl Value {
         out.put_byte(FORMAT);
         out.put_u128_le(self.meta.operation);
         out.put_u64_le(self.meta.stamp);
-        out.put_run(lifetime::join(&self.meta.writer, self.meta.ttl_ms).as_bytes());
+        out.put_run(ttl::join(&self.meta.writer, self.meta.ttl_ms).as_bytes());
         self.meta.context.encode(out);
         out.put_run(&self.bytes);
     }
@@ -82,7 +82,7 @@ impl Meta {
         }
         let operation = reader.u128_le()?;
         let stamp = reader.u64_le()?;
-        let (name, ttl_ms) = lifetime::split(reader.text()?);
+        let (name, ttl_ms) = ttl::split(reader.text()?);
         let writer = name.to_owned();
         let context = DotSet::decode(reader)?;
         Ok(Meta { operation, stamp, writer, ttl_ms, context })

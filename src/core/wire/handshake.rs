@@ -30,7 +30,7 @@ pub const PROTOCOL_MAX: u16 = Feature::NEWEST_PROTOCOL;
 /// The first protocol with `StoredBeside`.
 pub const PROTOCOL_NAMES: u16 = 5;
 /// The first protocol whose nodes hide and remove values that have expired. Earlier ones only keep them.
-pub const PROTOCOL_LIFETIMES: u16 = 6;
+pub const PROTOCOL_TTLS: u16 = 6;
 /// The first protocol with lists of keys.
 pub const PROTOCOL_KEYS: u16 = 6;
 /// The longest name of a client or node, in bytes.

@@ -9,22 +9,22 @@
 use thiserror::Error;
 
 use super::{NAME_BYTES_MAX, Put};
-use crate::causality::lifetime;
+use crate::causality::ttl;
 
 /// The write of a value that lives for this many milliseconds, from the moment when a node takes it.
 pub fn with_ttl(put: Put, ttl_ms: u64) -> Put {
-    let writer = lifetime::join(writer_of(&put), Some(ttl_ms)).into_owned();
+    let writer = ttl::join(writer_of(&put), Some(ttl_ms)).into_owned();
     Put { writer, ..put }
 }
 
 /// For how many milliseconds the value of a write lives, if it expires.
 pub fn ttl_of(put: &Put) -> Option<u64> {
-    lifetime::split(&put.writer).1
+    ttl::split(&put.writer).1
 }
 
 /// The writer's name, without the lifetime.
 pub fn writer_of(put: &Put) -> &str {
-    lifetime::split(&put.writer).0
+    ttl::split(&put.writer).0
 }
 
 /// Why a write cannot have this name and lifetime.

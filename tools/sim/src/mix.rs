@@ -214,7 +214,7 @@ pub(crate) struct Workload {
     /// The fraction of clients that read with a floor.
     pub(crate) floors: f64,
     /// How likely a put has a lifetime. Then the nodes' clocks differ, too.
-    pub(crate) lifetimes: f64,
+    pub(crate) ttls: f64,
     /// How likely an operation changes a key's TTL instead.
     pub(crate) renewals: f64,
     /// The longest value.
@@ -288,7 +288,7 @@ impl Mix {
             shards: (0..nodes).map(|_| shard_count(dice)).collect(),
             copies: COPIES as u8,
             workload: Workload {
-                lifetimes: Dice::new(seed, "lifetimes mix").pick(&[0.0, 0.0, 0.0, 0.5]),
+                ttls: Dice::new(seed, "lifetimes mix").pick(&[0.0, 0.0, 0.0, 0.5]),
                 ..Workload::draw(dice, &mut Dice::new(seed, "floor share"), profile)
             },
             weather: Weather::draw(dice, profile),
@@ -494,10 +494,10 @@ impl Workload {
     /// quorums.
     fn add_renewals(&mut self, dice: &mut Dice, profile: Profile) {
         if profile == Profile::Renewals {
-            (self.lifetimes, self.renewals, self.strict) = (0.8, dice.pick(&[0.3, 0.6]), 1.0);
+            (self.ttls, self.renewals, self.strict) = (0.8, dice.pick(&[0.3, 0.6]), 1.0);
             self.levels = vec![Level::One, Level::Quorum, Level::Quorum];
             (self.slots, self.ops) = (1, 2 * self.ops);
-        } else if self.lifetimes > 0.0 {
+        } else if self.ttls > 0.0 {
             self.renewals = dice.pick(&[0.0, 0.15, 0.4, 0.4]);
         }
     }
@@ -527,7 +527,7 @@ impl Workload {
             sticky: dice.pick(&[0.0, 0.8, 1.0]),
             retry: dice.pick(&[0.0, 0.0, 0.5]),
             floors: floors.pick(&[0.0, 0.0, 0.4, 1.0]),
-            lifetimes: 0.0,
+            ttls: 0.0,
             renewals: 0.0,
             value_len: dice.pick(&[0, 60, 400]),
             timeout_ms: match (profile, dice.pick(&[(200, 800), (1_000, 3_000), (5_000, 5_000)])) {

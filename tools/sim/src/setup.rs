@@ -100,7 +100,7 @@ pub(crate) fn nodes(seed: u64, mix: &Mix, ring: &Arc<Ring>) -> Nodes {
             disk
         });
         let mut node = Node::new(MemberNumber(place as u16 + 1), disks.collect(), Arc::clone(ring));
-        if mix.workload.lifetimes > 0.0 {
+        if mix.workload.ttls > 0.0 {
             node.wall_skew_ms = clocks.range(0, CLOCKS_APART_MS) as i64;
         }
         node

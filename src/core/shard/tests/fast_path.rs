@@ -6,7 +6,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, Plan};
-use crate::causality::lifetime;
+use crate::causality::ttl;
 use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
@@ -52,7 +52,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
             let basis = context.map_or(Basis::Overwrite, Basis::Context);
             let operation = rng.random_range(0..300);
             let ttl_ms = [None, None, None, Some(0), Some(1), Some(900), Some(60_000)];
-            let writer = lifetime::join("ann", ttl_ms[rng.random_range(0..7)]).into_owned();
+            let writer = ttl::join("ann", ttl_ms[rng.random_range(0..7)]).into_owned();
             let put = Put {
                 key,
                 value,

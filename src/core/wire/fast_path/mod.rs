@@ -7,7 +7,7 @@
 //! read here says the same there. Not here: the formats (`body`), and what a replica does with the messages (`shard`).
 
 use super::{Kind, Level, NAME_BYTES_MAX};
-use crate::causality::{Bases, Dot, ValueRef, lifetime};
+use crate::causality::{Bases, Dot, ValueRef, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::Token;
@@ -176,7 +176,7 @@ impl<'a> PutRef<'a> {
             _ => return None,
         };
         // The general path refuses a value that would never live.
-        let message = lifetime::split(writer).1 != Some(0);
+        let message = ttl::split(writer).1 != Some(0);
         let (strict, value) = (options & STRICT != 0, reader.rest());
         let put = PutRef { level, strict, timeout_ms, operation, writer, key, context, value };
         message.then_some(put)

@@ -239,8 +239,7 @@ impl Clients {
             let key = history.keys[key].name.clone();
             Kind::Put(compose(&value::Origin { key, session, seq: op.id.0 }, len))
         };
-        let expires =
-            !matches!(kind, Kind::Delete) && self.ttl_dice.chance(self.workload.lifetimes);
+        let expires = !matches!(kind, Kind::Delete) && self.ttl_dice.chance(self.workload.ttls);
         let ttl_ms = expires.then(|| self.ttl_dice.range(TTL_MS.0, TTL_MS.1));
         let strict = self.dice.chance(self.workload.strict);
         self.sent.insert(op.id, Sent { basis: sent, strict, tries: 0 });

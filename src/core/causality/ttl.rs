@@ -33,8 +33,8 @@ pub fn split(text: &str) -> (&str, Option<u64>) {
     }
     let digits = text.bytes().rev().take_while(u8::is_ascii_digit).count();
     let (front, digits) = text.split_at(text.len() - digits);
-    let lifetime = front.strip_suffix(MARK).and_then(|name| Some((name, milliseconds(digits)?)));
-    lifetime.map_or((text, None), |(name, ms)| (name, Some(ms)))
+    let ttl = front.strip_suffix(MARK).and_then(|name| Some((name, milliseconds(digits)?)));
+    ttl.map_or((text, None), |(name, ms)| (name, Some(ms)))
 }
 
 /// The number in these digits, if [`join`] would write it so: without leading zeros.
