@@ -38,6 +38,7 @@
 //! | `keys` | lists of keys |
 
 mod admission;
+mod anti_entropy;
 mod changes;
 mod compactor;
 mod config;
@@ -64,7 +65,6 @@ mod routing;
 mod scrub;
 mod start_over;
 mod store;
-mod sync;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -75,6 +75,7 @@ use crate::storage::{Disk, Store, StoreError, SyncJob};
 use crate::wire::{HintBooks, LogBooks};
 
 use self::core::Core;
+use anti_entropy::AntiEntropy;
 use compactor::Compactor;
 use expiry::Removals;
 use forward::Forwards;
@@ -86,7 +87,6 @@ use listing::Listing;
 use old::OldCopies;
 use put::Puts;
 use scrub::Scrub;
-use sync::Sync;
 
 pub use config::ShardConfig;
 pub use event::{Effect, Event, Gathered, Now, Origin};
@@ -116,7 +116,7 @@ pub struct Shard<D: Disk> {
     /// Copies that will be dropped.
     old: OldCopies,
     /// Slots that are made equal to their copies elsewhere.
-    sync: Sync,
+    sync: AntiEntropy,
     /// Values that are read to see whether they have rotted.
     scrub: Scrub,
     /// Actor IDs that may be listed as retired.
@@ -141,7 +141,7 @@ impl<D: Disk> Shard<D> {
             lists: Lists::default(),
             hints: Hints::of(&store),
             old: OldCopies::default(),
-            sync: Sync::default(),
+            sync: AntiEntropy::default(),
             scrub: Scrub::default(),
             listing: Listing::default(),
             compactor: Compactor::default(),

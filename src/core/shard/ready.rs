@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use super::Shard;
+use super::anti_entropy::{push, send_page};
 use super::core::loads::{Load, Values};
 use super::core::reply::Asker;
 use super::core::steps::{Due, Ready, Request, Then};
 use super::expiry::note_expiries;
 use super::get::{get_from_hints, reply_from_hints, send_fetched};
 use super::repair::mend;
-use super::sync::{push, send_page};
 use crate::causality::Dot;
 use crate::key::Key;
 use crate::ring::Slot;

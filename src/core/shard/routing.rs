@@ -30,7 +30,7 @@ macro_rules! each_list {
             $shard.gathers.waiting.$method($($argument)?),
             $shard.lists.waiting.$method($($argument)?),
             $shard.hints.deliveries.$method($($argument)?),
-            $shard.sync.exchanges.$method($($argument)?),
+            $shard.anti_entropy.exchanges.$method($($argument)?),
             $shard.scrub.heals.$method($($argument)?),
         ]
     };

@@ -9,12 +9,12 @@ use super::Gathers;
 use crate::causality::{Dot, Meta};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
+use crate::shard::anti_entropy::AntiEntropy;
 use crate::shard::core::Core;
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::core::steps::{Looked, Then, Viewer};
 use crate::shard::hints::Hints;
-use crate::shard::sync::Sync;
 use crate::storage::{Disk, Place};
 use crate::wire::{Count, Counted, Glimpse, Inspect, Inspected, PeerMessage, UnreadableKey};
 
@@ -56,7 +56,7 @@ fn look<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
 pub(in crate::shard) fn on_count<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
-    sync: &Sync,
+    sync: &AntiEntropy,
     from: MemberNumber,
     head: Head,
     count: Count,
@@ -72,7 +72,7 @@ pub(in crate::shard) fn on_count<D: Disk>(
 pub(in crate::shard) fn counted<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
-    sync: &Sync,
+    sync: &AntiEntropy,
     view: &View,
     count: &Count,
 ) -> Counted {

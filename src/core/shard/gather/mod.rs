@@ -7,13 +7,13 @@ mod inspect;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::anti_entropy::AntiEntropy;
 use super::core::Core;
 use super::core::classes::{classes, leading_slot};
 use super::core::reply::{Asker, Head, WRONG_SHARD};
 use super::core::waiting::Waiting;
 use super::event::{Effect, Gathered, Origin};
 use super::hints::Hints;
-use super::sync::Sync;
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
@@ -56,7 +56,7 @@ impl Gathers {
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,
-        sync: &Sync,
+        sync: &AntiEntropy,
         origin: Origin,
         head: Head,
         question: Question,
@@ -106,7 +106,7 @@ impl Gathers {
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,
-        sync: &Sync,
+        sync: &AntiEntropy,
         origin: Origin,
         asked: Gathering,
         (bucket, limit): (Option<String>, u32),

@@ -44,7 +44,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Sync;
+use super::AntiEntropy;
 use crate::causality::{Actor, DotSet, Resolve, Unresolved};
 use crate::ring::{Epoch, MemberNumber, SLOTS, Slot, View};
 use crate::rules::{Rule, holds};
@@ -186,7 +186,7 @@ fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame, newest: Epoch) -> bool {
     (went_back || frame.epoch < core.epoch() && folded()) && holds(Rule::RingWentBack)
 }
 
-impl Sync {
+impl AntiEntropy {
     /// Asks a peer which dots of listed actors it has, for slots that are behind the list.
     pub(in crate::shard) fn ask_closing<D: Disk>(
         &mut self,

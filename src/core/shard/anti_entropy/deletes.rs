@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Sync;
+use super::AntiEntropy;
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Ring, Slot};
 use crate::rules::{Rule, holds};
@@ -23,7 +23,7 @@ pub(in crate::shard) struct Deletes {
     heard: BTreeMap<Slot, Vec<(MemberNumber, DotSet)>>,
 }
 
-impl Sync {
+impl AntiEntropy {
     /// A peer sent its clock of a slot.
     pub(in crate::shard) fn heard<D: Disk>(
         &mut self,

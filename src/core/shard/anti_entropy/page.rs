@@ -22,7 +22,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Sync;
+use super::AntiEntropy;
 use super::absorb::{absorb, fits};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, bytes_of, position, set_bytes};
 use crate::causality::{Dot, DotSet, Entry};
@@ -63,7 +63,7 @@ struct Stretch {
     too_large: Option<(Key, Vec<(Dot, Place)>)>,
 }
 
-impl Sync {
+impl AntiEntropy {
     /// A peer copies a slot.
     pub(in crate::shard) fn on_ask<D: Disk>(
         &mut self,

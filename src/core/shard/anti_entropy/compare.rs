@@ -8,7 +8,7 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
 
-use super::Sync;
+use super::AntiEntropy;
 use super::sizes::set_bytes;
 use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, SLOTS, Slot, View};
@@ -23,7 +23,7 @@ use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 /// A node is behind if it lacks dots in this share of the slots that differ. Otherwise the peer is, and hurries itself.
 const BEHIND_SHARE: usize = 4;
 
-impl Sync {
+impl AntiEntropy {
     pub(in crate::shard) fn begin_round<D: Disk>(
         &mut self,
         core: &mut Core<D>,

@@ -5,7 +5,7 @@
 use rand::RngExt;
 
 use super::page::Exchange;
-use super::{SOME_FRAMES, Sync};
+use super::{AntiEntropy, SOME_FRAMES};
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
@@ -18,7 +18,7 @@ const SMALL_FOR_FULL: u64 = 16;
 /// The same while the driver's rounds are long: pages come together, and requests wait until all of them are applied.
 const SMALL_WHEN_BUSY: usize = 4;
 
-impl Sync {
+impl AntiEntropy {
     /// A slot starts over: it must catch up like one that was never here.
     pub(in crate::shard) fn start_over<D: Disk>(
         &mut self,
@@ -170,12 +170,12 @@ mod tests {
 
     #[test]
     fn slots_that_bring_little_are_copied_side_by_side() {
-        let mut sync = Sync::default();
+        let mut sync = AntiEntropy::default();
         let mut at_once = |page| {
             (0..99).for_each(|_| sync.learn_page(page));
             sync.at_once(8, 1 << 20)
         };
         assert_eq!([2 << 20, 300, 1 << 18].map(&mut at_once), [8, 128, 32]);
-        assert_eq!(Sync::default().at_once(8, 1 << 20), 8, "nothing is known yet");
+        assert_eq!(AntiEntropy::default().at_once(8, 1 << 20), 8, "nothing is known yet");
     }
 }

@@ -60,7 +60,7 @@ const STRIPS_TRIED: usize = 256;
 
 /// What the shard remembers between rounds.
 #[derive(Debug, Default)]
-pub(super) struct Sync {
+pub(super) struct AntiEntropy {
     /// When the next round begins. `None` before the first view.
     next_round: Option<Duration>,
     /// The peer of the last round.
@@ -109,7 +109,7 @@ struct Round {
     peer_recovers: BTreeSet<Slot>,
 }
 
-impl Sync {
+impl AntiEntropy {
     /// When the next round begins, if there is a peer for it: one that shares a slot, or needs data that will be
     /// dropped here.
     pub(super) fn next_round(&self, goes: bool) -> Option<Duration> {
@@ -221,7 +221,7 @@ fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Opt
     later.or_else(|| peers.first()).copied()
 }
 
-impl Sync {
+impl AntiEntropy {
     pub(super) fn learn_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) {
         let Some(view) = core.view.clone() else { return };
         self.learn(&view);
@@ -254,7 +254,7 @@ impl Sync {
     }
 }
 
-impl Sync {
+impl AntiEntropy {
     /// Strips a few keys, going round all that have a residual context: a clock also grows by the
     /// writes of other keys. It ends early where that is of little use, as in slots that have yet to catch up.
     pub(super) fn strip_some<D: Disk>(&mut self, core: &mut Core<D>) {
