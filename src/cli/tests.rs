@@ -12,7 +12,7 @@ use crate::show::paint::Paint;
 use crate::show::*;
 use crate::storage::{BackedUp, Checked, Damage, Manifest, Origin};
 use crate::wire::{
-    Changed, Finding, HintBooks, LogBooks, MemberLine, PartitionShown, PlanShown, PlannedLink,
+    Changed, Finding, HintStats, LogStats, MemberLine, PartitionShown, PlanShown, PlannedLink,
     PlannedMember, Proposed, RingMember, RingShown, SiblingLine, SiblingList, Source, Status,
 };
 
@@ -175,8 +175,8 @@ fn golden_status() {
         keys: 1_204,
         bytes: 5_000_000,
         node: "a".to_owned(),
-        node_hints: HintBooks { created: 9, delivered: 7, superseded: 2, pending: 0 },
-        node_log: LogBooks {
+        node_hints: HintStats { created: 9, delivered: 7, superseded: 2, pending: 0 },
+        node_log: LogStats {
             bytes: 8 << 20,
             live: 5 << 20,
             written: 40 << 20,
@@ -197,7 +197,7 @@ fn golden_status() {
     {
         assert!(json.get(field).is_some(), "{field}");
     }
-    let full = Status { node_log: LogBooks { free: 0, ..status.node_log }, ..status.clone() };
+    let full = Status { node_log: LogStats { free: 0, ..status.node_log }, ..status.clone() };
     assert!(status_text(&full, WIDTH, Paint::Plain).contains(" · 0 bytes free"));
     let books = serde_json::json!({"created": 9, "delivered": 7, "superseded": 2, "pending": 0});
     assert_eq!(json["node_hints"], books);

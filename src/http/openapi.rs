@@ -18,7 +18,7 @@ mod tests {
     use crate::http::problem::Problem;
     use crate::http::route::Route;
     use crate::wire::{
-        Changed, Finding, HintBooks, LogBooks, MemberLine, PartitionShown, RingMember, RingShown,
+        Changed, Finding, HintStats, LogStats, MemberLine, PartitionShown, RingMember, RingShown,
         Status,
     };
 
@@ -104,8 +104,8 @@ mod tests {
                 moves: some(),
                 missing: some(),
                 sentences: some(),
-                node_hints: HintBooks::default(),
-                node_log: LogBooks::default(),
+                node_hints: HintStats::default(),
+                node_log: LogStats::default(),
                 node_disk_full_in_s: Some(1),
                 ..Status::default()
             },

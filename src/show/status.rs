@@ -3,7 +3,7 @@
 use super::columns::columns;
 use super::paint::Paint;
 use super::words::{count, list, size, wrapped};
-use crate::wire::{LogBooks, Status};
+use crate::wire::{LogStats, Status};
 
 /// The cluster in sentences, and a few rows of figures.
 pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String {
@@ -85,7 +85,7 @@ fn data(status: &Status) -> String {
 
 /// The log of the node that was asked.
 fn disk(status: &Status) -> String {
-    let LogBooks { bytes, live, free, .. } = status.node_log;
+    let LogStats { bytes, live, free, .. } = status.node_log;
     let free = format!(" · {} free", size(free));
     let lasts = status
         .node_disk_full_in_s
@@ -95,7 +95,7 @@ fn disk(status: &Status) -> String {
 }
 
 /// The write amplification of that log.
-fn written(LogBooks { written, moved, .. }: LogBooks) -> String {
+fn written(LogStats { written, moved, .. }: LogStats) -> String {
     let times = (written + moved) as f64 / written as f64;
     format!(
         "{} of new records since the start · {times:.1} times as much with compaction",

@@ -2,12 +2,12 @@
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::{Answer, HintBooks, Level, Question};
+use ringdove::wire::{Answer, HintStats, Level, Question};
 
 use super::{Cluster, eventually, key, put};
 
 /// The hint counters of all running nodes, as clients see them, added up.
-fn books(cluster: &Cluster) -> HintBooks {
+fn books(cluster: &Cluster) -> HintStats {
     let books = (0..).zip(&cluster.nodes).filter_map(|(at, node)| {
         let (node, client) = (node.as_ref()?, cluster.client(at));
         Some(eventually("a node tells a client what it tells the program around it", || {
@@ -18,7 +18,7 @@ fn books(cluster: &Cluster) -> HintBooks {
     books.sum()
 }
 
-fn told(client: &Client) -> Result<HintBooks, String> {
+fn told(client: &Client) -> Result<HintStats, String> {
     match rt::block_on(client.ask(Question::Status)).map_err(|error| error.to_string())? {
         Answer::Status(status) => Ok(status.node_hints),
         other => Err(format!("{other:?}")),
@@ -28,7 +28,7 @@ fn told(client: &Client) -> Result<HintBooks, String> {
 #[test]
 fn the_books_of_hints_balance_while_an_owner_is_away_and_when_it_is_back() {
     let mut cluster = Cluster::start(&[1, 2, 4, 2]);
-    assert_eq!(books(&cluster), HintBooks::default());
+    assert_eq!(books(&cluster), HintStats::default());
     cluster.nodes[3].take().unwrap().kill();
     (0..3).for_each(|node| cluster.wait_for_up(node, 3));
     let client = cluster.client(0);
@@ -40,7 +40,7 @@ fn the_books_of_hints_balance_while_an_owner_is_away_and_when_it_is_back() {
     let away = books(&cluster);
     let kept = away.pending;
     assert!(kept > 0, "nobody kept anything: {away:?}");
-    let expected = HintBooks { created: 2 * kept, delivered: 0, superseded: kept, pending: kept };
+    let expected = HintStats { created: 2 * kept, delivered: 0, superseded: kept, pending: kept };
     assert_eq!(away, expected);
     cluster.wait_for(1, |status| status.hints_pending == kept);
 
@@ -50,5 +50,5 @@ fn the_books_of_hints_balance_while_an_owner_is_away_and_when_it_is_back() {
         let books = books(&cluster);
         if books.pending == 0 { Ok(books) } else { Err(format!("{books:?}")) }
     });
-    assert_eq!(back, HintBooks { delivered: kept, pending: 0, ..away });
+    assert_eq!(back, HintStats { delivered: kept, pending: 0, ..away });
 }

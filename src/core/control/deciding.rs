@@ -10,8 +10,8 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
+use super::actor_gc::Retirements;
 use super::asking::Asking;
-use super::closing::Retirements;
 use super::core::{Core, PULL, Phase, READY, change};
 use super::event::{Effect, Now};
 use super::leading::Leading;

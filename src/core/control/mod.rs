@@ -29,11 +29,11 @@
 //! never makes itself a cluster because time has passed. Not here: sockets, DNS, files (`server`),
 //! and the data plane (`shard`), which is told through a [`View`].
 
+mod actor_gc;
 mod advice;
 mod asking;
 mod availability;
 mod clocks;
-mod closing;
 mod core;
 mod deciding;
 mod detach;
@@ -76,8 +76,8 @@ use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::wire::Recovering;
 use crate::wire::gossip::{Claim, Rank};
 
+use actor_gc::Retirements;
 use asking::Asking;
-use closing::Retirements;
 use core::{Core, Happened, Phase};
 use deciding::Deciding;
 use elsewhere::Elsewhere;

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::Shard;
-use super::core::reply::{Asker, Head, WRONG_SHARD};
+use super::core::reply::{Head, ReplyTo, WRONG_SHARD};
 use super::event::{Now, Origin};
 use super::get::Purpose;
 use super::metrics::Metrics;
@@ -115,52 +115,52 @@ impl<D: Disk> Shard<D> {
     }
 
     /// A client's write, from the client or forwarded by a member.
-    pub(super) fn on_put(&mut self, asker: Asker, put: Put) {
+    pub(super) fn on_put(&mut self, reply_to: ReplyTo, put: Put) {
         let token = Token::of(&put.key);
         let value = put.value.as_ref().map_or(0, bytes::Bytes::len);
         if let Err(failure) = self.admit(token, put.key.as_bytes().len() + value) {
-            return self.core.refuse(asker, token, failure.code, failure.message);
+            return self.core.refuse(reply_to, token, failure.code, failure.message);
         }
         if let Err(why) = check_writer(&put) {
             let message = format!("{why}; nothing was written");
-            return self.core.refuse(asker, token, FailureCode::Refused, message);
+            return self.core.refuse(reply_to, token, FailureCode::Refused, message);
         }
         let renew = Renew::of(&put);
         // A node that forwards a renewal has checked this, and may have heard of the switch before this one.
         if renew.is_some() && !put.forwarded && !self.has_renewals() {
-            return self.core.refuse(asker, token, FailureCode::Refused, NOT_SWITCHED);
+            return self.core.refuse(reply_to, token, FailureCode::Refused, NOT_SWITCHED);
         }
         let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
         match (replica, put.forwarded) {
             (true, _) => match renew {
-                Some(renew) => self.begin_renewal(asker, put, renew),
-                None => self.puts.coordinate(&mut self.core, &mut self.hints, asker, put),
+                Some(renew) => self.begin_renewal(reply_to, put, renew),
+                None => self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put),
             },
-            (false, false) => self.forwards.put(&mut self.core, asker, put),
-            (false, true) => self.core.refuse(asker, token, FailureCode::NotReady, NOT_MINE),
+            (false, false) => self.forwards.put(&mut self.core, reply_to, put),
+            (false, true) => self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_MINE),
         }
     }
 
     /// A client's read, from the client or forwarded by a member.
-    pub(super) fn on_get(&mut self, asker: Asker, get: Get) {
+    pub(super) fn on_get(&mut self, reply_to: ReplyTo, get: Get) {
         let token = Token::of(&get.key);
         if let Err(failure) = self.admit(token, get.key.as_bytes().len()) {
-            return self.core.refuse(asker, token, failure.code, failure.message);
+            return self.core.refuse(reply_to, token, failure.code, failure.message);
         }
         let floor = match self.core.floor_of(&get) {
             Ok(floor) => floor,
             Err(failure) => {
-                return self.core.refuse(asker, token, failure.code, failure.message);
+                return self.core.refuse(reply_to, token, failure.code, failure.message);
             }
         };
         let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
         match (replica, get.forwarded) {
             (true, _) => {
-                self.gets.read_as_owner(&mut self.core, asker, token, get, floor, Purpose::Show);
+                self.gets.read_as_owner(&mut self.core, reply_to, token, get, floor, Purpose::Show);
             }
-            (false, false) => self.forwards.get(&mut self.core, asker, get),
+            (false, false) => self.forwards.get(&mut self.core, reply_to, get),
             (false, true) => {
-                self.core.refuse(asker, token, FailureCode::NotReady, NOT_MINE);
+                self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_MINE);
             }
         }
     }
@@ -168,8 +168,8 @@ impl<D: Disk> Shard<D> {
     /// A client asks a question that several members must answer.
     pub(super) fn on_question(&mut self, origin: Origin, head: Head, question: Question) {
         if let Err(failure) = self.admit_work(0) {
-            let asker = Asker::Client(origin);
-            return self.core.refuse(asker, head.token, failure.code, failure.message);
+            let reply_to = ReplyTo::Client(origin);
+            return self.core.refuse(reply_to, head.token, failure.code, failure.message);
         }
         let (core, gathers) = (&mut self.core, &mut self.gathers);
         if let Question::Keys { bucket, prefix, after, limit } = question {

@@ -46,7 +46,7 @@ impl Compactor {
         core: &mut Core<D>,
         needed: impl Fn(&Going) -> bool,
     ) -> Option<HintId> {
-        let (now, mut rotten) = (core.now.elapsed, None);
+        let (now, mut corrupt) = (core.now.elapsed, None);
         if self.due(core).is_none_or(|due| due > now) {
             return None;
         }
@@ -61,13 +61,13 @@ impl Compactor {
             Ok(Compacted::More) => PAUSE,
             Ok(Compacted::NoRoom) => ROOM_AGAIN,
             Ok(Compacted::Emptied) => RELEASE_AGAIN,
-            Err(value) if value.rotten_hint.is_some() => {
+            Err(value) if value.corrupt_hint.is_some() => {
                 log::error!(
                     "shard {}: a write of key {} that was kept for another node is damaged on this disk; it is dropped",
                     core.config.shard,
                     value.key
                 );
-                rotten = value.rotten_hint;
+                corrupt = value.corrupt_hint;
                 PAUSE
             }
             Err(value) => {
@@ -86,6 +86,6 @@ impl Compactor {
             core.store.release();
         }
         self.next = now + wait;
-        rotten
+        corrupt
     }
 }

@@ -21,9 +21,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
+use super::core::continuations::Hidden;
 use super::core::loads::Values;
-use super::core::reply::Asker;
-use super::core::steps::Hidden;
+use super::core::reply::ReplyTo;
 use super::get::{Gets, Purpose};
 use super::hints::Hints;
 use super::put::Puts;
@@ -132,7 +132,14 @@ impl Removals {
         self.own += 1;
         let get =
             Get { key, floor: Bytes::new(), level: Level::Quorum, timeout_ms: 0, forwarded: false };
-        gets.read_as_owner(core, Asker::Shard(id), token, get, DotSet::EMPTY, Purpose::Remove(id));
+        gets.read_as_owner(
+            core,
+            ReplyTo::Shard(id),
+            token,
+            get,
+            DotSet::EMPTY,
+            Purpose::Remove(id),
+        );
     }
 
     /// Whether removals are in flight.
@@ -162,7 +169,7 @@ impl Removals {
             timeout_ms: 0,
             forwarded: false,
         };
-        puts.coordinate(core, hints, Asker::Shard(id), delete);
+        puts.coordinate(core, hints, ReplyTo::Shard(id), delete);
     }
 
     /// A removal or a delete has ended, whatever its outcome. Returns the read that waits for it.
@@ -178,7 +185,7 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
     if !core.disk_takes_pages() {
         return;
     }
-    let (token, entry) = (Token::of(key), core.copy_of(slot, key));
+    let (token, entry) = (Token::of(key), core.local_entry(slot, key));
     let mut new = false;
     let counts = |dot: Dot| entry.value(dot).is_some() && !entry.renewals().renews(dot);
     for (dot, value) in values.iter().filter(|(dot, _)| counts(**dot)) {

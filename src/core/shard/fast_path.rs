@@ -24,10 +24,10 @@
 use std::time::Duration;
 
 use super::Shard;
-use super::core::reply::{Asker, Head};
+use super::core::reply::{Head, ReplyTo};
 use super::event::{Effect, Event, Now, Origin};
 use super::get::fetch_fast;
-use super::posts::To;
+use super::send_buffer::To;
 use super::store::store_fast;
 use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};
@@ -79,7 +79,7 @@ impl<D: Disk> Shard<D> {
         let taken = message.is_some_and(|message| match from {
             Sender::Client(origin) => message
                 .token()
-                .is_some_and(|token| self.request(Asker::Client(origin), token, message)),
+                .is_some_and(|token| self.request(ReplyTo::Client(origin), token, message)),
             Sender::Member(member) => self.member_frame(member, header, message),
         });
         if taken {
@@ -113,7 +113,7 @@ impl<D: Disk> Shard<D> {
         end
     }
 
-    fn request(&mut self, asker: Asker, token: Token, message: MessageRef<'_>) -> bool {
+    fn request(&mut self, reply_to: ReplyTo, token: Token, message: MessageRef<'_>) -> bool {
         let (key, value) = match &message {
             MessageRef::Put(put) => (put.key, put.value),
             MessageRef::Get(get) => (get.key, &[][..]),
@@ -122,15 +122,15 @@ impl<D: Disk> Shard<D> {
         match self.admit(token, key.len() + value.len()) {
             Ok(()) => {}
             Err(failure) if failure.code == FailureCode::Overloaded => {
-                self.core.post_refusal(asker, token, &failure);
+                self.core.post_refusal(reply_to, token, &failure);
                 return true;
             }
             Err(_) => return false,
         }
         let core = &mut self.core;
         match message {
-            MessageRef::Put(put) => self.puts.write_fast(core, asker, token, &put),
-            MessageRef::Get(get) => self.gets.read_fast(core, asker, token, &get),
+            MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, &put),
+            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, &get),
             _ => false,
         }
     }
@@ -151,7 +151,7 @@ impl<D: Disk> Shard<D> {
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
         match message {
             MessageRef::Put(_) | MessageRef::Get(_) => {
-                self.request(Asker::Member(from, request), token, message)
+                self.request(ReplyTo::Member(from, request), token, message)
             }
             MessageRef::Store(store) => store_fast(core, from, head, &store),
             MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),

@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::core::reply::{Asker, Head};
-use super::core::steps::{Ready, Request};
+use super::core::continuations::{Ready, Request};
+use super::core::reply::{Head, ReplyTo};
 use super::core::waiting::Waiting;
 use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
@@ -21,7 +21,7 @@ use crate::wire::{Failure, FailureCode, Get, Message, Outcome, Put, PutReply};
 /// A client's request that was forwarded to a replica.
 #[derive(Debug)]
 pub(super) struct Forward {
-    asker: Asker,
+    reply_to: ReplyTo,
     token: Token,
     what: Request,
     /// Replicas asked whose answer may still come.
@@ -42,23 +42,23 @@ pub(super) struct Forwards {
 
 impl Forwards {
     /// A client's write of a key of which this node is no replica.
-    pub(super) fn put<D: Disk>(&mut self, core: &mut Core<D>, asker: Asker, put: Put) {
+    pub(super) fn put<D: Disk>(&mut self, core: &mut Core<D>, reply_to: ReplyTo, put: Put) {
         let (token, timeout_ms) = (Token::of(&put.key), put.timeout_ms);
         let bytes = put.value.as_ref().map_or(0, Bytes::len) + put.key.as_bytes().len();
-        self.forward(core, asker, token, Request::Put(put), timeout_ms, bytes as u64);
+        self.forward(core, reply_to, token, Request::Put(put), timeout_ms, bytes as u64);
     }
 
     /// A client's read of a key of which this node is no replica.
-    pub(super) fn get<D: Disk>(&mut self, core: &mut Core<D>, asker: Asker, get: Get) {
+    pub(super) fn get<D: Disk>(&mut self, core: &mut Core<D>, reply_to: ReplyTo, get: Get) {
         let (token, timeout_ms) = (Token::of(&get.key), get.timeout_ms);
         let bytes = get.key.as_bytes().len() as u64;
-        self.forward(core, asker, token, Request::Get(get), timeout_ms, bytes);
+        self.forward(core, reply_to, token, Request::Get(get), timeout_ms, bytes);
     }
 
     fn forward<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         what: Request,
         timeout_ms: u32,
@@ -68,7 +68,7 @@ impl Forwards {
         let timeout = core.config.timeout(timeout_ms);
         let patience = timeout / core.config.patience_divisor;
         let forward = Forward {
-            asker,
+            reply_to,
             token,
             what,
             asked: BTreeSet::new(),
@@ -125,7 +125,7 @@ impl Forwards {
 
     fn give_up_on_replicas<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
         self.waiting.remove(id);
-        core.ready.push_back(Ready::NoReplica(forward.asker, forward.what, forward.failure));
+        core.ready.push_back(Ready::NoReplica(forward.reply_to, forward.what, forward.failure));
     }
 
     /// A replica answered.
@@ -148,7 +148,7 @@ impl Forwards {
             }
             answer => {
                 self.waiting.remove(id);
-                core.reply(forward.asker, forward.token, answer);
+                core.reply(forward.reply_to, forward.token, answer);
             }
         }
     }
@@ -211,7 +211,7 @@ impl Forwards {
             needed: u8::try_from(put.level.needed(replica_set)).unwrap_or(u8::MAX),
             siblings: 0,
         };
-        core.reply(forward.asker, forward.token, Message::PutReply(reply));
+        core.reply(forward.reply_to, forward.token, Message::PutReply(reply));
     }
 }
 

@@ -49,12 +49,10 @@ mod fast_path;
 mod forward;
 mod gather;
 mod get;
+mod handoff;
 mod hints;
 mod keys;
-mod listing;
 mod metrics;
-mod old;
-mod posts;
 mod put;
 mod quorum;
 mod ready;
@@ -63,8 +61,10 @@ mod repair;
 mod rounds;
 mod routing;
 mod scrub;
-mod start_over;
+mod send_buffer;
+mod slot_reset;
 mod store;
+mod vote;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -72,7 +72,7 @@ use std::time::Duration;
 use crate::causality::Actor;
 use crate::ring::{MemberNumber, Slot};
 use crate::storage::{Disk, Store, StoreError, SyncJob};
-use crate::wire::{HintBooks, LogBooks};
+use crate::wire::{HintStats, LogStats};
 
 use self::core::Core;
 use anti_entropy::AntiEntropy;
@@ -81,19 +81,19 @@ use expiry::Removals;
 use forward::Forwards;
 use gather::Gathers;
 use get::Gets;
+use handoff::OutgoingSlots;
 use hints::Hints;
 use keys::Lists;
-use listing::Listing;
-use old::OldCopies;
 use put::Puts;
 use scrub::Scrub;
+use vote::Listing;
 
 pub use config::ShardConfig;
 pub use event::{Effect, Event, Gathered, Now, Origin};
 pub use fast_path::Sender;
 pub use keys::merge_pages;
 pub use metrics::Metrics;
-pub use posts::{Posts, To};
+pub use send_buffer::{SendBuffer, To};
 
 /// One shard of one node.
 ///
@@ -114,7 +114,7 @@ pub struct Shard<D: Disk> {
     /// Writes that are kept for other members.
     hints: Hints,
     /// Copies that will be dropped.
-    old: OldCopies,
+    old: OutgoingSlots,
     /// Slots that are made equal to their copies elsewhere.
     sync: AntiEntropy,
     /// Values that are read to see whether they have rotted.
@@ -140,7 +140,7 @@ impl<D: Disk> Shard<D> {
             gathers: Gathers::default(),
             lists: Lists::default(),
             hints: Hints::of(&store),
-            old: OldCopies::default(),
+            old: OutgoingSlots::default(),
             sync: AntiEntropy::default(),
             scrub: Scrub::default(),
             listing: Listing::default(),
@@ -151,7 +151,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The frames that the last [`Shard::take`] or [`Shard::handle`] wrote. Clear them when they are sent.
-    pub fn posts(&mut self) -> &mut Posts {
+    pub fn posts(&mut self) -> &mut SendBuffer {
         &mut self.core.posts
     }
 
@@ -198,16 +198,16 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The counts of hints that were kept here.
-    pub fn hints(&self) -> HintBooks {
+    pub fn hints(&self) -> HintStats {
         let Hints { created, delivered, superseded, .. } = self.hints;
-        HintBooks { created, delivered, superseded, pending: self.hints.pending() }
+        HintStats { created, delivered, superseded, pending: self.hints.pending() }
     }
 
     /// The log on the disk. The free space of the disk is left open.
-    pub fn log(&self) -> LogBooks {
+    pub fn log(&self) -> LogStats {
         let ((bytes, live), (added, moved)) =
             (self.core.store.log_bytes(), self.core.store.written_bytes());
-        LogBooks { bytes, live, written: added - moved, moved, free: 0 }
+        LogStats { bytes, live, written: added - moved, moved, free: 0 }
     }
 
     /// How many bytes were copied from others: see [`Metrics::bytes_copied`].

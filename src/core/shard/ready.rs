@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use super::Shard;
 use super::anti_entropy::{push, send_page};
+use super::core::continuations::{AfterFsync, AfterRead, Ready, Request};
 use super::core::loads::{Load, Values};
-use super::core::reply::Asker;
-use super::core::steps::{Due, Ready, Request, Then};
+use super::core::reply::ReplyTo;
 use super::expiry::note_expiries;
 use super::get::{get_from_hints, reply_from_hints, send_fetched};
 use super::repair::mend;
@@ -30,9 +30,9 @@ impl<D: Disk> Shard<D> {
                 Ready::AllDurable(dues, durable) => {
                     dues.into_iter().for_each(|due| self.durable(due, durable));
                 }
-                Ready::Rotten(slot, key) => self.scrub.read_again(&mut self.core, slot, &key),
-                Ready::NoReplica(asker, request, failure) => {
-                    self.without_owners(asker, request, failure);
+                Ready::Corrupt(slot, key) => self.scrub.read_again(&mut self.core, slot, &key),
+                Ready::NoReplica(reply_to, request, failure) => {
+                    self.without_owners(reply_to, request, failure);
                 }
                 Ready::KeepsLess => self.old.report_delivered(&mut self.core, &self.hints),
                 Ready::Hidden(hidden) => {
@@ -50,7 +50,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// One line per step that waits for values. Values that could not be read are missing in `values`.
-    pub(super) fn loaded(&mut self, load: Load<Then>) {
+    pub(super) fn loaded(&mut self, load: Load<AfterRead>) {
         let Load { values, failed, then, .. } = load;
         if let Some(why) = &failed {
             log::error!("shard {}: a value cannot be read: {why}", self.core.config.shard);
@@ -58,61 +58,63 @@ impl<D: Disk> Shard<D> {
         let whole = failed.is_none();
         let core = &mut self.core;
         match then {
-            Then::Fetched(fetching) => send_fetched(core, fetching, values, whole),
-            Then::Get(id) => self.gets.loaded(core, id, values, whole),
-            Then::Seek(id) => self.puts.seek_loaded(core, &mut self.hints, id, values),
-            Then::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
-            Then::Mend(lacking) => mend(core, lacking, values),
-            Then::Deliver(id) => self.hints.deliver(core, id, values, whole),
-            Then::Page(drafted) => send_page(core, drafted, values, whole),
-            Then::Push(pushed) => push(core, pushed, values),
-            Then::Scrub(slot, key, places) => self.scrubbed(slot, key, places, &values),
-            Then::Again(slot, key) => self.values_again(slot, &key, values),
-            Then::Look(looked) => self.gathers.show(core, looked, values),
-            Then::Uncovered(beside) => self.puts.name_uncovered(core, beside, values, whole),
+            AfterRead::Fetched(fetching) => send_fetched(core, fetching, values, whole),
+            AfterRead::Get(id) => self.gets.loaded(core, id, values, whole),
+            AfterRead::Seek(id) => self.puts.seek_loaded(core, &mut self.hints, id, values),
+            AfterRead::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
+            AfterRead::Mend(lacking) => mend(core, lacking, values),
+            AfterRead::Deliver(id) => self.hints.deliver(core, id, values, whole),
+            AfterRead::Page(drafted) => send_page(core, drafted, values, whole),
+            AfterRead::Push(pushed) => push(core, pushed, values),
+            AfterRead::Scrub(slot, key, places) => self.scrubbed(slot, key, places, &values),
+            AfterRead::Again(slot, key) => self.values_again(slot, &key, values),
+            AfterRead::Look(looked) => self.gathers.show(core, looked, values),
+            AfterRead::Uncovered(beside) => self.puts.name_uncovered(core, beside, values, whole),
         }
     }
 
     /// The data that a step waited for are durable, or never will be.
-    pub(super) fn durable(&mut self, due: Due, durable: bool) {
+    pub(super) fn durable(&mut self, due: AfterFsync, durable: bool) {
         let durable = durable || !holds(Rule::FailureIsSaid);
         let core = &mut self.core;
         match due {
-            Due::Stored(member, head) | Due::Kept(member, head) | Due::Voted(member, head)
+            AfterFsync::Stored(member, head)
+            | AfterFsync::Kept(member, head)
+            | AfterFsync::Voted(member, head)
                 if !durable =>
             {
                 core.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
             }
-            Due::Stored(member, head) => core.post_stored(member, head),
-            Due::Kept(member, head) => core.send(member, head, PeerMessage::Kept),
+            AfterFsync::Stored(member, head) => core.post_stored(member, head),
+            AfterFsync::Kept(member, head) => core.send(member, head, PeerMessage::Kept),
             // This node has the delta, but may lack writes that the old replicas acknowledged. Or it does not count at
             // all, but may do so in the coordinator's ring by the time the answer arrives.
-            Due::Voted(member, head) if core.has_no_vote(head.slot) => {
+            AfterFsync::Voted(member, head) if core.has_no_vote(head.slot) => {
                 core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
-            Due::Voted(member, head) => core.post_stored(member, head),
-            Due::Own(id) if durable => {
+            AfterFsync::Voted(member, head) => core.post_stored(member, head),
+            AfterFsync::Own(id) if durable => {
                 if !self.puts.own_synced_usual(core, id) {
                     self.puts.own_synced(core, id);
                 }
             }
-            Due::Own(id) => {
+            AfterFsync::Own(id) => {
                 self.puts.move_to_slow_path(core, id);
                 self.puts.own_failed(core, id);
             }
-            Due::Answer(id) => core.answer_synced(id, durable),
-            Due::Closing(id) => self.sync.report_closing(core, id, durable),
-            Due::Refused(id) => self.listing.answer_refused(core, id, durable),
-            Due::Clocks(id) => self.old.clocks_durable(core, id, durable),
-            Due::Report(report) if durable => core.seat_reported(report),
-            Due::Report(_) => {}
+            AfterFsync::Answer(id) => core.answer_synced(id, durable),
+            AfterFsync::Closing(id) => self.sync.report_closing(core, id, durable),
+            AfterFsync::Refused(id) => self.listing.answer_refused(core, id, durable),
+            AfterFsync::Clocks(id) => self.old.clocks_durable(core, id, durable),
+            AfterFsync::Report(report) if durable => core.seat_reported(report),
+            AfterFsync::Report(_) => {}
         }
     }
 
     /// No replica can be reached, or all that can did nothing.
     pub(super) fn without_owners(
         &mut self,
-        asker: Asker,
+        reply_to: ReplyTo,
         request: Request,
         failure: Option<Failure>,
     ) {
@@ -123,10 +125,10 @@ impl<D: Disk> Shard<D> {
         match request {
             // A renewal must know the key's values, so a fallback cannot coordinate it.
             Request::Put(put) if !put.strict && !counted && Renew::of(&put).is_none() => {
-                self.puts.coordinate(&mut self.core, &mut self.hints, asker, put)
+                self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put)
             }
             Request::Get(get) if get.level == Level::One && self.hints.has_any(&get.key) => {
-                get_from_hints(&mut self.core, &self.hints, asker, get);
+                get_from_hints(&mut self.core, &self.hints, reply_to, get);
             }
             Request::Put(Put { level, .. }) | Request::Get(Get { level, .. }) => {
                 let none = || {
@@ -137,7 +139,7 @@ impl<D: Disk> Shard<D> {
                     Failure::new(FailureCode::LevelNotMet, message)
                 };
                 let Failure { code, message } = failure.unwrap_or_else(none);
-                self.core.refuse(asker, token, code, message);
+                self.core.refuse(reply_to, token, code, message);
             }
         }
     }
@@ -146,9 +148,9 @@ impl<D: Disk> Shard<D> {
     fn scrubbed(&mut self, slot: Slot, key: Key, places: Vec<(Dot, Place)>, values: &Values) {
         self.core.metrics.scrubbed += values.len() as u64;
         note_expiries(&mut self.core, slot, &key, values);
-        let rotten = places.into_iter().filter(|(dot, _)| !values.contains_key(dot));
-        let rotten: BTreeMap<Dot, Place> = rotten.collect();
-        let view = self.core.view.clone().filter(|_| !rotten.is_empty());
+        let corrupt = places.into_iter().filter(|(dot, _)| !values.contains_key(dot));
+        let corrupt: BTreeMap<Dot, Place> = corrupt.collect();
+        let view = self.core.view.clone().filter(|_| !corrupt.is_empty());
         if let Some(view) = view.filter(|_| self.old.is_stray(&self.core, slot)) {
             // The replicas copy nothing of it as long as a value is missing, and it could never be dropped.
             log::error!(
@@ -157,6 +159,6 @@ impl<D: Disk> Shard<D> {
             self.rebuild(slot, &view);
             self.core.retire_if_dots_are_lost();
         }
-        self.scrub.heal(&mut self.core, slot, key, rotten);
+        self.scrub.heal(&mut self.core, slot, key, corrupt);
     }
 }

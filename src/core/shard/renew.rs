@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use super::Shard;
 use super::core::Core;
-use super::core::reply::Asker;
-use super::core::steps::{Renewing, Requested};
+use super::core::continuations::{Renewing, Requested};
+use super::core::reply::ReplyTo;
 use super::get::Purpose;
 use crate::causality::{Dot, DotSet, Renewal, Seen};
 use crate::ring::{Feature, Token, View};
@@ -36,32 +36,34 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Begins with the read. This node is a replica of the key.
-    pub(super) fn begin_renewal(&mut self, asker: Asker, put: Put, renew: Renew) {
+    pub(super) fn begin_renewal(&mut self, reply_to: ReplyTo, put: Put, renew: Renew) {
         let token = Token::of(&put.key);
         let (key, timeout_ms) = (put.key.clone(), put.timeout_ms);
         let get =
             Get { key, floor: renew.only.clone(), level: renew.read, timeout_ms, forwarded: false };
         let only = match self.core.floor_of(&get) {
             Ok(only) => (!renew.only.is_empty()).then_some(only),
-            Err(Failure { code, message }) => return self.core.refuse(asker, token, code, message),
+            Err(Failure { code, message }) => {
+                return self.core.refuse(reply_to, token, code, message);
+            }
         };
         let purpose = Purpose::Renew(Box::new(Requested { put, renew, only }));
-        self.gets.read_as_owner(&mut self.core, asker, token, get, DotSet::EMPTY, purpose);
+        self.gets.read_as_owner(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
     }
 
     /// The read has ended: writes the renewals, if the conditions hold.
     pub(super) fn write_renewal(&mut self, renewing: Renewing) {
-        let Renewing { asker, requested, mut seen, deadlines, began_ms, deadline } = renewing;
+        let Renewing { reply_to, requested, mut seen, deadlines, began_ms, deadline } = renewing;
         let Requested { put, renew, only } = requested;
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
         if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
-            return core.refuse(asker, token, FailureCode::NotReady, NOT_MINE);
+            return core.refuse(reply_to, token, FailureCode::NotReady, NOT_MINE);
         }
         // Another renewal may have been minted here during the read. This one must replace it, so that renewals through
         // one node are ordered, and a value has at most one of each actor.
         if holds(Rule::OwnCopyAgain) {
-            let own = core.copy_of(slot, &put.key).map(|_, _| ());
+            let own = core.local_entry(slot, &put.key).map(|_, _| ());
             seen.join(&Seen::of(&own, core.store.clock(slot)));
         }
         let deadline_of = |dot: Dot| {
@@ -73,7 +75,7 @@ impl<D: Disk> Shard<D> {
         let unexpired = meant.map(deadline_of).filter(|(_, at)| at.is_none_or(|at| at > began_ms));
         let (values, ends): (Vec<Dot>, Vec<Option<u64>>) = unexpired.unzip();
         if !renew.conditions.hold_for(ends.into_iter(), renew.deadline) {
-            return core.reply(asker, token, unchanged(values.len()));
+            return core.reply(reply_to, token, unchanged(values.len()));
         }
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
@@ -81,10 +83,10 @@ impl<D: Disk> Shard<D> {
         let put = Put { basis: Basis::Blind, operation: 0, timeout_ms, ..put };
         if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
             let basis = Basis::Context(core.seal(&put.key, only.as_ref().unwrap_or(&seen.context)));
-            return self.puts.coordinate(core, &mut self.hints, asker, Put { basis, ..put });
+            return self.puts.coordinate(core, &mut self.hints, reply_to, Put { basis, ..put });
         }
         let renewals = renewals_of(core, &seen, &values, renew.deadline);
-        self.puts.renew(core, &mut self.hints, asker, put, renewals);
+        self.puts.renew(core, &mut self.hints, reply_to, put, renewals);
     }
 }
 

@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 
 use super::core::Core;
+use super::core::continuations::{AfterRead, Mend};
 use super::core::loads::Values;
 use super::core::reply::Head;
-use super::core::steps::{Mend, Then};
 use super::core::written::as_written;
 use crate::causality::{Delta, Dot, Entry, Seen, Value, join};
 use crate::key::Key;
@@ -51,7 +51,7 @@ pub(super) fn repair<D: Disk>(
     let wanted = own.values().iter().copied();
     let wanted = wanted.filter(|(dot, _)| lacked(dot) && !values.contains_key(dot)).collect();
     let covered = joined.covered;
-    core.load(wanted, Then::Mend(Mend { token, key, lacking, covered, values }));
+    core.load(wanted, AfterRead::Mend(Mend { token, key, lacking, covered, values }));
 }
 
 /// The values are loaded: sends the repairs.

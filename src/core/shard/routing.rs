@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use super::Shard;
+use super::core::continuations::Ready;
 use super::core::replicas::Replicas;
-use super::core::reply::{Asker, Head};
-use super::core::steps::Ready;
+use super::core::reply::{Head, ReplyTo};
 use super::event::{Effect, Event, Now, Origin};
 use super::gather::{on_count, on_inspect};
 use super::get::on_fetch;
@@ -77,14 +77,14 @@ impl<D: Disk> Shard<D> {
     }
 
     fn on_client(&mut self, origin: Origin, frame: Frame) {
-        let (head, asker) = (Head::of(&frame), Asker::Client(origin));
+        let (head, reply_to) = (Head::of(&frame), ReplyTo::Client(origin));
         match frame.message {
-            Message::Put(put) => self.on_put(asker, put),
-            Message::Get(get) => self.on_get(asker, get),
+            Message::Put(put) => self.on_put(reply_to, put),
+            Message::Get(get) => self.on_get(reply_to, get),
             Message::Question(question) => self.on_question(origin, head, question),
             _ => {
                 let message = "clients can send only Put, Get and Question; nothing was done";
-                self.core.refuse(asker, head.token, FailureCode::Refused, message);
+                self.core.refuse(reply_to, head.token, FailureCode::Refused, message);
             }
         }
     }
@@ -108,8 +108,8 @@ impl<D: Disk> Shard<D> {
         }
         let core = &mut self.core;
         match frame.message {
-            Message::Put(put) => self.on_put(Asker::Member(from, head.request), put),
-            Message::Get(get) => self.on_get(Asker::Member(from, head.request), get),
+            Message::Put(put) => self.on_put(ReplyTo::Member(from, head.request), put),
+            Message::Get(get) => self.on_get(ReplyTo::Member(from, head.request), get),
             answer @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
                 if let Some(forward) = self.forwards.waiting.take(head.request) {
                     self.forwards.answered(core, head.request, forward, from, answer);
@@ -341,8 +341,8 @@ impl<D: Disk> Shard<D> {
         self.look_for_retired_actors();
         self.sync.pull_more(&mut self.core);
         let gets = &self.gets;
-        let rotten = self.compactor.go_on(&mut self.core, |going| gets.read_from(going));
-        if let Some(hint) = rotten {
+        let corrupt = self.compactor.go_on(&mut self.core, |going| gets.read_from(going));
+        if let Some(hint) = corrupt {
             self.give_up_hint(hint);
         }
         self.removals.go_on(&mut self.core, &mut self.gets);

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use super::core::Core;
 use super::core::classes::leading_slot;
+use super::core::continuations::AfterRead;
 use super::core::reply::Head;
-use super::core::steps::Then;
 use super::core::waiting::Waiting;
 use crate::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
@@ -46,7 +46,7 @@ pub(super) struct Heal {
     slot: Slot,
     key: Key,
     /// The unreadable values, and where they are stored.
-    rotten: BTreeMap<Dot, Place>,
+    corrupt: BTreeMap<Dot, Place>,
     asked: MemberNumber,
     spare: VecDeque<MemberNumber>,
     /// The replicas that may have the values, because they have not said otherwise.
@@ -92,7 +92,7 @@ impl Scrub {
     fn read<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, key: Key, entry: Entry<Place>) {
         if core.loads.len() < core.config.loads_max && self.busy.insert(key.clone()) {
             let places = entry.values().to_vec();
-            core.load(places.clone(), Then::Scrub(slot, key, places));
+            core.load(places.clone(), AfterRead::Scrub(slot, key, places));
         }
     }
 
@@ -101,8 +101,8 @@ impl Scrub {
         while let Some(replica) = heal.spare.pop_front() {
             if core.is_up(replica) {
                 let token = Token::of(&heal.key);
-                let entry = core.copy_of(heal.slot, &heal.key);
-                let have = entry.dots().filter(|dot| !heal.rotten.contains_key(dot)).collect();
+                let entry = core.local_entry(heal.slot, &heal.key);
+                let have = entry.dots().filter(|dot| !heal.corrupt.contains_key(dot)).collect();
                 // A former replica acts on a delete in the answer, so that must not be lost afterwards.
                 let synced = !core.view.as_ref().is_some_and(|view| view.is_replica(heal.slot));
                 let fetch = Fetch { key: heal.key.clone(), have, synced };
@@ -114,12 +114,12 @@ impl Scrub {
         }
         self.heals.remove(id);
         self.busy.remove(&heal.key);
-        let dots: Vec<String> = heal.rotten.keys().map(Dot::to_string).collect();
+        let dots: Vec<String> = heal.corrupt.keys().map(Dot::to_string).collect();
         let fact =
             format!("values {} of key {} cannot be read from this disk", dots.join(" "), heal.key);
         if !heal.unheard.is_empty() {
             log::error!("{fact}, and not all other replicas answer; the node will ask again later");
-        } else if core.note_unreadable(&heal.key, heal.rotten.into_keys().collect()) {
+        } else if core.note_unreadable(&heal.key, heal.corrupt.into_keys().collect()) {
             log::error!(
                 "{fact}, and no other replica has them. Other replicas cannot catch up with this one until they \
                  are given up; `ringdove doctor` prints the command for that"
@@ -171,16 +171,16 @@ impl Scrub {
         drop_deleted(core, &heal, &fetched);
         let mut brought: BTreeMap<Dot, Value> = BTreeMap::new();
         fetched.entry.map(|dot, value| brought.extend(value.map(|value| (dot, value))));
-        let rotten = heal.rotten.len();
-        heal.rotten.retain(|dot, place| {
+        let corrupt = heal.corrupt.len();
+        heal.corrupt.retain(|dot, place| {
             !brought.get(dot).is_some_and(|value| core.store.put_right(*place, value))
         });
-        let mut healed = (rotten - heal.rotten.len()) as u64;
-        let before = core.copy_of(heal.slot, &heal.key);
+        let mut healed = (corrupt - heal.corrupt.len()) as u64;
+        let before = core.local_entry(heal.slot, &heal.key);
         let count = before.values().len();
         // A value that cannot be overwritten in place is stored anew, and can at least be read.
         let entry = before.map(|dot, place| {
-            let same = heal.rotten.get(&dot) == Some(&place);
+            let same = heal.corrupt.get(&dot) == Some(&place);
             match brought.remove(&dot).filter(|_| same) {
                 Some(value) => {
                     healed += 1;
@@ -199,9 +199,9 @@ impl Scrub {
             );
         }
         // Values replaced meanwhile need not be healed.
-        let now = core.copy_of(heal.slot, &heal.key);
-        heal.rotten.retain(|dot, place| now.value(*dot) == Some(place));
-        if heal.rotten.is_empty() {
+        let now = core.local_entry(heal.slot, &heal.key);
+        heal.corrupt.retain(|dot, place| now.value(*dot) == Some(place));
+        if heal.corrupt.is_empty() {
             self.heals.remove(id);
             self.busy.remove(&heal.key);
             core.unreadable.remove(&heal.key);
@@ -216,10 +216,10 @@ impl Scrub {
         core: &mut Core<D>,
         slot: Slot,
         key: Key,
-        rotten: BTreeMap<Dot, Place>,
+        corrupt: BTreeMap<Dot, Place>,
     ) {
         let is_copied_from = |view: &&View| view.is_replica(slot) || is_former(view, slot);
-        let Some(view) = core.view.as_ref().filter(is_copied_from).filter(|_| !rotten.is_empty())
+        let Some(view) = core.view.as_ref().filter(is_copied_from).filter(|_| !corrupt.is_empty())
         else {
             self.busy.remove(&key);
             core.unreadable.remove(&key);
@@ -228,7 +228,7 @@ impl Scrub {
         let others =
             view.ring.replica_set(slot).iter().copied().filter(|replica| *replica != view.me);
         let unheard = others.clone().filter(|replica| !view.ring.lost.contains(replica)).collect();
-        let heal = Heal { slot, key, rotten, asked: view.me, spare: others.collect(), unheard };
+        let heal = Heal { slot, key, corrupt, asked: view.me, spare: others.collect(), unheard };
         let id = core.ids.draw();
         let wake = core.now.elapsed + core.config.ask_timeout;
         self.heals.begin(id, wake, 0);
@@ -251,7 +251,7 @@ fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &Heal, fetched: &Fetched) {
     let covered = fetched.entry.covered(&fetched.clock);
     let is_deleted = |dot: Dot| covered.contains(dot) && fetched.entry.value(dot).is_none();
     let mut context = DotSet::EMPTY;
-    heal.rotten.keys().filter(|dot| is_deleted(**dot)).for_each(|dot| context.insert(*dot));
+    heal.corrupt.keys().filter(|dot| is_deleted(**dot)).for_each(|dot| context.insert(*dot));
     if !context.is_empty() {
         // It needs no dot of its own, because the replicas spread the delete that they have.
         let delta = Delta { context, ..Delta::renew(Renewals::NONE) };

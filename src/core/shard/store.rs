@@ -4,8 +4,8 @@
 //! what a delta changes (`core::copy`).
 
 use super::core::Core;
-use super::core::reply::{Asker, Head};
-use super::core::steps::{Coordinator, Due};
+use super::core::continuations::{AfterFsync, Coordinator};
+use super::core::reply::{Head, ReplyTo};
 use super::put::look_beside;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
@@ -36,9 +36,9 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     let live = core.apply(head.slot, &key, delta);
     if overwrites && core.is_new_here(head.slot) {
         // When this copy counts it will have more values than it could name now: it must be asked again then.
-        let asker = Asker::Member(from, head.request);
+        let reply_to = ReplyTo::Member(from, head.request);
         return core.reply_when_synced(
-            asker,
+            reply_to,
             head.token,
             PeerMessage::Declined(Decline::Unsettled),
         );
@@ -47,7 +47,11 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
         return look_beside(core, head.slot, key, dot, Coordinator::Member(from, head));
     }
     let voted = reason == Reason::Write;
-    core.when_synced(if voted { Due::Voted(from, head) } else { Due::Stored(from, head) });
+    core.when_synced(if voted {
+        AfterFsync::Voted(from, head)
+    } else {
+        AfterFsync::Stored(from, head)
+    });
 }
 
 /// Joins the write of one value if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
@@ -74,7 +78,7 @@ pub(super) fn store_fast<D: Disk>(
     let Some(found) = found.filter(replaces) else { return false };
     core.store.stage_value((slot, token, key), found, dot, value);
     core.staged();
-    core.when_synced(Due::Voted(from, head));
+    core.when_synced(AfterFsync::Voted(from, head));
     true
 }
 
@@ -97,5 +101,5 @@ fn may_not_store<D: Disk>(
 }
 
 fn is_full<D: Disk>(core: &Core<D>, head: Head, key: &Key) -> bool {
-    core.copy_of(head.slot, key).values().len() >= core.config.siblings_max
+    core.local_entry(head.slot, key).values().len() >= core.config.siblings_max
 }

@@ -173,13 +173,13 @@ pub struct Status {
     pub node: String,
     /// The hints of the answering node since it started, without those of other nodes.
     #[serde(default)]
-    pub node_hints: HintBooks,
+    pub node_hints: HintStats,
     /// How many bytes of keys, values and clocks the answering node has copied from others since it started.
     #[serde(default)]
     pub node_copied: u64,
     /// The answering node's log.
     #[serde(default)]
-    pub node_log: LogBooks,
+    pub node_log: LogStats,
     /// After how many seconds its disk will be full if the log grows as it did in the last hour. Absent if it does not
     /// grow, and from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -192,7 +192,7 @@ pub struct Status {
 
 /// The log of a node on its disk. Writing data again to free space costs `(written + moved) / written`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogBooks {
+pub struct LogStats {
     /// How many bytes its files have, key files included.
     pub bytes: u64,
     /// About how many of them count.
@@ -205,9 +205,9 @@ pub struct LogBooks {
     pub free: u64,
 }
 
-impl Sum for LogBooks {
+impl Sum for LogStats {
     fn sum<I: Iterator<Item = Self>>(books: I) -> Self {
-        books.fold(LogBooks::default(), |sum, one| LogBooks {
+        books.fold(LogStats::default(), |sum, one| LogStats {
             bytes: sum.bytes + one.bytes,
             live: sum.live + one.live,
             written: sum.written + one.written,
@@ -219,7 +219,7 @@ impl Sum for LogBooks {
 
 /// Hints and their outcomes: `created = delivered + superseded + pending`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HintBooks {
+pub struct HintStats {
     /// Kept since the node started, those that it found on its disk then included.
     pub created: u64,
     /// On the synced disk of the member that they were for.
@@ -231,9 +231,9 @@ pub struct HintBooks {
     pub pending: u64,
 }
 
-impl Sum for HintBooks {
+impl Sum for HintStats {
     fn sum<I: Iterator<Item = Self>>(books: I) -> Self {
-        books.fold(HintBooks::default(), |sum, one| HintBooks {
+        books.fold(HintStats::default(), |sum, one| HintStats {
             created: sum.created + one.created,
             delivered: sum.delivered + one.delivered,
             superseded: sum.superseded + one.superseded,

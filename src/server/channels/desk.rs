@@ -57,8 +57,8 @@ impl Desk {
 
     /// Hands an answer to the task that waits for it, if it still does.
     pub(in crate::server) fn answer(&self, request: u64, message: Message) {
-        if let Some(asker) = self.open().waiting.remove(&request) {
-            let _ = asker.try_send(message);
+        if let Some(reply_to) = self.open().waiting.remove(&request) {
+            let _ = reply_to.try_send(message);
         }
     }
 

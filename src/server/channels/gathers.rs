@@ -9,7 +9,7 @@ use crate::ring::{MemberNumber, Ring};
 use crate::shard::event::{Gathered, Origin};
 use crate::shard::merge_pages;
 use crate::wire::{
-    Answer, Failure, FailureCode, Finding, HintBooks, KeyPage, LogBooks, Message, Recovering,
+    Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Message, Recovering,
     SiblingLine, SiblingList, Status,
 };
 
@@ -26,7 +26,7 @@ pub(in crate::server) struct Gathers {
 /// A question under way.
 #[derive(Debug)]
 struct Gather {
-    asker: Origin,
+    reply_to: Origin,
     due: Duration,
     /// The number of parts that are still missing.
     missing: usize,
@@ -49,9 +49,9 @@ pub(in crate::server) enum Then {
 /// What the node knows that no shard does alone.
 #[derive(Debug)]
 pub(in crate::server) struct NodeSums<'a> {
-    pub(in crate::server) hints: HintBooks,
+    pub(in crate::server) hints: HintStats,
     pub(in crate::server) copied: u64,
-    pub(in crate::server) log: LogBooks,
+    pub(in crate::server) log: LogStats,
     pub(in crate::server) ring: Option<&'a Ring>,
 }
 
@@ -59,7 +59,7 @@ impl Gathers {
     /// Begins to gather the parts of an answer, `missing` in number.
     pub(in crate::server) fn begin(
         &mut self,
-        asker: Origin,
+        reply_to: Origin,
         due: Duration,
         missing: usize,
         parts: Parts,
@@ -68,7 +68,7 @@ impl Gathers {
         self.last += 1;
         let of_shards = matches!(parts, Parts::Siblings { .. } | Parts::Keys { .. });
         let then = (!of_shards).then(|| question.clone());
-        self.open.insert(self.last, Gather { asker, due, missing, parts, then });
+        self.open.insert(self.last, Gather { reply_to, due, missing, parts, then });
         self.last
     }
 
@@ -103,7 +103,7 @@ impl Gathers {
 
     /// Ends a question: who asked, and the parts that have arrived.
     pub(in crate::server) fn end(&mut self, id: u64) -> Option<(Origin, Parts)> {
-        self.open.remove(&id).map(|gather| (gather.asker, gather.parts))
+        self.open.remove(&id).map(|gather| (gather.reply_to, gather.parts))
     }
 
     /// The deadline of the oldest question. Questions expire in the order in which they came.
@@ -249,7 +249,7 @@ fn count_in(status: &mut Status, sum: Gathered, node: NodeSums<'_>) {
     status.node_hints = node.hints;
     status.node_copied = node.copied;
     // The control thread has counted the key files.
-    status.node_log = LogBooks { bytes: node.log.bytes + status.node_log.bytes, ..node.log };
+    status.node_log = LogStats { bytes: node.log.bytes + status.node_log.bytes, ..node.log };
     status.missing.extend(sum.missing.into_iter().map(|member| name_of(node.ring, member)));
     status.missing.sort();
     status.missing.dedup();

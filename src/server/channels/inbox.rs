@@ -25,7 +25,7 @@ use crate::server::measures::metrics::Counters;
 use crate::server::measures::timings::Timings;
 use crate::shard::event::{Gathered, Origin};
 use crate::storage::{Batch, SegmentMade};
-use crate::wire::{Frame, HintBooks, LogBooks, Message};
+use crate::wire::{Frame, HintStats, LogStats, Message};
 
 /// Requests from other drivers that may wait for this one.
 const REQUESTS: usize = 8 * 1024;
@@ -144,10 +144,10 @@ pub(in crate::server) struct Mailbox {
 /// The counts of a shard that its node is asked for.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::server) struct Books {
-    pub(in crate::server) hints: HintBooks,
+    pub(in crate::server) hints: HintStats,
     /// The number of bytes that it has copied from other members.
     pub(in crate::server) copied: u64,
-    pub(in crate::server) log: LogBooks,
+    pub(in crate::server) log: LogStats,
     /// The number of frames of reads and writes that it has handled.
     pub(in crate::server) frames: u64,
 }

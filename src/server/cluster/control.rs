@@ -28,7 +28,7 @@ use crate::server::data::growth::Growth;
 use crate::server::network::lanes::lane_count;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
-use crate::wire::{Answer, Failure, FailureCode, Frame, LogBooks, Message, Question};
+use crate::wire::{Answer, Failure, FailureCode, Frame, LogStats, Message, Question};
 
 /// Plans that are worked out at the same time.
 const PLANS: usize = 1;
@@ -191,7 +191,7 @@ impl ControlLoop {
         if logs().any(|log| log.bytes == 0) {
             return;
         }
-        let log: LogBooks = logs().sum();
+        let log: LogStats = logs().sum();
         self.growth.note(now, log.bytes);
         let free = free_bytes(self.directory.path());
         self.control.set_disk_full_in(free.and_then(|free| self.growth.lasts(free)));

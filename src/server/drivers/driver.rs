@@ -276,9 +276,9 @@ impl<D: Disk> Driver<D> {
             Completion::Secrets => self.close_outdated(),
             Completion::Lane(lane) => self.on_new_lane(lane),
             #[cfg(feature = "http")]
-            Completion::Look(asker) => {
+            Completion::Look(reply_to) => {
                 // A task that no longer waits needs no answer.
-                let _ = asker.try_send(self.figures());
+                let _ = reply_to.try_send(self.figures());
             }
             Completion::Stop(quiet) => self.on_stop(quiet),
             Completion::End => self.end = self.end.or(Some(End::Orderly)),

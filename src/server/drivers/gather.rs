@@ -10,16 +10,16 @@ use crate::server::channels::gathers::{GATHER, NodeSums, Parts, Then};
 use crate::server::channels::inbox::{Completion, Mailbox, frame_of};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
-use crate::wire::{Failure, FailureCode, Frame, LogBooks, Message, PeerMessage};
+use crate::wire::{Failure, FailureCode, Frame, LogStats, Message, PeerMessage};
 
 /// Shards answer earlier than this even when members do not, so only a stuck node lets it pass.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
     /// Asks all shards of this node, and then the control machine, if it has a part in the answer.
-    pub(in crate::server) fn gather(&mut self, asker: Origin, frame: Frame, parts: Parts) {
+    pub(in crate::server) fn gather(&mut self, reply_to: Origin, frame: Frame, parts: Parts) {
         let (due, missing) = (self.now.elapsed + PATIENCE, usize::from(self.shards));
-        let id = self.gathers.begin(asker, due, missing, parts, &frame.message);
+        let id = self.gathers.begin(reply_to, due, missing, parts, &frame.message);
         let origin = Origin { driver: self.around.number, connection: GATHER, request: id };
         let part = |message| Frame { message, ..frame_of(id, Message::Peer(PeerMessage::Stored)) };
         let others = (0..).zip(self.around.drivers.iter());
@@ -72,7 +72,7 @@ impl<D: Disk> Driver<D> {
     }
 
     fn close_gather(&mut self, id: u64, failure: Option<Failure>) {
-        let Some((asker, parts)) = self.gathers.end(id) else { return };
+        let Some((reply_to, parts)) = self.gathers.end(id) else { return };
         let answered = match failure {
             Some(failure) => Err(failure),
             None => {
@@ -80,14 +80,14 @@ impl<D: Disk> Driver<D> {
                 let hints = books().map(|books| books.hints).sum();
                 let copied = books().map(|books| books.copied).sum();
                 let free = free_bytes(&self.around.data).unwrap_or(0);
-                let log = LogBooks { free, ..books().map(|books| books.log).sum() };
+                let log = LogStats { free, ..books().map(|books| books.log).sum() };
                 let ring = self.lanes.view().map(|view| &*view.ring);
                 parts.finish(NodeSums { hints, copied, log, ring })
             }
         };
         match answered {
-            Ok(answer) => self.reply(asker, frame_of(asker.request, Message::Answer(answer))),
-            Err(failure) => self.fail(asker, failure),
+            Ok(answer) => self.reply(reply_to, frame_of(reply_to.request, Message::Answer(answer))),
+            Err(failure) => self.fail(reply_to, failure),
         }
     }
 }

@@ -44,7 +44,7 @@ use super::network::open::Open;
 use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
-use crate::wire::HintBooks;
+use crate::wire::HintStats;
 use opening::{Opening, ends};
 use peers::Peers;
 use salvaging::report_kept;
@@ -242,7 +242,7 @@ impl Node {
     }
 
     /// The counts of the hints that it has kept for others since it started.
-    pub fn hints(&self) -> HintBooks {
+    pub fn hints(&self) -> HintStats {
         self.context.drivers.iter().map(|driver| driver.books().hints).sum()
     }
 

@@ -22,10 +22,10 @@
 //! | 16 | frequent changes are gossiped | `traps::hot_soft_state` |
 //! | 17 | a bad value hangs its reader | `gossip::hostile_members`: effects are handed back, nothing is called |
 
+mod actor_gc;
 mod apart;
 mod asking;
 mod changes;
-mod closing;
 mod datagrams;
 mod detector;
 #[allow(dead_code, reason = "the simulator throws them in more ways")]

@@ -109,11 +109,14 @@ fn no_flipped_bit_changes_what_a_compacted_log_says() {
                 match Store::open(broken, SMALL) {
                     // Nobody vouches for the last batches.
                     Ok((mut store, found)) => {
-                        let (said, rotten) = readable(&mut store);
+                        let (said, corrupt) = readable(&mut store);
                         // A full segment is not read again. A value in it is checked when it is read.
-                        assert!(rotten.is_empty() || name.ends_with(".seg"), "{name}: {rotten:?}");
-                        assert!(rotten.len() <= 1, "{name}, seed {seed}: {rotten:?}");
-                        let expected = writer.at[&found.batches].clone().without(&rotten);
+                        assert!(
+                            corrupt.is_empty() || name.ends_with(".seg"),
+                            "{name}: {corrupt:?}"
+                        );
+                        assert!(corrupt.len() <= 1, "{name}, seed {seed}: {corrupt:?}");
+                        let expected = writer.at[&found.batches].clone().without(&corrupt);
                         assert_eq!(said, expected, "{name}, seed {seed}");
                         opened += 1;
                     }
@@ -360,7 +363,7 @@ fn a_value_that_rotted_is_moved_as_it_is_and_a_hint_is_named() {
     while store.is_compacting() {
         if let Err(value) = store.compact(Counters::default) {
             assert!(named.is_none(), "nothing else is in its way");
-            named = value.rotten_hint;
+            named = value.corrupt_hint;
             store.stage_hint_done(hint);
         }
         store.release();
@@ -398,7 +401,7 @@ fn what_the_disk_never_returns_is_given_up_after_some_tries() {
             disk.heal();
             if let Err(value) = step {
                 tries += 1;
-                dropped = value.rotten_hint;
+                dropped = value.corrupt_hint;
                 dropped.into_iter().for_each(|hint| store.stage_hint_done(hint));
             }
             store.release();

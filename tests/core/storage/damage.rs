@@ -150,10 +150,10 @@ fn a_value_that_rotted_is_put_right_where_it_lies_and_the_log_opens() {
     for (at, (place, value)) in values.iter().enumerate() {
         for bit in u64::from(place.offset) * 8..u64::from(place.offset + place.len) * 8 {
             disk.flip(FIRST, bit);
-            let rotten = disk.contents();
+            let corrupt = disk.contents();
             let (_, another) = &values[(at + 1) % values.len()];
             assert!(!store.put_right(*place, another), "that is not what lay there");
-            assert_eq!(disk.contents(), rotten);
+            assert_eq!(disk.contents(), corrupt);
             assert!(store.put_right(*place, value));
             assert_eq!(disk.contents(), whole);
         }

@@ -46,12 +46,12 @@ impl TestDisk for RealDisk {
 
 impl State {
     /// Leaves out the values of these dots.
-    pub fn without(mut self, rotten: &BTreeSet<Dot>) -> State {
+    pub fn without(mut self, corrupt: &BTreeSet<Dot>) -> State {
         for (values, _) in self.entries.values_mut() {
-            values.retain(|(dot, _)| !rotten.contains(dot));
+            values.retain(|(dot, _)| !corrupt.contains(dot));
         }
         for (_, _, _, delta) in self.hints.values_mut() {
-            delta.values.retain(|(dot, _)| !rotten.contains(dot));
+            delta.values.retain(|(dot, _)| !corrupt.contains(dot));
         }
         self
     }
@@ -73,18 +73,18 @@ fn try_read<D: TestDisk>(store: &mut Store<D>, place: Place) -> Result<Value, St
 
 /// Everything in a store, by walking and reading it.
 pub fn state<D: TestDisk>(store: &mut Store<D>) -> State {
-    let (state, rotten) = readable(store);
-    assert!(rotten.is_empty(), "{rotten:?} cannot be read");
+    let (state, corrupt) = readable(store);
+    assert!(corrupt.is_empty(), "{corrupt:?} cannot be read");
     state
 }
 
 /// The same but for values that cannot be read, and the dots of these.
 pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
-    let mut rotten = BTreeSet::new();
+    let mut corrupt = BTreeSet::new();
     let mut intact = |store: &mut Store<D>, values: &[(Dot, Place)]| {
         let values = values.iter().map(|(dot, place)| (*dot, try_read(store, *place).ok()));
         let values: Vec<_> = values.collect();
-        rotten.extend(values.iter().filter(|(_, value)| value.is_none()).map(|(dot, _)| *dot));
+        corrupt.extend(values.iter().filter(|(_, value)| value.is_none()).map(|(dot, _)| *dot));
         let values = values.into_iter().filter_map(|(dot, value)| Some((dot, value?)));
         values.collect::<Vec<_>>()
     };
@@ -129,7 +129,7 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
         let hint = (head.owed_to, head.slot.number(), head.key.as_bytes().to_vec(), delta);
         state.hints.insert(id, hint);
     }
-    (state, rotten)
+    (state, corrupt)
 }
 
 /// Actor IDs to retire. Two of them write.

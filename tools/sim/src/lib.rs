@@ -9,11 +9,11 @@
 //! Invariant: a seed and its options decide every byte of a run. Not here: real sockets, real disks,
 //! real clocks; what the simulation's own model hides, tests with real processes must find.
 
+mod actor_gc;
 pub mod batch;
 pub mod canaries;
 mod checkers;
 mod clients;
-mod closing;
 mod cluster;
 mod counts;
 mod dice;

@@ -41,7 +41,7 @@ pub(crate) struct Node {
     /// The factor by which everything it does takes longer.
     pub(crate) slowdown: u32,
     /// Whether a bit on its disks flipped since it was started.
-    pub(crate) rotten: bool,
+    pub(crate) corrupt: bool,
     /// Whether its disks are full.
     pub(crate) full: bool,
     /// How often it was started.
@@ -77,7 +77,7 @@ pub(crate) struct Copy {
     /// The random part of the actor ID that it names.
     pub(crate) last_actor_nonce: Option<u64>,
     /// Whether a bit had flipped in what was copied.
-    pub(crate) rotten: bool,
+    pub(crate) corrupt: bool,
     /// The ring of that time.
     pub(crate) ring: Arc<Ring>,
     /// The node's member number then.
@@ -160,7 +160,7 @@ impl Node {
             slander: BTreeMap::new(),
             wall_skew_ms: 0,
             slowdown: 1,
-            rotten: false,
+            corrupt: false,
             full: false,
             starts: 0,
             pauses: 0,
@@ -203,7 +203,7 @@ impl Node {
         let disks = self.disks.iter().map(|disk| disk.copy(seed)).collect();
         let (last_actor_nonce, ring) = (self.last_actor_nonce, Arc::clone(&self.ring));
         let (number, joined) = (self.number, self.joined);
-        Copy { disks, last_actor_nonce, rotten: self.rotten, ring, number, joined }
+        Copy { disks, last_actor_nonce, corrupt: self.corrupt, ring, number, joined }
     }
 
     /// Replaces its disks by a copy, or with `None` by empty ones.
@@ -216,7 +216,7 @@ impl Node {
             }
         }
         self.last_actor_nonce = copy.and_then(|copy| copy.last_actor_nonce);
-        self.rotten = copy.is_some_and(|copy| copy.rotten);
+        self.corrupt = copy.is_some_and(|copy| copy.corrupt);
         self.ever_restored = true;
         self.was_another = copy.is_some_and(|copy| copy.number != self.number);
         if let Some(copy) = copy {

@@ -25,7 +25,7 @@ pub(super) fn fits<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> bool
         && positions.iter().all(|(token, _)| token.slot() == slot);
     let clock = core.store.clock(slot);
     let left_out_known = page.entries.iter().all(|(key, entry)| {
-        let own = core.copy_of(slot, key);
+        let own = core.local_entry(slot, key);
         entry.values().iter().all(|(dot, value)| {
             value.is_some() || clock.contains(*dot) || own.residual().contains(*dot)
         })
@@ -99,7 +99,7 @@ fn absorb_entry<D: Disk>(
 ) {
     let mut context = page_clock.clone();
     context.union(theirs.residual());
-    let before = core.copy_of(slot, key);
+    let before = core.local_entry(slot, key);
     let values = theirs.values().iter().filter_map(|(dot, value)| match value {
         Some(value) => Some((*dot, Body::New(value.clone()))),
         // It was left out because it is here, unless it has been replaced since.

@@ -16,7 +16,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::classes::leading_slot;
 use crate::shard::core::reply::Head;
-use crate::shard::old::OldCopies;
+use crate::shard::handoff::OutgoingSlots;
 use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 
@@ -161,7 +161,7 @@ impl AntiEntropy {
     pub(in crate::shard) fn on_clocks_wanted<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        old: &mut OldCopies,
+        old: &mut OutgoingSlots,
         from: MemberNumber,
         head: Head,
         wanted: ClocksWanted,

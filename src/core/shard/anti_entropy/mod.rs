@@ -19,9 +19,9 @@
 
 mod absorb;
 mod bursts;
-mod closing;
 mod compare;
 mod deletes;
+mod fold;
 mod page;
 mod pull;
 mod sizes;
@@ -35,14 +35,14 @@ use rand::RngExt;
 use super::core::Core;
 use super::core::classes::{classes, leading_slot};
 use super::core::waiting::Waiting;
-use super::old::OldCopies;
+use super::handoff::OutgoingSlots;
 use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 use crate::storage::Disk;
 
 use bursts::Bursts;
-use closing::RetiredDots;
 use deletes::Deletes;
+use fold::RetiredDots;
 use page::Exchange;
 
 pub(super) use page::{push, send_page};
@@ -163,7 +163,7 @@ impl AntiEntropy {
     }
 
     /// Whether a round is due. If so, the next one is set.
-    pub(super) fn begins<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) -> bool {
+    pub(super) fn begins<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) -> bool {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
             let frames = core.request_frames();
@@ -222,7 +222,7 @@ fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Opt
 }
 
 impl AntiEntropy {
-    pub(super) fn learn_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) {
+    pub(super) fn learn_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
         self.learn(&view);
         if self.next_round.is_none() || !old.seat_peers(core, &view).is_empty() {
@@ -231,7 +231,7 @@ impl AntiEntropy {
     }
 
     /// Sets when the next round begins, unless one begins sooner.
-    fn arm<D: Disk>(&mut self, core: &mut Core<D>, old: &OldCopies) {
+    fn arm<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let waits = core.view.as_ref().is_some_and(|view| !old.seat_peers(core, view).is_empty());
         let interval = match (waits, self.frames_lately >= MANY_FRAMES) {
             (true, false) => core.config.seat_interval,

@@ -30,9 +30,9 @@ use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
+use crate::shard::core::continuations::{AfterRead, Drafted, Pushed};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
-use crate::shard::core::steps::{Drafted, Pushed, Then};
 use crate::shard::core::written::as_written;
 use crate::storage::{Disk, Place, Position};
 use crate::wire::{Ask, Decline, PeerMessage, Reason, Store, SyncPage};
@@ -89,7 +89,7 @@ impl AntiEntropy {
         let stretch = stretch(core, slot, after.as_ref(), &theirs, full);
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         if let (true, Some((key, values))) = (stretch.entries.is_empty(), stretch.too_large) {
-            return core.load(values, Then::Push(Pushed { to: from, slot, key }));
+            return core.load(values, AfterRead::Push(Pushed { to: from, slot, key }));
         }
         let last = stretch.entries.last().map(|(key, _)| key.clone());
         let upto = if stretch.more { last } else { None };
@@ -97,7 +97,7 @@ impl AntiEntropy {
         let page = SyncPage { nonce, clock, began, after, upto, entries, deletes, mark };
         let epoch = core.epoch();
         let drafted = Drafted { to: from, head, epoch, page, entries: stretch.entries };
-        core.load(stretch.wanted, Then::Page(drafted));
+        core.load(stretch.wanted, AfterRead::Page(drafted));
     }
 
     /// A page arrived. Only the exchange that asked for it uses it.

@@ -49,7 +49,7 @@ impl<D: Disk> Core<D> {
         let clock = self.store.clock(slot);
         let joined = |dot: Dot| {
             let named = clock.contains(dot) && !clock.covers_all_of(dot.actor);
-            named || self.copy_of(slot, key).value(dot).is_some()
+            named || self.local_entry(slot, key).value(dot).is_some()
         };
         let stray = |dot: Dot| over(dot.actor) && !joined(dot);
         delta.dots().any(stray) && holds(Rule::LifeFence)

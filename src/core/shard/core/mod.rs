@@ -5,24 +5,24 @@
 
 mod actors;
 #[cfg(any(test, feature = "canaries"))]
-mod alike;
-mod asker;
+mod canary_dedup;
+mod capacity;
 pub(super) mod classes;
-pub(super) mod copy;
+mod contexts;
+pub(super) mod continuations;
 pub(super) mod counters;
 pub(super) mod counts;
 pub(super) mod loads;
+pub(super) mod local_replica;
 pub(super) mod overload;
 pub(super) mod pace;
 mod posting;
 pub(super) mod recovery;
 pub(super) mod replicas;
 pub(super) mod reply;
-mod room;
-pub(super) mod seats;
-pub(super) mod silent;
-pub(super) mod steps;
-mod tokens;
+mod reply_to;
+pub(super) mod slow_peers;
+pub(super) mod transitions;
 mod unreadable;
 pub(super) mod unsynced;
 pub(super) mod waiting;
@@ -37,11 +37,12 @@ use rand::{RngExt, SeedableRng};
 use super::config::ShardConfig;
 use super::event::{Effect, Now};
 use super::metrics::Metrics;
-use super::posts::Posts;
+use super::send_buffer::SendBuffer;
 use crate::causality::Dot;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Place, Store};
 
+use continuations::{AfterRead, Ready};
 use counters::Counters;
 use counts::EntryCounts;
 use loads::Loads;
@@ -49,9 +50,8 @@ use overload::Overload;
 use pace::Pace;
 use recovery::Recovery;
 use replicas::Replicas;
-use seats::Seats;
-use silent::Silent;
-use steps::{Ready, Then};
+use slow_peers::SlowPeers;
+use transitions::Transitions;
 use unreadable::Unreadable;
 use unsynced::Unsynced;
 use waiting::Ids;
@@ -72,19 +72,19 @@ pub(super) struct Core<D: Disk> {
     pub(super) retired: Option<Counters>,
     pub(super) ids: Ids,
     pub(super) unsynced: Unsynced,
-    pub(super) loads: Loads<Then>,
+    pub(super) loads: Loads<AfterRead>,
     /// Steps that can go on once the current one has ended.
     pub(super) ready: VecDeque<Ready>,
     pub(super) counts: EntryCounts,
-    pub(super) seats: Seats,
+    pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
     pub(super) unreadable: Unreadable,
     pub(super) pace: Pace,
     pub(super) overload: Overload,
-    pub(super) silent: Silent,
+    pub(super) silent: SlowPeers,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
-    pub(super) posts: Posts,
+    pub(super) posts: SendBuffer,
     /// The other replicas of the partitions in which this node counts.
     pub(super) replicas: Replicas,
     /// Memory for bytes that are needed for a moment.
@@ -107,15 +107,15 @@ impl<D: Disk> Core<D> {
             loads: Loads::default(),
             ready: VecDeque::new(),
             counts: EntryCounts::of(&store),
-            seats: Seats::default(),
+            transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: Unreadable::new(),
             pace: Pace::new(config.copy_rate_least, config.copy_rate_most),
             overload: Overload::default(),
-            silent: Silent::default(),
+            silent: SlowPeers::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),
-            posts: Posts::default(),
+            posts: SendBuffer::default(),
             replicas: Replicas::default(),
             scratch: Vec::new(),
             store,
@@ -149,7 +149,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Reads values, and does `then` when all are loaded.
-    pub(super) fn load(&mut self, wanted: Vec<(Dot, Place)>, then: Then) {
+    pub(super) fn load(&mut self, wanted: Vec<(Dot, Place)>, then: AfterRead) {
         let load = self.loads.begin(&mut self.store, wanted, then);
         self.ready.extend(load.map(Ready::Loaded));
     }

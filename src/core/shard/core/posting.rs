@@ -5,9 +5,9 @@
 use std::ops::Range;
 
 use super::Core;
-use super::reply::{Asker, Head};
+use super::reply::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Token};
-use crate::shard::posts::To;
+use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Failure, Header, Kind};
 
@@ -20,23 +20,28 @@ impl<D: Disk> Core<D> {
     /// The receiver of an answer, and the header of the frame.
     pub(in crate::shard) fn answer_to(
         &self,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         kind: Kind,
     ) -> (To, Header) {
-        let (to, request) = match asker {
-            Asker::Client(origin) => (To::Client(origin), origin.request),
-            Asker::Member(member, request) => (To::Member(member), request),
-            Asker::Shard(_) => unreachable!("the shard's own requests are not usual"),
+        let (to, request) = match reply_to {
+            ReplyTo::Client(origin) => (To::Client(origin), origin.request),
+            ReplyTo::Member(member, request) => (To::Member(member), request),
+            ReplyTo::Shard(_) => unreachable!("the shard's own requests are not usual"),
         };
         let (slot, epoch) = (token.slot(), self.epoch());
         (to, Header { slot, epoch, request, token, ..Header::new(kind) })
     }
 
     /// Tells the sender that the request had no effect. The same as `refuse`, but cheap.
-    pub(in crate::shard) fn post_refusal(&mut self, asker: Asker, token: Token, failure: &Failure) {
+    pub(in crate::shard) fn post_refusal(
+        &mut self,
+        reply_to: ReplyTo,
+        token: Token,
+        failure: &Failure,
+    ) {
         self.metrics.failures += 1;
-        let (to, header) = self.answer_to(asker, token, Kind::Failure);
+        let (to, header) = self.answer_to(reply_to, token, Kind::Failure);
         let frame = self.posts.write(header, |out| {
             failure.put(out);
             Some(())

@@ -170,7 +170,7 @@ impl<D: Disk> Core<D> {
     /// only the mark names makes every replica ask for the full list of the slot.
     fn tell_again(&mut self, slot: Slot) {
         let clock = self.store.clock(slot);
-        let unknown = |key: &Key| !self.copy_of(slot, key).residual().is_within(clock);
+        let unknown = |key: &Key| !self.local_entry(slot, key).residual().is_within(clock);
         if self.counts.residues_of(slot).iter().any(unknown) && holds(Rule::TellAgain) {
             let dot = DotSet::of(self.mint(slot));
             self.store.stage_clock(slot, &dot);

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::silent::Silent;
+use super::slow_peers::SlowPeers;
 use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::wire::Level;
 
@@ -82,7 +82,7 @@ impl Others {
 
     /// The same in the order in which a read asks them: silent ones last, and before those the one that settles.
     #[inline]
-    pub(in crate::shard) fn heard_first(mut self, silent: &Silent, now: Duration) -> Self {
+    pub(in crate::shard) fn heard_first(mut self, silent: &SlowPeers, now: Duration) -> Self {
         if let Some(settling) = self.settling {
             self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
         }

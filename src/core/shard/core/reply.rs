@@ -3,13 +3,13 @@
 //! Invariant: every request is answered at most once, to its sender.
 
 use super::Core;
-use super::steps::Ready;
+use super::continuations::Ready;
 use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
 use crate::wire::{Failure, FailureCode, Frame, Kind, Message, Outcome};
 
-pub(in crate::shard) use super::asker::{Asker, Head};
+pub(in crate::shard) use super::reply_to::{Head, ReplyTo};
 
 /// The error for a request that reached a shard other than its key's.
 pub(in crate::shard) const WRONG_SHARD: &str = "the request reached a shard that does not hold the key; nothing was done; this is \
@@ -41,15 +41,17 @@ impl<D: Disk> Core<D> {
     }
 
     /// Answers the sender of a request.
-    pub(in crate::shard) fn reply(&mut self, asker: Asker, token: Token, message: Message) {
-        match asker {
-            Asker::Member(member, request) => self.send(member, Head::key(token, request), message),
-            Asker::Client(origin) => {
+    pub(in crate::shard) fn reply(&mut self, reply_to: ReplyTo, token: Token, message: Message) {
+        match reply_to {
+            ReplyTo::Member(member, request) => {
+                self.send(member, Head::key(token, request), message)
+            }
+            ReplyTo::Client(origin) => {
                 let (slot, request) = (token.slot(), origin.request);
                 let frame = Frame { slot, epoch: self.epoch(), request, token, message };
                 self.effects.push(Effect::Reply(origin, frame));
             }
-            Asker::Shard(id) => {
+            ReplyTo::Shard(id) => {
                 let is_met =
                     matches!(message, Message::PutReply(reply) if reply.outcome == Outcome::Ok);
                 self.ready.push_back(Ready::Ended(id, is_met));
@@ -60,12 +62,12 @@ impl<D: Disk> Core<D> {
     /// Tells the sender that the request had no effect.
     pub(in crate::shard) fn refuse(
         &mut self,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         code: FailureCode,
         message: impl Into<String>,
     ) {
         self.metrics.failures += 1;
-        self.reply(asker, token, Message::Failure(Failure::new(code, message)));
+        self.reply(reply_to, token, Message::Failure(Failure::new(code, message)));
     }
 }

@@ -48,14 +48,14 @@ impl<D: Disk> Core<D> {
 
     /// The dots of those values that no write has replaced since.
     fn still_held(&self, key: &Key, values: &[Dot]) -> Vec<Dot> {
-        let entry = self.copy_of(Token::of(key).slot(), key);
+        let entry = self.local_entry(Token::of(key).slot(), key);
         values.iter().copied().filter(|dot| entry.value(*dot).is_some()).collect()
     }
 
     /// A context that covers these values of a key and none of its others.
     fn context_giving_up(&self, key: &Key, dots: &[Dot]) -> DotSet {
         let slot = Token::of(key).slot();
-        let entry = self.copy_of(slot, key);
+        let entry = self.local_entry(slot, key);
         // It must also cover what the values had replaced, or a replica that missed them would keep that for ever.
         let all = entry.context(self.store.clock(slot));
         let mut readable = DotSet::EMPTY;

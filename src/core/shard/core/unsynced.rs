@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Core;
-use super::reply::{Asker, Head};
-use super::steps::{Due, Ready};
+use super::continuations::{AfterFsync, Ready};
+use super::reply::{Head, ReplyTo};
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::storage::{Batch, Disk};
@@ -26,7 +26,7 @@ const UNSYNCED: &str = "this node's disk refuses writes, so the node cannot conf
 /// The waiting steps, by the batch that they wait for, in ascending order.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Unsynced {
-    waiting: VecDeque<(Batch, Vec<Due>)>,
+    waiting: VecDeque<(Batch, Vec<AfterFsync>)>,
     count: usize,
     /// How many waited for the last batch that had any. The next list begins so long, and need not grow step by step.
     usual: usize,
@@ -35,7 +35,7 @@ pub(in crate::shard) struct Unsynced {
     /// The batch of the latest staged data.
     last_staged: Batch,
     /// Answers that wait, by the number of each.
-    answers: BTreeMap<u64, (Asker, Token, Message)>,
+    answers: BTreeMap<u64, (ReplyTo, Token, Message)>,
     next: u64,
 }
 
@@ -51,7 +51,7 @@ impl Unsynced {
     }
 
     /// Takes out the steps that may run once the batches up to this one are written or synced.
-    fn take(&mut self, upto: Batch, ripe: impl Fn(Due) -> bool) -> Vec<Due> {
+    fn take(&mut self, upto: Batch, ripe: impl Fn(AfterFsync) -> bool) -> Vec<AfterFsync> {
         let mut taken = Vec::new();
         for (_, dues) in self.waiting.iter_mut().take_while(|(batch, _)| *batch <= upto) {
             if !dues.is_empty() {
@@ -78,7 +78,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Does `due` once everything staged so far is durable. If it never will be, reports that.
-    pub(in crate::shard) fn when_synced(&mut self, due: Due) {
+    pub(in crate::shard) fn when_synced(&mut self, due: AfterFsync) {
         let batch = self.unsynced.last_staged;
         let acknowledged = due.acknowledges() && batch <= self.unsynced.appended;
         if batch <= self.store.synced() || acknowledged || !holds(Rule::AckAfterSync) {
@@ -102,20 +102,20 @@ impl<D: Disk> Core<D> {
     /// Answers once everything that the answer may depend on is durable.
     pub(in crate::shard) fn reply_when_synced(
         &mut self,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         message: impl Into<Message>,
     ) {
         let message = message.into();
         self.unsynced.next += 1;
         let id = self.unsynced.next;
-        self.unsynced.answers.insert(id, (asker, token, message));
-        self.when_synced(Due::Answer(id));
+        self.unsynced.answers.insert(id, (reply_to, token, message));
+        self.when_synced(AfterFsync::Answer(id));
     }
 
     /// The contents of an answer are durable now, or never will be.
     pub(in crate::shard) fn answer_synced(&mut self, id: u64, durable: bool) {
-        let Some((asker, token, message)) = self.unsynced.answers.remove(&id) else { return };
+        let Some((reply_to, token, message)) = self.unsynced.answers.remove(&id) else { return };
         let decline = match &message {
             Message::Peer(PeerMessage::StoredBeside(_))
                 if durable && self.has_no_vote(token.slot()) =>
@@ -131,12 +131,12 @@ impl<D: Disk> Core<D> {
             }
             _ => None,
         };
-        match (asker, decline) {
-            (Asker::Member(member, request), Some(why)) => {
+        match (reply_to, decline) {
+            (ReplyTo::Member(member, request), Some(why)) => {
                 self.send(member, Head::key(token, request), PeerMessage::Declined(why));
             }
-            _ if durable => self.reply(asker, token, message),
-            _ => self.refuse(asker, token, FailureCode::NotYet, UNSYNCED),
+            _ if durable => self.reply(reply_to, token, message),
+            _ => self.refuse(reply_to, token, FailureCode::NotYet, UNSYNCED),
         }
     }
 
@@ -147,7 +147,7 @@ impl<D: Disk> Core<D> {
 
     pub(in crate::shard) fn on_appended(&mut self, upto: Batch) {
         self.unsynced.appended = upto;
-        let ripe = self.unsynced.take(upto, Due::acknowledges);
+        let ripe = self.unsynced.take(upto, AfterFsync::acknowledges);
         self.ready.push_back(Ready::AllDurable(ripe, true));
     }
 

@@ -11,9 +11,9 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::shard::anti_entropy::AntiEntropy;
 use crate::shard::core::Core;
+use crate::shard::core::continuations::{AfterRead, Looked, Viewer};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
-use crate::shard::core::steps::{Looked, Then, Viewer};
 use crate::shard::hints::Hints;
 use crate::storage::{Disk, Place};
 use crate::wire::{Count, Counted, Glimpse, Inspect, Inspected, PeerMessage, UnreadableKey};
@@ -38,7 +38,7 @@ pub(in crate::shard) fn look_for<D: Disk>(core: &mut Core<D>, hints: &Hints, id:
 
 fn look<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
     let slot = Token::of(&key).slot();
-    let (entry, clock) = (core.copy_of(slot, &key), core.store.clock(slot).clone());
+    let (entry, clock) = (core.local_entry(slot, &key), core.store.clock(slot).clone());
     let hints = hints.hints_for(core, &key);
     let kept = hints.iter().flat_map(|hint| hint.delta.values.iter().copied());
     let all: BTreeMap<Dot, Place> = entry.values().iter().copied().chain(kept).collect();
@@ -49,7 +49,7 @@ fn look<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
         fits
     });
     let wanted = wanted.collect();
-    core.load(wanted, Then::Look(Looked { viewer, clock, entry, hints }));
+    core.load(wanted, AfterRead::Look(Looked { viewer, clock, entry, hints }));
 }
 
 /// A member asks for this node's counts of a class of slots.
@@ -110,7 +110,7 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
             continue;
         }
         if keeps_expired {
-            let entry = core.copy_of(slot, key);
+            let entry = core.local_entry(slot, key);
             let unexpired = entry.values().len() - core.expired_in(Token::of(key), &entry).len();
             siblings = u16::try_from(unexpired).unwrap_or(u16::MAX);
         }

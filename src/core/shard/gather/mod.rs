@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::anti_entropy::AntiEntropy;
 use super::core::Core;
 use super::core::classes::{classes, leading_slot};
-use super::core::reply::{Asker, Head, WRONG_SHARD};
+use super::core::reply::{Head, ReplyTo, WRONG_SHARD};
 use super::core::waiting::Waiting;
 use super::event::{Effect, Gathered, Origin};
 use super::hints::Hints;
@@ -61,16 +61,16 @@ impl Gathers {
         head: Head,
         question: Question,
     ) {
-        let asker = Asker::Client(origin);
+        let reply_to = ReplyTo::Client(origin);
         let limit_max = core.config.list_max;
         match question {
             Question::Explain { bucket, key } => match Key::new(&bucket, &key) {
                 Ok(key) if core.mine(Token::of(&key).slot()) => {
                     self.ask_about(core, hints, origin, key);
                 }
-                Ok(_) => core.refuse(asker, head.token, FailureCode::Refused, WRONG_SHARD),
+                Ok(_) => core.refuse(reply_to, head.token, FailureCode::Refused, WRONG_SHARD),
                 Err(error) => {
-                    core.refuse(asker, head.token, FailureCode::Refused, error.to_string());
+                    core.refuse(reply_to, head.token, FailureCode::Refused, error.to_string());
                 }
             },
             Question::Siblings { bucket, limit } => {
@@ -97,7 +97,7 @@ impl Gathers {
             | Question::Force { .. }
             | Question::Keys { .. } => {
                 let message = "not all members are asked this; nothing was done";
-                core.refuse(asker, head.token, FailureCode::Refused, message);
+                core.refuse(reply_to, head.token, FailureCode::Refused, message);
             }
         }
     }
@@ -248,12 +248,12 @@ impl Gathers {
         self.waiting.remove(id);
         let view = core.view.clone().expect("admitted only with a ring");
         let Gather { origin, asked, missing, .. } = gather;
-        let asker = Asker::Client(origin);
+        let reply_to = ReplyTo::Client(origin);
         match asked {
             Gathering::Explain(key, replicas) => {
                 let token = Token::of(&key);
                 let explanation = Explanation::of(&view, &key, &replicas, names(&view, &missing));
-                core.reply(asker, token, Message::Answer(Answer::Explain(explanation)));
+                core.reply(reply_to, token, Message::Answer(Answer::Explain(explanation)));
             }
             Gathering::Siblings { limit, keys, more } => {
                 let more = more || keys.len() > limit;
@@ -264,7 +264,7 @@ impl Gathers {
                 };
                 let keys = keys.into_iter().take(limit).map(line).collect();
                 let list = SiblingList { keys, more, missing: names(&view, &missing) };
-                core.reply(asker, Token(0), Message::Answer(Answer::Siblings(list)));
+                core.reply(reply_to, Token(0), Message::Answer(Answer::Siblings(list)));
             }
             Gathering::Status(gathered) => {
                 let gathered = Gathered { missing: missing.into_iter().collect(), ..gathered };

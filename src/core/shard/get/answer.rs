@@ -6,7 +6,7 @@ use super::{GetRequest, Purpose};
 use crate::causality::{Dot, Seen, Value, as_shown};
 use crate::ring::MemberNumber;
 use crate::shard::core::Core;
-use crate::shard::core::steps::{Ready, Renewing};
+use crate::shard::core::continuations::{Ready, Renewing};
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::storage::Disk;
 use crate::storage::Place;
@@ -67,7 +67,7 @@ pub(super) fn reply_get<D: Disk>(
     (dots, omitted): (&[Dot], usize),
     source: Source,
 ) {
-    let Some(asker) = get.asker.take() else { return };
+    let Some(reply_to) = get.reply_to.take() else { return };
     match std::mem::replace(&mut get.purpose, Purpose::Show) {
         Purpose::Show => {}
         Purpose::Remove(id) => return core.ready.push_back(Ready::Ended(id, true)),
@@ -75,7 +75,7 @@ pub(super) fn reply_get<D: Disk>(
             let deadlines = joined.dots().map(|dot| (dot, get.own_deadline(core, dot))).collect();
             let (seen, began_ms, deadline) = (joined.clone(), get.began_ms, get.deadline);
             let renewing =
-                Renewing { asker, requested: *requested, seen, deadlines, began_ms, deadline };
+                Renewing { reply_to, requested: *requested, seen, deadlines, began_ms, deadline };
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));
         }
     }
@@ -97,9 +97,9 @@ pub(super) fn reply_get<D: Disk>(
     };
     let reply = Message::GetReply(reply);
     if get.wants_synced() {
-        core.reply_when_synced(asker, get.token, reply);
+        core.reply_when_synced(reply_to, get.token, reply);
     } else {
-        core.reply(asker, get.token, reply);
+        core.reply(reply_to, get.token, reply);
     }
 }
 
@@ -109,7 +109,7 @@ pub(super) fn fail_get<D: Disk>(
     code: FailureCode,
     message: String,
 ) {
-    if let Some(asker) = get.asker.take() {
-        core.refuse(asker, get.token, code, message);
+    if let Some(reply_to) = get.reply_to.take() {
+        core.refuse(reply_to, get.token, code, message);
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn fetch_from<D: Disk>(
 /// Takes the current own copy as this node's answer.
 pub(super) fn look_here<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let (slot, me) = (get.token.slot(), core.me());
-    get.own = core.copy_of(slot, &get.key);
+    get.own = core.local_entry(slot, &get.key);
     let seen = Seen::of(&get.own.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
     let vouches = core.vouches(slot, me, get.level, get.needed);
@@ -52,7 +52,7 @@ pub(super) fn look_here<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
 /// They are read ahead, because at the deadline there is no time left for it.
 pub(super) fn wanted_ahead<D: Disk>(core: &Core<D>, get: &GetRequest) -> Vec<(Dot, Place)> {
     let last = get.needed == 1 && get.recovering.contains(&core.me());
-    if !last || get.asker.is_none() || get.loading {
+    if !last || get.reply_to.is_none() || get.loading {
         return Vec::new();
     }
     let here = |dot: &Dot| get.values.contains_key(dot) || get.unreadable.contains(dot);

@@ -18,8 +18,8 @@ use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::loads::Values;
 use crate::shard::core::replicas::Others;
-use crate::shard::core::reply::Asker;
-use crate::shard::posts::To;
+use crate::shard::core::reply::ReplyTo;
+use crate::shard::send_buffer::To;
 use crate::storage::{Disk, Going, Place};
 use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level};
 
@@ -44,7 +44,7 @@ pub(in crate::shard) struct FastGet {
 /// A read, and this node's answer to it.
 #[derive(Debug)]
 struct Read {
-    asker: Asker,
+    reply_to: ReplyTo,
     token: Token,
     began: Duration,
     /// The node's clock then.
@@ -79,7 +79,7 @@ impl Gets {
     pub(in crate::shard) fn read_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         get: &GetRef<'_>,
     ) -> bool {
@@ -105,7 +105,7 @@ impl Gets {
         }
         let (began, answered, value) = (core.now.elapsed, needed as u8, found.value);
         let read =
-            Read { asker, token, began, began_ms: core.now.wall_ms, answered, value, renewal };
+            Read { reply_to, token, began, began_ms: core.now.wall_ms, answered, value, renewal };
         if needed == 2 {
             self.ask(core, read, get, others, bytes);
             return true;
@@ -192,7 +192,7 @@ impl Gets {
     /// Goes on with a usual read as with any other. Nothing happens if there is no such read.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((get, wake)) = self.fast.remove(id) else { return };
-        let (me, Read { asker, token, began, began_ms, answered, value, renewal }) =
+        let (me, Read { reply_to, token, began, began_ms, answered, value, renewal }) =
             (core.me(), get.read);
         let (key, clock) = get.bytes.split_at(get.key as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
@@ -205,7 +205,7 @@ impl Gets {
             core.view.as_ref().map(|view| view.ring.replica_set(token.slot()).to_vec());
         let bytes = key.as_bytes().len() as u64;
         let request = GetRequest {
-            asker: Some(asker),
+            reply_to: Some(reply_to),
             purpose: Purpose::Show,
             token,
             key,
@@ -246,7 +246,7 @@ fn answer<D: Disk>(
     let mut context = std::mem::take(&mut core.scratch);
     context.clear();
     let whole = put_token(core.secret(), key, &mut context, put_seen);
-    let (to, header) = core.answer_to(read.asker, read.token, Kind::GetReply);
+    let (to, header) = core.answer_to(read.reply_to, read.token, Kind::GetReply);
     let frame = core.posts.write(header, |out| {
         // As many replicas answered as were needed; no value is left out; the answer comes from replicas.
         out.extend_from_slice(&[read.answered, read.answered, 0, 0, 0]);

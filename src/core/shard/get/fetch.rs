@@ -6,11 +6,11 @@
 use crate::causality::Dot;
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
+use crate::shard::core::continuations::{AfterRead, Fetching};
 use crate::shard::core::loads::Values;
-use crate::shard::core::reply::{Asker, Head};
-use crate::shard::core::seats::reads_from;
-use crate::shard::core::steps::{Fetching, Then};
-use crate::shard::posts::To;
+use crate::shard::core::reply::{Head, ReplyTo};
+use crate::shard::core::transitions::reads_from;
+use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
 
@@ -28,7 +28,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     if core.loads.len() >= core.config.loads_max {
         return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
     }
-    let entry = core.copy_of(head.slot, &fetch.key);
+    let entry = core.local_entry(head.slot, &fetch.key);
     let renewals = entry.renewals().only(|dot| !fetch.have.contains(&dot));
     let entry = entry.with_renewals(renewals);
     let clock = core.store.clock(head.slot).clone();
@@ -47,7 +47,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     let recovering = core.recovering(head.slot);
     let Fetch { key, synced, have: _ } = fetch;
     let fetching = Fetching { to: from, head, key, recovering, synced, clock, entry };
-    core.load(wanted, Then::Fetched(fetching));
+    core.load(wanted, AfterRead::Fetched(fetching));
 }
 
 /// Answers a member that has the same value and its renewal, or no value, if nothing about that is unusual. Otherwise returns `false`, and
@@ -97,7 +97,7 @@ pub(in crate::shard) fn send_fetched<D: Disk>(
         PeerMessage::Declined(Decline::Damaged)
     };
     if synced {
-        core.reply_when_synced(Asker::Member(to, head.request), head.token, message);
+        core.reply_when_synced(ReplyTo::Member(to, head.request), head.token, message);
     } else {
         core.send(to, head, message);
     }

@@ -7,9 +7,9 @@ use crate::causality::{Dot, Value, as_shown};
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
+use crate::shard::core::continuations::{AfterRead, FromHints};
 use crate::shard::core::loads::Values;
-use crate::shard::core::reply::Asker;
-use crate::shard::core::steps::{FromHints, Then};
+use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::shard::hints::{Hinted, Hints};
 use crate::storage::Disk;
@@ -19,7 +19,7 @@ use crate::wire::{FailureCode, Get, GetReply, Message, Source};
 pub(in crate::shard) fn get_from_hints<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
-    asker: Asker,
+    reply_to: ReplyTo,
     get: Get,
 ) {
     let token = Token::of(&get.key);
@@ -28,12 +28,12 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
     if !within && holds(Rule::Floor) {
         let message = "no replica of the key is reachable, and this node's hints do not cover the floor; \
                        a read changes nothing; try another node";
-        return core.refuse(asker, token, FailureCode::NotYet, message);
+        return core.refuse(reply_to, token, FailureCode::NotYet, message);
     }
     let Hinted { values, context, renewals } = hinted;
-    let from_hints = FromHints { asker, token, key: get.key, context, renewals };
+    let from_hints = FromHints { reply_to, token, key: get.key, context, renewals };
     core.metrics.gets += 1;
-    core.load(values, Then::FromHints(from_hints));
+    core.load(values, AfterRead::FromHints(from_hints));
 }
 
 pub(in crate::shard) fn reply_from_hints<D: Disk>(
@@ -42,10 +42,10 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
     values: Values,
     whole: bool,
 ) {
-    let FromHints { asker, token, key, context, renewals } = read;
+    let FromHints { reply_to, token, key, context, renewals } = read;
     if !whole {
         let message = "a hint for the key cannot be read from this node's disk";
-        return core.refuse(asker, token, FailureCode::Damaged, message);
+        return core.refuse(reply_to, token, FailureCode::Damaged, message);
     }
     let mut room = core.config.frame_values_max;
     let total = values.len();
@@ -71,5 +71,5 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
         needed: 1,
         source: Source::Hints,
     };
-    core.reply(asker, token, Message::GetReply(reply));
+    core.reply(reply_to, token, Message::GetReply(reply));
 }

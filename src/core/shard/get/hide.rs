@@ -23,7 +23,7 @@ use super::{GetRequest, Gets, Purpose};
 use crate::causality::{Dot, DotSet, Seen, Value};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::steps::{Hidden, Ready};
+use crate::shard::core::continuations::{Hidden, Ready};
 use crate::shard::core::written::written_with;
 use crate::storage::Disk;
 use crate::wire::Level;

@@ -22,10 +22,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::core::Core;
+use super::core::continuations::{AfterRead, Requested};
 use super::core::loads::Values;
-use super::core::reply::Asker;
-use super::core::seats::readers;
-use super::core::steps::{Requested, Then};
+use super::core::reply::ReplyTo;
+use super::core::transitions::readers;
 use super::core::waiting::Waiting;
 use super::core::window::Window;
 use super::quorum::{needed_of, out_of_reach};
@@ -61,7 +61,7 @@ pub(super) enum Purpose {
 #[derive(Debug)]
 pub(super) struct GetRequest {
     /// `None` once answered.
-    asker: Option<Asker>,
+    reply_to: Option<ReplyTo>,
     purpose: Purpose,
     token: Token,
     key: Key,
@@ -183,7 +183,7 @@ impl Gets {
     pub(super) fn read_as_owner<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         get: Get,
         floor: DotSet,
@@ -194,7 +194,7 @@ impl Gets {
         let replica_set = view.ring.replica_set(slot);
         let needed = match needed_of(get.level, replica_set.len()) {
             Ok(needed) => needed,
-            Err(failure) => return core.refuse(asker, token, failure.code, failure.message),
+            Err(failure) => return core.refuse(reply_to, token, failure.code, failure.message),
         };
         let up = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
         let counting = up - usize::from(core.recovering(slot));
@@ -206,7 +206,7 @@ impl Gets {
                 out_of_reach(get.level, needed, up),
                 FailureCode::LevelNotMet.next()
             );
-            return core.refuse(asker, token, FailureCode::LevelNotMet, message);
+            return core.refuse(reply_to, token, FailureCode::LevelNotMet, message);
         }
         let answering = readers(view.ring.partition(slot));
         let others = answering.iter().copied().filter(|replica| *replica != me);
@@ -217,7 +217,7 @@ impl Gets {
         let late = self.late(core, patience);
         core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
-            asker: Some(asker),
+            reply_to: Some(reply_to),
             purpose,
             token,
             key: get.key,
@@ -284,7 +284,7 @@ impl Gets {
         if recovering && may_settle(core, &get) {
             self.ask_again_soon(core, id, &mut get, from);
         }
-        if recovering && get.asker.is_some() {
+        if recovering && get.reply_to.is_some() {
             ask_another(core, id, &mut get);
         }
         let mut bytes = 0;
@@ -325,7 +325,7 @@ impl Gets {
         mut get: GetRequest,
         from: MemberNumber,
     ) {
-        if get.asked.remove(&from) && get.asker.is_some() {
+        if get.asked.remove(&from) && get.reply_to.is_some() {
             ask_another(core, id, &mut get);
         }
         self.advance(core, id, get);
@@ -362,7 +362,7 @@ impl Gets {
             get.loading = false;
             return self.advance(core, id, get);
         }
-        if get.asker.is_some() {
+        if get.reply_to.is_some() {
             ask_elsewhere(core, &mut get);
             if get.recovering.contains(&core.me()) && !get.loading {
                 look_here(core, &mut get);
@@ -379,7 +379,7 @@ impl Gets {
         }
         get.loading = true;
         self.waiting.restore(id, get);
-        core.load(ahead, Then::Get(id));
+        core.load(ahead, AfterRead::Get(id));
     }
 
     /// Goes as far as the answers allow: replies, repairs, or waits on.
@@ -388,10 +388,10 @@ impl Gets {
             return self.waiting.restore(id, get);
         }
         // Whichever event comes last, the floor is compared with the own copy as it is now.
-        if get.asker.is_some() && !get.floor.is_empty() && core.now.elapsed >= get.deadline {
+        if get.reply_to.is_some() && !get.floor.is_empty() && core.now.elapsed >= get.deadline {
             look_here(core, &mut get);
         }
-        if let (Some(_), Some(source)) = (get.asker, get.source()) {
+        if let (Some(_), Some(source)) = (get.reply_to, get.source()) {
             let joined = join(&get.answers.values().cloned().collect::<Vec<_>>());
             if !get.has_floor(&joined) && holds(Rule::Floor) {
                 return self.wait_for_floor(core, id, get);
@@ -425,7 +425,7 @@ impl Gets {
                 Showable::Load(wanted) => {
                     get.loading = true;
                     self.waiting.restore(id, get);
-                    return core.load(wanted, Then::Get(id));
+                    return core.load(wanted, AfterRead::Get(id));
                 }
                 Showable::Refetch(member) => {
                     if !get.asked.contains(&member) && core.now.elapsed < get.deadline {
@@ -445,13 +445,13 @@ impl Gets {
                 Showable::Nowhere(_) => ask_another(core, id, &mut get),
             }
         }
-        if !get.asked.is_empty() || get.asker.is_some() && !get.elsewhere.is_empty() {
+        if !get.asked.is_empty() || get.reply_to.is_some() && !get.elsewhere.is_empty() {
             return self.waiting.restore(id, get);
         }
         if may_settle(core, &get) {
             return self.wait_to_settle(core, id, get);
         }
-        if get.asker.is_some() {
+        if get.reply_to.is_some() {
             let catching = match get.recovering.len() {
                 0 => String::new(),
                 1 => ", and one is still catching up".to_owned(),

@@ -8,7 +8,7 @@ use super::ask::{ask_another, look_here};
 use super::{GetRequest, Gets};
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::shard::core::seats::readers;
+use crate::shard::core::transitions::readers;
 use crate::storage::Disk;
 
 impl Gets {
@@ -23,7 +23,7 @@ impl Gets {
         mut get: GetRequest,
     ) {
         let partition = view.ring.partition(get.token.slot());
-        if get.since == partition.since || get.asker.is_none() {
+        if get.since == partition.since || get.reply_to.is_none() {
             return self.waiting.restore(id, get);
         }
         let id = self.waiting.renew(id, core.ids.draw());
@@ -51,7 +51,7 @@ impl Gets {
         mut get: GetRequest,
         from: MemberNumber,
     ) {
-        if !get.asked.remove(&from) || get.asker.is_none() {
+        if !get.asked.remove(&from) || get.reply_to.is_none() {
             return self.lost(core, id, get, from);
         }
         self.ask_again_soon(core, id, &mut get, from);
@@ -84,7 +84,7 @@ impl Gets {
 
 /// Whether the read has all it needs once a replica that has answered has settled.
 pub(super) fn may_settle<D: Disk>(core: &Core<D>, get: &GetRequest) -> bool {
-    let Some(view) = core.view.as_ref().filter(|_| get.asker.is_some()) else { return false };
+    let Some(view) = core.view.as_ref().filter(|_| get.reply_to.is_some()) else { return false };
     let settling = view.ring.partition(get.slot()).settling();
     settling.is_some_and(|(member, _)| get.recovering.contains(&member))
         && get.counted() + 1 >= get.needed

@@ -5,15 +5,15 @@
 //! own copy is not touched. When the space is full, new hints are declined, and none is dropped.
 //! Not here: which node is asked to keep a hint (`put`), and the index of hints (`books`).
 
-mod books;
+mod index;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::core::Core;
+use super::core::continuations::{AfterFsync, AfterRead, Ready};
 use super::core::loads::Values;
 use super::core::reply::Head;
-use super::core::steps::{Due, Ready, Then};
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
@@ -21,12 +21,12 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Disk, HintHead, HintId, Place};
 use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Reason, Store};
 
-use books::{HINT_OVERHEAD, hint_bytes};
+use index::{HINT_OVERHEAD, hint_bytes};
 
 /// How long a leaving node tries to read a hint before it drops it, as a compaction would.
 const UNREADABLE_PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) use books::Hints;
+pub(super) use index::Hints;
 
 /// How many older hints of a key are checked for whether a new one has seen them.
 const SUPERSEDED_LOOK: usize = 16;
@@ -70,7 +70,7 @@ impl Hints {
         } else {
             core.apply(head.slot, &key, delta);
         }
-        core.when_synced(Due::Kept(from, head));
+        core.when_synced(AfterFsync::Kept(from, head));
         self.deliver_to(core, owed_to);
     }
 
@@ -281,7 +281,7 @@ impl Hints {
             self.deliveries.insert(request, wake, 0, delivery);
             let head = core.store.hint(id).expect("the index lists hints of the store");
             let wanted = head.delta.values.clone();
-            core.load(wanted, Then::Deliver(request));
+            core.load(wanted, AfterRead::Deliver(request));
         }
         if core.is_me(member) {
             self.put_off(member, core.now.elapsed + TAKE_IN_PAUSE);

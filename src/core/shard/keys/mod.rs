@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use super::core::Core;
 use super::core::classes::{classes, leading_slot};
-use super::core::reply::{Asker, Head};
-use super::core::seats::readers;
+use super::core::reply::{Head, ReplyTo};
+use super::core::transitions::readers;
 use super::core::waiting::Waiting;
 use super::event::Origin;
 use super::gather::names;
@@ -94,7 +94,7 @@ impl Lists {
     ) {
         let Some(from) = KeyPage::first_token(after) else {
             let message = "invalid cursor; nothing was listed; use the `next` of the page before";
-            return core.refuse(Asker::Client(origin), Token(0), FailureCode::Refused, message);
+            return core.refuse(ReplyTo::Client(origin), Token(0), FailureCode::Refused, message);
         };
         let limit = limit.clamp(1, core.config.list_max);
         let deadline = core.now.elapsed + core.config.question_timeout;
@@ -232,7 +232,7 @@ impl Lists {
         self.waiting.remove(id);
         let missing = core.view.as_ref().map_or_else(Vec::new, |view| names(view, missing));
         let answer = Message::Answer(Answer::Keys(KeyPage { missing, ..page }));
-        core.reply(Asker::Client(draft.origin), Token(0), answer);
+        core.reply(ReplyTo::Client(draft.origin), Token(0), answer);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::ring::{Feature, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
-use crate::shard::core::seats::reads_from;
+use crate::shard::core::transitions::reads_from;
 use crate::shard::hints::Hints;
 use crate::storage::Disk;
 use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};

@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{PutRequest, Puts, Seat};
+use super::{AckState, PutRequest, Puts};
 use crate::causality::{Bases, Dot, DotSet, ValueRef, open_borrowed, put_token};
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
+use crate::shard::core::continuations::AfterFsync;
 use crate::shard::core::replicas::Others;
-use crate::shard::core::reply::Asker;
-use crate::shard::core::steps::Due;
+use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::stored;
-use crate::shard::posts::To;
 use crate::shard::quorum::Acks;
+use crate::shard::send_buffer::To;
 use crate::storage::{Disk, Found};
 use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};
 
@@ -31,7 +31,7 @@ const BUFFER_BYTES: usize = 1024;
 /// A usual write under way.
 #[derive(Debug)]
 pub(in crate::shard) struct FastPut {
-    asker: Asker,
+    reply_to: ReplyTo,
     token: Token,
     dot: Dot,
     operation: u128,
@@ -133,7 +133,7 @@ impl Puts {
     pub(in crate::shard) fn write_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        asker: Asker,
+        reply_to: ReplyTo,
         token: Token,
         put: &PutRef<'_>,
     ) -> bool {
@@ -144,7 +144,7 @@ impl Puts {
         seen.clear();
         let plan = plan(core, token, put, &mut seen);
         if let Some(plan) = &plan {
-            self.carry_out_usual(core, (asker, token), put, plan, &seen);
+            self.carry_out_usual(core, (reply_to, token), put, plan, &seen);
         }
         core.scratch = seen;
         plan.is_some()
@@ -154,7 +154,7 @@ impl Puts {
     fn carry_out_usual<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        (asker, token): (Asker, Token),
+        (reply_to, token): (ReplyTo, Token),
         put: &PutRef<'_>,
         plan: &Plan,
         seen: &[u8],
@@ -187,7 +187,7 @@ impl Puts {
         core.metrics.puts += 1;
         let timeout = core.config.timeout(put.timeout_ms);
         let fast = FastPut {
-            asker,
+            reply_to,
             token,
             dot,
             operation: put.operation,
@@ -209,7 +209,7 @@ impl Puts {
         }
         let wake = began + timeout / core.config.patience_divisor;
         self.fast.insert(id, wake, size as u32, fast);
-        core.when_synced(Due::Own(id));
+        core.when_synced(AfterFsync::Own(id));
     }
 
     /// The own copy of a usual write is durable. `false` if there is no such write.
@@ -249,7 +249,7 @@ impl Puts {
         }
         let Some((mut put, _)) = self.fast.remove(id) else { return };
         core.pace.answered(core.now.elapsed.saturating_sub(put.began));
-        let (to, header) = core.answer_to(put.asker, put.token, Kind::PutReply);
+        let (to, header) = core.answer_to(put.reply_to, put.token, Kind::PutReply);
         let frame = core.posts.write(header, |out| {
             // The outcome is known, and no fallback was needed.
             out.extend_from_slice(&[0, put.owners, 0, put.needed]);
@@ -276,18 +276,18 @@ impl Puts {
         let mut acks = Acks::new(put.needed.into(), put.strict);
         let seat = |(place, member): (usize, &MemberNumber)| {
             let done = put.stored & (1 << place) != 0;
-            (*member, if done { Seat::Done } else { Seat::Asked })
+            (*member, if done { AckState::Acked } else { AckState::Pending })
         };
-        let down = put.others.down().iter().map(|member| (*member, Seat::Away));
-        let seats: BTreeMap<MemberNumber, Seat> =
+        let down = put.others.down().iter().map(|member| (*member, AckState::Unavailable));
+        let seats: BTreeMap<MemberNumber, AckState> =
             put.others.members().iter().enumerate().map(seat).chain(down).collect();
         put.own.then(|| acks.owner(view.me));
-        let done = seats.iter().filter(|(_, seat)| **seat == Seat::Done);
+        let done = seats.iter().filter(|(_, seat)| **seat == AckState::Acked);
         done.for_each(|(member, _)| acks.owner(*member));
         let spare = view.ring.fallbacks(put.token).into_iter().filter(|other| *other != view.me);
         let bytes = (key.as_bytes().len() + super::delta_bytes(&delta)) as u64;
         let request = PutRequest {
-            asker: Some(put.asker),
+            reply_to: Some(put.reply_to),
             token: put.token,
             key,
             delta,

@@ -16,12 +16,12 @@
 //! Not here: reasons to refuse a write (`plan`), replica sets that change meanwhile (`rows`), how acknowledgements are
 //! counted (`quorum`), when the own copy is durable (`unsynced`).
 
+mod dedup_cache;
 mod fast_path;
 mod operations;
+mod overwrite_round2;
 mod plan;
 mod reconfiguration;
-mod remembered;
-mod second;
 mod send;
 mod uncovered;
 
@@ -31,9 +31,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::core::copy::Live;
-use super::core::reply::Asker;
-use super::core::steps::{Coordinator, Due};
+use super::core::continuations::{AfterFsync, Coordinator};
+use super::core::local_replica::Live;
+use super::core::reply::ReplyTo;
 use super::core::waiting::Waiting;
 use super::core::window::Window;
 use super::core::written::is_second;
@@ -48,32 +48,32 @@ use crate::wire::{
     Basis, FailureCode, Level, Message, Outcome, Put, PutReply, Reason, ttl_of, writer_of,
 };
 
-use operations::Seek;
+use dedup_cache::Operations;
+use operations::RetryLookup;
 use plan::{Plan, plan_put};
 use reconfiguration::ask_again;
-use remembered::Operations;
 use send::{ask_for_late, hand_on, send_out};
 
 pub(super) use uncovered::look_beside;
 
 /// The state of one replica in a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Seat {
+enum AckState {
     /// It was sent the delta.
-    Asked,
+    Pending,
     /// It is late: a fallback was asked in its place, but its own answer still counts.
     Late,
     /// It is down, declined, or its lane broke.
-    Away,
+    Unavailable,
     /// It has the delta on its synced disk.
-    Done,
+    Acked,
 }
 
 /// A write that this shard coordinates.
 #[derive(Debug)]
 pub(super) struct PutRequest {
     /// `None` once answered: it then goes on only if a test breaks a rule.
-    asker: Option<Asker>,
+    reply_to: Option<ReplyTo>,
     token: Token,
     key: Key,
     delta: Delta<Value>,
@@ -108,7 +108,7 @@ pub(super) struct PutRequest {
     /// The own copy, or the own hints, are not synced yet.
     own_waits: bool,
     /// The other replicas.
-    seats: BTreeMap<MemberNumber, Seat>,
+    seats: BTreeMap<MemberNumber, AckState>,
     /// Fallbacks not asked yet, in the ring's order.
     spare: VecDeque<MemberNumber>,
     /// Fallbacks asked, and the replica that each stands for.
@@ -126,7 +126,7 @@ pub(super) struct Puts {
     /// The latest ones, so that a retry is recognized.
     pub(super) operations: Operations,
     /// Writes whose earlier attempts are being searched for.
-    pub(super) seeks: Waiting<Seek>,
+    pub(super) seeks: Waiting<RetryLookup>,
 }
 
 impl PutRequest {
@@ -136,7 +136,7 @@ impl PutRequest {
     }
 
     fn hopeless(&self) -> bool {
-        let asked = |seat: &Seat| matches!(seat, Seat::Asked | Seat::Late);
+        let asked = |seat: &AckState| matches!(seat, AckState::Pending | AckState::Late);
         !self.own_waits && self.standing.is_empty() && !self.seats.values().any(asked)
     }
 }
@@ -147,7 +147,7 @@ impl Puts {
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: Put,
         earlier: Option<Delta<Value>>,
     ) {
@@ -164,8 +164,8 @@ impl Puts {
         };
         let earlier = earlier.filter(taken);
         match plan_put(core, hints, &put, earlier) {
-            Ok(plan) => self.carry_out(core, hints, asker, put, plan),
-            Err(failure) => core.refuse(asker, token, failure.code, failure.message),
+            Ok(plan) => self.carry_out(core, hints, reply_to, put, plan),
+            Err(failure) => core.refuse(reply_to, token, failure.code, failure.message),
         }
     }
 
@@ -174,7 +174,7 @@ impl Puts {
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: Put,
         renewals: Vec<Renewal>,
     ) {
@@ -184,9 +184,9 @@ impl Puts {
             Ok(plan) => {
                 let minted = renewals.into_iter().map(|renewal| (core.mint(token.slot()), renewal));
                 let earlier = Some(Delta::renew(minted.collect()));
-                self.carry_out(core, hints, asker, put, Plan { earlier, ..plan });
+                self.carry_out(core, hints, reply_to, put, Plan { earlier, ..plan });
             }
-            Err(failure) => core.refuse(asker, token, failure.code, failure.message),
+            Err(failure) => core.refuse(reply_to, token, failure.code, failure.message),
         }
     }
 
@@ -195,7 +195,7 @@ impl Puts {
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: Put,
         plan: Plan,
     ) {
@@ -237,7 +237,7 @@ impl Puts {
         let spare = view.ring.fallbacks(token).into_iter().filter(|other| *other != view.me);
         let patience_at = core.now.elapsed + timeout / core.config.patience_divisor;
         let mut request = PutRequest {
-            asker: Some(asker),
+            reply_to: Some(reply_to),
             token,
             operation,
             overwrites,
@@ -268,7 +268,7 @@ impl Puts {
         self.waiting.insert(id, patience_at, bytes, request);
         match beside {
             Some(key) => look_beside(core, slot, key, dot, Coordinator::Own(id)),
-            None => core.when_synced(Due::Own(id)),
+            None => core.when_synced(AfterFsync::Own(id)),
         }
     }
 
@@ -301,7 +301,7 @@ impl Puts {
             return self.unsettled(core, id, put, from);
         }
         if let Some(seat) = put.seats.get_mut(&from) {
-            *seat = Seat::Done;
+            *seat = AckState::Acked;
             put.acks.owner(from);
             if let Some(uncovered) = uncovered.filter(|_| put.overwrites) {
                 put.uncovered.union(&uncovered);
@@ -337,10 +337,10 @@ impl Puts {
             hand_on(core, id, &mut put, owed_to);
         } else if let Some(seat) = put.seats.get_mut(&from) {
             let before = *seat;
-            if before != Seat::Done {
-                *seat = Seat::Away;
+            if before != AckState::Acked {
+                *seat = AckState::Unavailable;
             }
-            if before == Seat::Asked {
+            if before == AckState::Pending {
                 hand_on(core, id, &mut put, from);
             }
         }
@@ -389,7 +389,7 @@ impl Puts {
         mut put: PutRequest,
         outcome: Outcome,
     ) {
-        let Some(asker) = put.asker.take() else { return self.end(core, id, put, outcome) };
+        let Some(reply_to) = put.reply_to.take() else { return self.end(core, id, put, outcome) };
         core.pace.answered(core.now.elapsed.saturating_sub(put.began));
         if outcome == Outcome::Unknown {
             core.metrics.unknowns += 1;
@@ -401,7 +401,7 @@ impl Puts {
             if !holds(Rule::UnknownIsSaid) {
                 let message = "too few answered in time".to_owned();
                 self.waiting.remove(id);
-                return core.refuse(asker, put.token, FailureCode::LevelNotMet, message);
+                return core.refuse(reply_to, put.token, FailureCode::LevelNotMet, message);
             }
         }
         let reply = PutReply {
@@ -413,7 +413,7 @@ impl Puts {
             needed: put.acks.needed(),
             siblings: put.siblings,
         };
-        core.reply(asker, put.token, Message::PutReply(reply));
+        core.reply(reply_to, put.token, Message::PutReply(reply));
         self.end(core, id, put, outcome);
     }
 }
@@ -428,7 +428,7 @@ fn context_after<D: Disk>(
     dot: Dot,
 ) -> Bytes {
     let clock = core.store.clock(token.slot());
-    let context = core.copy_of(token.slot(), key).context_after_put(clock, seen, dot);
+    let context = core.local_entry(token.slot(), key).context_after_put(clock, seen, dot);
     seal_context(&view.ring.secret, key, &context).into()
 }
 

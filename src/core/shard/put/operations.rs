@@ -20,13 +20,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Puts;
-use super::remembered::Found;
+use super::dedup_cache::Found;
 use crate::causality::{Dot, Value};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
+use crate::shard::core::continuations::AfterRead;
 use crate::shard::core::loads::Values;
-use crate::shard::core::reply::{Asker, Head};
-use crate::shard::core::steps::Then;
+use crate::shard::core::reply::{Head, ReplyTo};
 use crate::shard::core::written::{as_written, is_second};
 use crate::shard::hints::Hints;
 use crate::storage::Disk;
@@ -34,8 +34,8 @@ use crate::wire::{FailureCode, Fetch, Fetched, PeerMessage, Put};
 
 /// A search for an earlier attempt.
 #[derive(Debug)]
-pub(in crate::shard) struct Seek {
-    asker: Asker,
+pub(in crate::shard) struct RetryLookup {
+    reply_to: ReplyTo,
     put: Put,
     /// When the client stops waiting.
     deadline: Duration,
@@ -46,7 +46,7 @@ pub(in crate::shard) struct Seek {
     found: Found,
 }
 
-impl Seek {
+impl RetryLookup {
     fn look(&mut self, values: impl IntoIterator<Item = (Dot, Value)>) {
         for (dot, value) in values {
             // If an overwrite wrote twice, the second write counts.
@@ -66,7 +66,7 @@ impl Puts {
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: Put,
     ) {
         let found = if put.operation == 0 {
@@ -76,9 +76,9 @@ impl Puts {
         };
         match found {
             Found::Nothing if put.again && put.operation != 0 && put.value.is_some() => {
-                self.seek(core, hints, asker, put);
+                self.seek(core, hints, reply_to, put);
             }
-            found => self.go_on(core, hints, asker, put, found),
+            found => self.go_on(core, hints, reply_to, put, found),
         }
     }
 
@@ -86,25 +86,25 @@ impl Puts {
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: Put,
         found: Found,
     ) {
         match found {
             Found::Attempt(delta) => {
                 core.metrics.attempts_found += 1;
-                self.write(core, hints, asker, put, Some(delta));
+                self.write(core, hints, reply_to, put, Some(delta));
             }
             Found::Another if put.again => {
                 let message = "another write of this key used the same operation ID; nothing was written; \
                                repeat the first write exactly, or use a new ID";
-                core.refuse(asker, Token::of(&put.key), FailureCode::Refused, message);
+                core.refuse(reply_to, Token::of(&put.key), FailureCode::Refused, message);
             }
-            Found::Another | Found::Nothing => self.write(core, hints, asker, put, None),
+            Found::Another | Found::Nothing => self.write(core, hints, reply_to, put, None),
         }
     }
 
-    fn seek<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, asker: Asker, put: Put) {
+    fn seek<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, reply_to: ReplyTo, put: Put) {
         let view = core.view.clone().expect("admitted only with a ring");
         let (token, id) = (Token::of(&put.key), core.ids.draw());
         let others = view.ring.replica_set(token.slot()).iter().copied();
@@ -115,17 +115,18 @@ impl Puts {
             core.send(*replica, Head::key(token, id), PeerMessage::Fetch(fetch));
         }
         let here = if view.is_replica(token.slot()) {
-            core.copy_of(token.slot(), &put.key).values().to_vec()
+            core.local_entry(token.slot(), &put.key).values().to_vec()
         } else {
             hints.hinted(core, &put.key).values
         };
         let timeout = core.config.timeout(put.timeout_ms);
         let bytes = put.key.as_bytes().len() + put.value.as_ref().map_or(0, |value| value.len());
         let deadline = core.now.elapsed + timeout;
-        let seek = Seek { asker, put, deadline, asked, loading: true, found: Found::Nothing };
+        let seek =
+            RetryLookup { reply_to, put, deadline, asked, loading: true, found: Found::Nothing };
         let wake = core.now.elapsed + timeout / core.config.patience_divisor;
         self.seeks.insert(id, wake, bytes as u64, seek);
-        core.load(here, Then::Seek(id));
+        core.load(here, AfterRead::Seek(id));
     }
 
     /// Own values came from the disk, as far as they are readable.
@@ -148,7 +149,7 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        mut seek: Seek,
+        mut seek: RetryLookup,
         from: MemberNumber,
         fetched: Fetched,
     ) {
@@ -166,14 +167,20 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        mut seek: Seek,
+        mut seek: RetryLookup,
         from: MemberNumber,
     ) {
         seek.asked.remove(&from);
         self.settle_seek(core, hints, id, seek);
     }
 
-    fn settle_seek<D: Disk>(&mut self, core: &mut Core<D>, hints: &mut Hints, id: u64, seek: Seek) {
+    fn settle_seek<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &mut Hints,
+        id: u64,
+        seek: RetryLookup,
+    ) {
         if seek.asked.is_empty() && !seek.loading {
             self.end_seek(core, hints, id, seek);
         } else {
@@ -187,12 +194,12 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        seek: Seek,
+        seek: RetryLookup,
     ) {
         self.seeks.remove(id);
-        let Seek { asker, put, deadline, found, .. } = seek;
+        let RetryLookup { reply_to, put, deadline, found, .. } = seek;
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let put = Put { timeout_ms: u32::try_from(left).unwrap_or(u32::MAX).max(1), ..put };
-        self.go_on(core, hints, asker, put, found);
+        self.go_on(core, hints, reply_to, put, found);
     }
 }

@@ -102,7 +102,7 @@ fn basis<D: Disk>(
         Basis::Blind => Ok(DotSet::EMPTY),
         Basis::Context(sealed) => core.open(view, &put.key, sealed),
         Basis::Overwrite if view.is_replica(slot) => {
-            Ok(core.copy_of(slot, &put.key).context(core.store.clock(slot)))
+            Ok(core.local_entry(slot, &put.key).context(core.store.clock(slot)))
         }
         Basis::Overwrite => Ok(hints.hinted(core, &put.key).context),
     }
@@ -117,7 +117,7 @@ fn check_siblings<D: Disk>(
     seen: &DotSet,
 ) -> Result<(), Failure> {
     let dots: Vec<Dot> = if view.is_replica(token.slot()) {
-        core.copy_of(token.slot(), &put.key).dots().collect()
+        core.local_entry(token.slot(), &put.key).dots().collect()
     } else {
         hints.hinted(core, &put.key).values.iter().map(|(dot, _)| *dot).collect()
     };

@@ -4,13 +4,13 @@
 //! long as it has time. All answers that count for the first write of an overwrite were given under one epoch of the
 //! replica set. Not here: how a replica settles (`seats`), fallbacks for unreachable replicas (the module above).
 
-use super::second::ask_all_anew;
+use super::overwrite_round2::ask_all_anew;
 use super::send::{hand_on, send_delta, send_incoming, send_out};
-use super::{PutRequest, Puts, Seat, count_own, look_beside};
+use super::{AckState, PutRequest, Puts, count_own, look_beside};
 use crate::ring::{MemberNumber, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::steps::{Coordinator, Due};
+use crate::shard::core::continuations::{AfterFsync, Coordinator};
 use crate::storage::Disk;
 
 /// Asks those members again that knew another replica set, or did not count yet.
@@ -18,7 +18,7 @@ pub(super) fn ask_again<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutReque
     for member in std::mem::take(&mut put.elsewhere) {
         if core.is_me(member) {
             count_own(core, put);
-        } else if matches!(put.seats.get(&member), Some(Seat::Asked | Seat::Late)) {
+        } else if matches!(put.seats.get(&member), Some(AckState::Pending | AckState::Late)) {
             send_delta(core, id, put, member);
         }
     }
@@ -51,11 +51,11 @@ impl Puts {
             replica_set.contains(owed_to) && !replica_set.contains(fallback)
         });
         for member in replica_set.into_iter().filter(|member| *member != view.me) {
-            if put.seats.get(&member) == Some(&Seat::Done) && Some(member) != settling {
+            if put.seats.get(&member) == Some(&AckState::Acked) && Some(member) != settling {
                 continue;
             }
             let up = view.is_up(member);
-            put.seats.insert(member, if up { Seat::Asked } else { Seat::Away });
+            put.seats.insert(member, if up { AckState::Pending } else { AckState::Unavailable });
             if up {
                 send_delta(core, id, &put, member);
             } else if !put.standing.values().any(|owed_to| *owed_to == member) {
@@ -66,7 +66,7 @@ impl Puts {
         put.own_waits = true;
         self.settle(core, id, put);
         // Whether the own copy counts may have changed.
-        core.when_synced(Due::Own(id));
+        core.when_synced(AfterFsync::Own(id));
     }
 
     /// Sends the first write of an overwrite again, with the same dot, and counts only the new answers.
@@ -97,7 +97,7 @@ impl Puts {
             // The own copy is one of the answers, so it must name what it has copied since.
             look_beside(core, slot, key, dot, Coordinator::Own(id));
         } else {
-            core.when_synced(Due::Own(id));
+            core.when_synced(AfterFsync::Own(id));
         }
     }
 
@@ -111,8 +111,10 @@ impl Puts {
         from: MemberNumber,
     ) {
         match put.seats.get(&from) {
-            Some(Seat::Asked | Seat::Late) => {}
-            Some(Seat::Away | Seat::Done) | None => return self.lost(core, id, put, from),
+            Some(AckState::Pending | AckState::Late) => {}
+            Some(AckState::Unavailable | AckState::Acked) | None => {
+                return self.lost(core, id, put, from);
+            }
         }
         put.elsewhere.insert(from);
         self.rearm(core, id, &put);
@@ -128,7 +130,7 @@ impl Puts {
         mut put: PutRequest,
         from: MemberNumber,
     ) {
-        if !matches!(put.seats.get(&from), Some(Seat::Asked | Seat::Late)) {
+        if !matches!(put.seats.get(&from), Some(AckState::Pending | AckState::Late)) {
             return self.lost(core, id, put, from);
         }
         put.acks.fallback(from, Some(from));

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a fallback stands for one replica per write.
 
-use super::{PutRequest, Seat};
+use super::{AckState, PutRequest};
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
@@ -21,7 +21,7 @@ pub(super) fn send_out<D: Disk>(
         view.ring.replica_set(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
     for member in &replica_set {
         let up = replica && view.is_up(*member);
-        put.seats.insert(*member, if up { Seat::Asked } else { Seat::Away });
+        put.seats.insert(*member, if up { AckState::Pending } else { AckState::Unavailable });
         if up {
             send_delta(core, id, put, *member);
         }
@@ -30,7 +30,8 @@ pub(super) fn send_out<D: Disk>(
     // A fallback that coordinates keeps hints for all replicas itself; others are asked only for as many more disks
     // as the level needs.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
-    let away = replica_set.iter().filter(|member| put.seats.get(member) == Some(&Seat::Away));
+    let away =
+        replica_set.iter().filter(|member| put.seats.get(member) == Some(&AckState::Unavailable));
     for member in away.take(wanted).copied().collect::<Vec<_>>() {
         hand_on(core, id, put, member);
     }
@@ -71,9 +72,9 @@ pub(super) fn ask_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRe
     let late: Vec<MemberNumber> = put
         .seats
         .iter_mut()
-        .filter(|(_, seat)| **seat == Seat::Asked)
+        .filter(|(_, seat)| **seat == AckState::Pending)
         .map(|(member, seat)| {
-            *seat = Seat::Late;
+            *seat = AckState::Late;
             *member
         })
         .collect();

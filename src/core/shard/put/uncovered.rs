@@ -14,9 +14,9 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
+use crate::shard::core::continuations::{AfterFsync, AfterRead, Beside, Coordinator};
 use crate::shard::core::loads::Values;
-use crate::shard::core::reply::Asker;
-use crate::shard::core::steps::{Beside, Coordinator, Due, Then};
+use crate::shard::core::reply::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{Decline, PeerMessage};
 
@@ -32,9 +32,9 @@ pub(in crate::shard) fn look_beside<D: Disk>(
     {
         return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
     }
-    let mut others = core.copy_of(slot, &key).values().to_vec();
+    let mut others = core.local_entry(slot, &key).values().to_vec();
     others.retain(|(other, _)| *other != dot);
-    core.load(others, Then::Uncovered(Beside { slot, key, dot, to }));
+    core.load(others, AfterRead::Uncovered(Beside { slot, key, dot, to }));
 }
 
 impl Puts {
@@ -61,11 +61,11 @@ impl Puts {
         match to {
             Coordinator::Own(id) => self.looked(core, id, &uncovered),
             Coordinator::Member(from, head) if uncovered.is_empty() => {
-                core.when_synced(Due::Voted(from, head));
+                core.when_synced(AfterFsync::Voted(from, head));
             }
             Coordinator::Member(from, head) => {
-                let asker = Asker::Member(from, head.request);
-                core.reply_when_synced(asker, head.token, PeerMessage::StoredBeside(uncovered));
+                let reply_to = ReplyTo::Member(from, head.request);
+                core.reply_when_synced(reply_to, head.token, PeerMessage::StoredBeside(uncovered));
             }
         }
     }

@@ -203,7 +203,7 @@ fn with_hints() -> Cluster {
 #[test]
 fn hints_that_cannot_be_read_hold_up_no_others() {
     let mut cluster = with_hints();
-    (0..6).for_each(|rotten| cluster.rot(4, &put(&format!("k{rotten}"), 1).key));
+    (0..6).for_each(|corrupt| cluster.rot(4, &put(&format!("k{corrupt}"), 1).key));
     cluster.start(3);
     cluster.all_up();
     cluster.wait(Duration::from_secs(60));

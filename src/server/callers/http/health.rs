@@ -82,8 +82,8 @@ fn unhealthy(message: String) -> Problem {
 /// The figures of all shards; `None` for one whose driver does not answer within `patience`.
 pub(super) async fn figures(context: &NodeContext, patience: Duration) -> Vec<Option<Figures>> {
     let asked = context.drivers.iter().map(|driver| {
-        let (asker, answer) = async_channel::bounded(1);
-        driver.complete(Completion::Look(asker));
+        let (reply_to, answer) = async_channel::bounded(1);
+        driver.complete(Completion::Look(reply_to));
         answer
     });
     let asked: Vec<_> = asked.collect();

@@ -21,7 +21,7 @@ use crate::server::measures::metrics::Metrics;
 use crate::server::measures::timings::{BOUNDS, End, Kind, Sums, Timings};
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::Disks;
-use crate::wire::{Answer, HintBooks, LogBooks, MemberLine, Message, Question, Status};
+use crate::wire::{Answer, HintStats, LogStats, MemberLine, Message, Question, Status};
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
 /// metrics before it makes `/health/live` fail.
@@ -192,8 +192,8 @@ fn shards(page: &mut Page, figures: &[Option<Figures>]) {
 
 /// Writes kept for other members.
 fn hints(page: &mut Page, books: Option<&[Books]>) {
-    let hints = books.map(|books| books.iter().map(|books| books.hints).sum::<HintBooks>());
-    let of = |field: fn(HintBooks) -> u64| known(hints.map(field));
+    let hints = books.map(|books| books.iter().map(|books| books.hints).sum::<HintStats>());
+    let of = |field: fn(HintStats) -> u64| known(hints.map(field));
     let help = "Hints kept for members that are down.";
     page.gauge("ringdove_hints_pending", help, &of(|it| it.pending));
     page.counter("ringdove_hints_created_total", "Hints created.", &of(|it| it.created));
@@ -207,8 +207,8 @@ fn log(page: &mut Page, books: Option<&[Books]>, disk: Option<(Option<u64>, u64)
     let copied = books.map(|books| books.iter().map(|books| books.copied).sum());
     let help = "Bytes copied from other members, to catch up or to rebalance.";
     page.counter("ringdove_copied_bytes_total", help, &known(copied));
-    let log = books.map(|books| books.iter().map(|books| books.log).sum::<LogBooks>());
-    let of = |field: fn(LogBooks) -> u64| known(log.map(field));
+    let log = books.map(|books| books.iter().map(|books| books.log).sum::<LogStats>());
+    let of = |field: fn(LogStats) -> u64| known(log.map(field));
     let bytes = log.zip(disk).map(|(log, (_, key_files))| log.bytes + key_files);
     page.gauge("ringdove_log_bytes", "Size of the log on the disk.", &known(bytes));
     page.gauge("ringdove_log_live_bytes", "Live data in the log.", &of(|it| it.live));

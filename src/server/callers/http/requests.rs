@@ -41,9 +41,9 @@ pub(super) async fn answer(
     request: Request<Incoming>,
 ) -> Response<Content> {
     let (head, body) = request.into_parts();
-    let mut asker = Asker { context: Arc::clone(context), access: access.clone(), from };
+    let mut reply_to = Asker { context: Arc::clone(context), access: access.clone(), from };
     let mut body = Upload::of(&head, body);
-    let response = respond(&mut asker, &head, &mut body).await;
+    let response = respond(&mut reply_to, &head, &mut body).await;
     let mut response =
         response.unwrap_or_else(|problem| body::sized(&context.http.room, problem.response()));
     // hyper closes a connection whose body is unread. A client that is not told would send its next request there.
@@ -54,39 +54,39 @@ pub(super) async fn answer(
 }
 
 async fn respond(
-    asker: &mut Asker,
+    reply_to: &mut Asker,
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
-    let route = routed(asker, head)?;
-    let room = &asker.http.room;
+    let route = routed(reply_to, head)?;
+    let room = &reply_to.http.room;
     if !route.takes(&head.method) {
         return Ok(body::sized(room, wrong_method(&head.method, route.allows())));
     }
     content::check(head)?;
     let response = match (route, &head.method) {
         (Route::Bucket(bucket), &Method::POST) => {
-            return batch::answer(asker, bucket, head, body).await;
+            return batch::answer(reply_to, bucket, head, body).await;
         }
         (route, &Method::GET | &Method::HEAD) => {
-            negotiation::select(&head.headers, asked(asker, route, head, body).await?)?
+            negotiation::select(&head.headers, asked(reply_to, route, head, body).await?)?
         }
-        (route, _) => asked(asker, route, head, body).await?,
+        (route, _) => asked(reply_to, route, head, body).await?,
     };
     Ok(body::sized(room, response))
 }
 
 /// Finds out what a request names, and what its client may do. Nothing of the body is read before.
-fn routed(asker: &mut Asker, head: &Parts) -> Result<Route, Problem> {
-    guard::check((&head.uri, head.version, &head.headers), &asker.http.names)?;
+fn routed(reply_to: &mut Asker, head: &Parts) -> Result<Route, Problem> {
+    guard::check((&head.uri, head.version, &head.headers), &reply_to.http.names)?;
     check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
     // The connection may be older than the secret.
-    if matches!(asker.access, Access::Free) && !asker.secrets.take_plain() {
+    if matches!(reply_to.access, Access::Free) && !reply_to.secrets.take_plain() {
         return Err(Problem::forbidden(NEEDS_TLS));
     }
-    if asker.access.is_unknown() && !route.is_open() {
-        asker.access = granted(asker, bearer(&head.headers)?)?;
+    if reply_to.access.is_unknown() && !route.is_open() {
+        reply_to.access = granted(reply_to, bearer(&head.headers)?)?;
     }
     Ok(route)
 }

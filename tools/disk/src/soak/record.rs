@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ringdove::client::Client;
 use ringdove::rt::block_on;
-use ringdove::wire::{Answer, LogBooks, Question};
+use ringdove::wire::{Answer, LogStats, Question};
 
 use super::node::Node;
 use super::writer::{Shared, lock};
@@ -33,7 +33,7 @@ pub struct Record {
     /// The latencies of all reads while the node did not compact, and while it did.
     reads: [Vec<Duration>; 2],
     /// The node's log at the last sample.
-    log: LogBooks,
+    log: LogStats,
 }
 
 impl Record {
@@ -50,7 +50,7 @@ impl Record {
             Ok(_) | Err(_) => None,
         };
         // It moves data out of old segments, and removes these.
-        let compacts = |log: &LogBooks| log.moved > self.log.moved || log.bytes < self.log.bytes;
+        let compacts = |log: &LogStats| log.moved > self.log.moved || log.bytes < self.log.bytes;
         let compacting = log.as_ref().is_some_and(compacts);
         self.log = log.unwrap_or_default();
         if log.is_some() {

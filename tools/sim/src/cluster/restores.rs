@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 
 impl Cluster {
     /// Whether a log opens although one of its live values is unreadable: a start does not read segments that have key files.
-    pub(crate) fn has_rotten_value(&self, node: usize) -> bool {
+    pub(crate) fn has_corrupt_value(&self, node: usize) -> bool {
         let options =
             Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
         let disks = self.nodes[node].disks.iter().filter(|_| self.counts.flips > 0);
@@ -36,7 +36,7 @@ impl Cluster {
             let keys = disk.contents().into_keys().filter(|name| name.ends_with(".keys")).collect();
             disk.trim_handle(Vec::new(), keys).make().expect("the disk has no faults any more");
         }
-        self.nodes[node].rotten = true;
+        self.nodes[node].corrupt = true;
     }
 
     /// Replaces each damaged log by its intact part. Returns whether that worked for all.

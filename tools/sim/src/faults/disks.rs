@@ -69,7 +69,7 @@ impl Faults {
         let (file, last) = &written[self.dice.index(written.len())];
         let bit = self.dice.range(0, last * 8 + 7);
         disk.flip(file, bit);
-        cluster.nodes[node].rotten = true;
+        cluster.nodes[node].corrupt = true;
         // In the last batch it looks like a torn tail: synced data are cut off, and that disk went back in time.
         cluster.nodes[node].ever_restored = true;
         cluster.replica_sets.forgot = true;

@@ -180,7 +180,7 @@ impl Machine {
         self.sayings.extend((0..asked).map(ask));
     }
 
-    fn on_who(&mut self, asker: usize, cluster: Option<ClusterId>) {
+    fn on_who(&mut self, reply_to: usize, cluster: Option<ClusterId>) {
         if let Some(cluster) = cluster.filter(|_| self.founding.is_none()) {
             self.register.bind(cluster);
             self.save();
@@ -188,12 +188,12 @@ impl Machine {
         }
         if let Some(ring) = self.ring() {
             let ring = ControlMessage::Ring(Box::new(ring.clone()));
-            self.sayings.push((To::Place(asker), Saying::Control(self.id, ring)));
+            self.sayings.push((To::Place(reply_to), Saying::Control(self.id, ring)));
         }
         // A node that was a member, and no longer is, is not ready to join.
         let left = self.ring().is_some_and(|ring| ring.member_by_id(self.id).is_none());
         let i_am = Saying::IAm(self.place, self.id, self.register.bound().filter(|_| !left));
-        self.sayings.push((To::Place(asker), i_am));
+        self.sayings.push((To::Place(reply_to), i_am));
     }
 
     fn on_i_am(&mut self, now: u64, place: usize, id: NodeId, cluster: Option<ClusterId>) {

@@ -49,7 +49,7 @@ impl World {
         if salvaged {
             self.cluster.counts.salvages += 1;
         } else {
-            let whole = self.cluster.nodes[node].copies.iter().rposition(|copy| !copy.rotten);
+            let whole = self.cluster.nodes[node].copies.iter().rposition(|copy| !copy.corrupt);
             self.cluster.put_back(node, whole);
             self.cluster.nodes[node].restored = true;
         }

@@ -21,9 +21,9 @@ use ringdove::shard::{Effect, Event};
 use ringdove::wire::{Frame, Message, PeerMessage};
 
 use crate::Options;
+use crate::actor_gc::RetirementPlan;
 use crate::checkers::Violation;
 use crate::clients::Clients;
-use crate::closing::RetirementPlan;
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dice::Dice;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use ringdove::storage::{DiskCall, MemoryDisk};
 
 use crate::Options;
+use crate::actor_gc::unclosed;
 use crate::checkers::{Violation, difference, unequal};
-use crate::closing::unclosed;
 use crate::counts::Counts;
 use crate::happening::Happening;
 use crate::history::{OpId, Outcome};
@@ -121,13 +121,13 @@ impl World {
             if let Some(start) = start {
                 self.cluster.resume(node, start);
             }
-            if self.cluster.has_rotten_value(node) {
+            if self.cluster.has_corrupt_value(node) {
                 self.kill(node);
                 self.cluster.expose_damage(node);
             }
             if self.cluster.mix.restart_all
                 || self.cluster.is_poisoned(node)
-                || self.cluster.nodes[node].rotten
+                || self.cluster.nodes[node].corrupt
             {
                 self.kill(node);
             }

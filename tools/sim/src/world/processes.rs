@@ -45,7 +45,7 @@ impl World {
             Ok(actor_nonce) => actor_nonce,
             Err(why) => return self.does_not_start(node, &why),
         };
-        if std::mem::take(&mut self.cluster.nodes[node].rotten) {
+        if std::mem::take(&mut self.cluster.nodes[node].corrupt) {
             // The logs open, so the flipped bit was in their last batches, and these are cut off; or a key file hides it.
             if !self.cluster.nodes[node].recovers() {
                 self.cluster.unnoticed_at(node);
@@ -83,7 +83,7 @@ impl World {
                 self.cluster.counts.failed_starts += 1;
             }
             StoreError::Damaged { .. } | StoreError::Foreign { .. }
-                if self.cluster.nodes[node].rotten =>
+                if self.cluster.nodes[node].corrupt =>
             {
                 self.mend_logs(node);
                 self.start(node);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::reference::{Change, Dots, Values, Written, place, said};
 use super::seat::{
-    self, Asker, Forward, Found, Get, Hint, Operation, Owed, Put, Seat, Seek, change, dot, dots,
+    self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seat, Seek, change, dot, dots,
     needed, written,
 };
 use super::watch::{Checked, Turn, Watch};
@@ -18,22 +18,27 @@ use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, Reason}
 
 impl Watch {
     /// A request of a client, from the client or forwarded by a member.
-    pub(super) fn request(&mut self, turn: &mut Turn<'_>, asker: Asker, frame: Frame) -> Checked {
+    pub(super) fn request(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reply_to: ReplyTo,
+        frame: Frame,
+    ) -> Checked {
         let replica = self.replica_set.contains(&turn.at.0);
         let replica_up = self.replica_set.iter().any(|replica| turn.seat.up.contains(replica));
         match frame.message {
-            Message::Put(put) if replica || !replica_up => self.coordinate(turn, asker, put),
+            Message::Put(put) if replica || !replica_up => self.coordinate(turn, reply_to, put),
             Message::Get(get) if replica => {
-                self.get(turn, asker, get);
+                self.get(turn, reply_to, get);
                 Ok(())
             }
             Message::Put(wire::Put { key, .. }) => {
                 self.counts.forwarded += 1;
-                turn.seat.forwards.push(Forward { asker, id: None, key, writes: true });
+                turn.seat.forwards.push(Forward { reply_to, id: None, key, writes: true });
                 Ok(())
             }
             Message::Get(wire::Get { key, .. }) => {
-                turn.seat.forwards.push(Forward { asker, id: None, key, writes: false });
+                turn.seat.forwards.push(Forward { reply_to, id: None, key, writes: false });
                 Ok(())
             }
             other => Err(format!("no request of these histories: {}", other.kind())),
@@ -44,7 +49,7 @@ impl Watch {
     pub(super) fn coordinate(
         &mut self,
         turn: &mut Turn<'_>,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: wire::Put,
     ) -> Checked {
         let known = turn.seat.operations.get(&put.operation).filter(|known| known.key == put.key);
@@ -57,7 +62,7 @@ impl Watch {
             }
         };
         if !matches!(found, Found::Nothing) || !put.again || put.value.is_none() {
-            return self.go_on(turn, asker, put, found);
+            return self.go_on(turn, reply_to, put, found);
         }
         self.counts.sought += 1;
         let at = place(&put.key);
@@ -70,7 +75,7 @@ impl Watch {
         let asked = others.filter(|replica| turn.seat.up.contains(replica)).collect();
         let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.patience_divisor;
         let until = turn.now + patience;
-        let mut seek = Seek { asker, id: None, put, asked, until, found };
+        let mut seek = Seek { reply_to, id: None, put, asked, until, found };
         seek.look(&here);
         turn.seat.seeks.push(seek);
         Ok(())
@@ -83,22 +88,22 @@ impl Watch {
             seeks.into_iter().partition(|seek| seek.asked.is_empty());
         turn.seat.seeks = waiting;
         done.sort_by_key(|seek| (seek.until, seek.id));
-        done.into_iter().try_for_each(|seek| self.go_on(turn, seek.asker, seek.put, seek.found))
+        done.into_iter().try_for_each(|seek| self.go_on(turn, seek.reply_to, seek.put, seek.found))
     }
 
     pub(super) fn go_on(
         &mut self,
         turn: &mut Turn<'_>,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: wire::Put,
         found: Found,
     ) -> Checked {
         match found {
-            Found::Another if put.again => turn.refusals.push((asker, FailureCode::Refused)),
-            Found::Another | Found::Nothing => self.write(turn, asker, put, None),
+            Found::Another if put.again => turn.refusals.push((reply_to, FailureCode::Refused)),
+            Found::Another | Found::Nothing => self.write(turn, reply_to, put, None),
             Found::Attempt(change) => {
                 self.counts.attempts += 1;
-                self.write(turn, asker, put, Some(change));
+                self.write(turn, reply_to, put, Some(change));
             }
         }
         Ok(())
@@ -108,7 +113,7 @@ impl Watch {
     pub(super) fn write(
         &mut self,
         turn: &mut Turn<'_>,
-        asker: Asker,
+        reply_to: ReplyTo,
         put: wire::Put,
         earlier: Option<Change>,
     ) {
@@ -133,7 +138,7 @@ impl Watch {
             Ok(change) => change,
             Err(code) => {
                 self.counts.refused += 1;
-                return turn.refusals.push((asker, code));
+                return turn.refusals.push((reply_to, code));
             }
         };
         let overwrites = put.basis == Basis::Overwrite && !change.is_second();
@@ -162,7 +167,7 @@ impl Watch {
         let mut context = change.context.clone();
         context.add(dot);
         let mut put = Put {
-            asker,
+            reply_to,
             id: None,
             key: put.key,
             dot,
@@ -261,14 +266,14 @@ impl Watch {
         change
     }
 
-    pub(super) fn get(&mut self, turn: &mut Turn<'_>, asker: Asker, get: wire::Get) {
+    pub(super) fn get(&mut self, turn: &mut Turn<'_>, reply_to: ReplyTo, get: wire::Get) {
         let wanted = needed(get.level, self.replica_set.len());
         let up = self.replica_set.iter().filter(|replica| turn.seat.up.contains(replica)).count();
         let slot = Token::of(&get.key).slot().number();
         let unjudged = turn.seat.missed.contains_key(&slot);
         let counting = up - usize::from(unjudged);
         if wanted == 0 || wanted > counting.max(1) {
-            turn.refusals.push((asker, FailureCode::LevelNotMet));
+            turn.refusals.push((reply_to, FailureCode::LevelNotMet));
             self.counts.failed_reads += 1;
             return;
         }
@@ -277,7 +282,7 @@ impl Watch {
         let (answers, values) =
             (BTreeMap::from([(turn.at.0, copy.read(&at))]), copy.entry(&at).values);
         turn.seat.gets.push(Get {
-            asker,
+            reply_to,
             id: None,
             needed: wanted,
             answers,
@@ -302,7 +307,7 @@ impl Watch {
         match frame.message {
             message @ (Message::Put(_) | Message::Get(_)) => {
                 let frame = Frame { message, ..frame };
-                return self.request(turn, Asker::Member(from, request), frame);
+                return self.request(turn, ReplyTo::Member(from, request), frame);
             }
             message @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
                 turn.answer = Some((request, message));

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use super::reference::{Change, Dot, Dots, Values, place};
 use super::seat::{
-    self, Asker, Exchange, Forward, Get, Hint, Put, Seat, Seek, as_written, change, dot, dots,
+    self, Exchange, Forward, Get, Hint, Put, ReplyTo, Seat, Seek, as_written, change, dot, dots,
     repairs, written,
 };
 use super::watch::{Checked, Turn, Watch, check, differs};
@@ -96,7 +96,7 @@ impl Watch {
     pub(super) fn said(&mut self, turn: &mut Turn<'_>, effect: &Effect) -> Checked {
         let (to, frame) = match effect {
             Effect::Reply(origin, frame) => {
-                return self.answered(turn, Asker::Client(origin.request), &frame.message);
+                return self.answered(turn, ReplyTo::Client(origin.request), &frame.message);
             }
             Effect::Send(to, frame) => (to.0, frame),
             Effect::Refused(verdicts) => {
@@ -110,7 +110,7 @@ impl Watch {
         let slot = frame.slot.number();
         match &frame.message {
             message @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
-                self.answered(turn, Asker::Member(to, frame.request), message)
+                self.answered(turn, ReplyTo::Member(to, frame.request), message)
             }
             Message::Peer(PeerMessage::Stored) | Message::Peer(PeerMessage::Kept) => {
                 acknowledged(turn, to, frame.request, &Dots::default())
@@ -247,20 +247,22 @@ impl Watch {
     pub(super) fn answered(
         &mut self,
         turn: &mut Turn<'_>,
-        asker: Asker,
+        reply_to: ReplyTo,
         message: &Message,
     ) -> Checked {
-        if let Some(at) = turn.seat.forwards.iter().position(|forward| forward.asker == asker) {
+        if let Some(at) = turn.seat.forwards.iter().position(|forward| forward.reply_to == reply_to)
+        {
             let forward = turn.seat.forwards.remove(at);
             return self.relayed(turn, &forward, message);
         }
         match message {
             Message::Failure(failure) => {
-                let refusal = turn.refusals.iter().position(|(refused, _)| *refused == asker);
+                let refusal = turn.refusals.iter().position(|(refused, _)| *refused == reply_to);
                 if let Some((_, code)) = refusal.map(|at| turn.refusals.remove(at)) {
                     return check(failure.code == code, || format!("{failure:?}, not {code:?}"));
                 }
-                let get = turn.seat.gets.iter_mut().find(|get| get.asker == asker && !get.replied);
+                let get =
+                    turn.seat.gets.iter_mut().find(|get| get.reply_to == reply_to && !get.replied);
                 let get =
                     get.ok_or_else(|| format!("a request that was taken failed: {failure:?}"))?;
                 get.replied = true;
@@ -269,9 +271,10 @@ impl Watch {
                 let right = failure.code == FailureCode::LevelNotMet && few;
                 check(right, || format!("a read with enough answers failed: {failure:?}"))
             }
-            Message::PutReply(reply) => self.put_answered(turn, asker, reply),
+            Message::PutReply(reply) => self.put_answered(turn, reply_to, reply),
             Message::GetReply(reply) => {
-                let waiting = turn.seat.gets.iter().position(|g| g.asker == asker && !g.replied);
+                let waiting =
+                    turn.seat.gets.iter().position(|g| g.reply_to == reply_to && !g.replied);
                 let at = waiting.ok_or("an answer to no read")?;
                 let get = &turn.seat.gets[at];
                 if get.unjudged {
@@ -302,11 +305,11 @@ impl Watch {
     pub(super) fn put_answered(
         &mut self,
         turn: &mut Turn<'_>,
-        asker: Asker,
+        reply_to: ReplyTo,
         reply: &PutReply,
     ) -> Checked {
         let told = reply.dot.map(dot);
-        let of_it = |put: &Put| put.asker == asker && Some(put.dot) == told;
+        let of_it = |put: &Put| put.reply_to == reply_to && Some(put.dot) == told;
         // A frame that came twice is two requests of one sender, and one write.
         let puts = turn.seat.puts.iter().enumerate().filter(|(_, put)| of_it(put));
         let judged = puts.map(|(at, put)| (at, self.is_told(put, reply)));

@@ -13,7 +13,7 @@ use crate::wire::{self, Level};
 
 /// The recipient of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asker {
+pub(super) enum ReplyTo {
     /// A client, by its request.
     Client(u64),
     /// A member that forwarded a client's request.
@@ -31,7 +31,7 @@ pub(super) struct Hint {
 /// A write under way.
 #[derive(Debug)]
 pub(super) struct Put {
-    pub(super) asker: Asker,
+    pub(super) reply_to: ReplyTo,
     /// The request id that its frames carry, once one was seen.
     pub(super) id: Option<u64>,
     pub(super) key: Key,
@@ -71,7 +71,7 @@ impl Put {
 /// A read under way.
 #[derive(Debug)]
 pub(super) struct Get {
-    pub(super) asker: Asker,
+    pub(super) reply_to: ReplyTo,
     pub(super) id: Option<u64>,
     pub(super) key: Key,
     pub(super) needed: usize,
@@ -99,7 +99,7 @@ impl Get {
 /// A search for an earlier attempt at a write.
 #[derive(Debug)]
 pub(super) struct Seek {
-    pub(super) asker: Asker,
+    pub(super) reply_to: ReplyTo,
     pub(super) id: Option<u64>,
     pub(super) put: wire::Put,
     pub(super) asked: BTreeSet<u16>,
@@ -138,7 +138,7 @@ impl Seek {
 /// A request forwarded to a replica.
 #[derive(Debug)]
 pub(super) struct Forward {
-    pub(super) asker: Asker,
+    pub(super) reply_to: ReplyTo,
     pub(super) id: Option<u64>,
     pub(super) key: Key,
     pub(super) writes: bool,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::reference::{Change, Dot, Dots, Slot, Written};
-use super::seat::{Asker, Hint, Owed, Repairs, Seat, dot, dots};
+use super::seat::{Hint, Owed, Repairs, ReplyTo, Seat, dot, dots};
 use crate::key::Key;
 use crate::ring::{Ring, Token};
 use crate::shard::{Effect, Event, Shard, ShardConfig};
@@ -179,7 +179,7 @@ pub(super) struct Turn<'a> {
     /// The clocks before the step, for page requests that were sent in the middle of it.
     pub(super) clocks: BTreeMap<u16, Dots>,
     /// Requests that must be refused, and the failure codes.
-    pub(super) refusals: Vec<(Asker, FailureCode)>,
+    pub(super) refusals: Vec<(ReplyTo, FailureCode)>,
     /// The slot that a peer asks for, with the peer's clock.
     pub(super) ask: Option<(u16, wire::Ask)>,
     pub(super) fetch: Option<wire::Fetch>,
@@ -334,7 +334,7 @@ impl Watch {
             Heard::Tick => turn.seat.tick(turn.now),
             Heard::Refuse(actors) => turn.seat.refuse(actors),
             Heard::Client(request, frame) => {
-                self.request(turn, Asker::Client(*request), frame.clone())?;
+                self.request(turn, ReplyTo::Client(*request), frame.clone())?;
             }
             Heard::Peer(from, frame) => self.told(turn, *from, frame.clone())?,
             Heard::Other => {}

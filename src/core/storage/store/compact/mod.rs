@@ -85,7 +85,7 @@ pub struct CannotMove {
     /// Its key.
     pub key: Key,
     /// The hint that it belongs to, if that has rotted: no other node can repair it.
-    pub rotten_hint: Option<HintId>,
+    pub corrupt_hint: Option<HintId>,
     /// The reason.
     pub why: std::io::Error,
 }

@@ -219,14 +219,14 @@ impl<D: Disk> Store<D> {
             // These bytes are no value.
             Err(_) if self.unreadable.failed(place) => vec![0; place.len as usize],
             Err(why) => {
-                let cannot = CannotMove { slot, key: key.clone(), rotten_hint: None, why };
+                let cannot = CannotMove { slot, key: key.clone(), corrupt_hint: None, why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
             }
         };
         if !record::is_intact(&bytes) {
             if let Some(id) = hint {
                 let why = std::io::Error::new(ErrorKind::InvalidData, "it has rotted");
-                let cannot = CannotMove { slot, key: key.clone(), rotten_hint: Some(id), why };
+                let cannot = CannotMove { slot, key: key.clone(), corrupt_hint: Some(id), why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
             }
             // A value of another length is never put right in place (`mend`): its new batch is valid as it is.

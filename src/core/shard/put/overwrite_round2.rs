@@ -17,7 +17,7 @@ use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::ring::View;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::steps::Due;
+use crate::shard::core::continuations::AfterFsync;
 use crate::storage::Disk;
 use crate::wire::Outcome;
 
@@ -52,7 +52,7 @@ impl Puts {
         put.looking = false;
         put.uncovered.union(uncovered);
         self.waiting.restore(id, put);
-        core.when_synced(Due::Own(id));
+        core.when_synced(AfterFsync::Own(id));
     }
 
     /// Enough replicas have the first write, and some named values that it did not cover.
@@ -90,7 +90,7 @@ impl Puts {
             return self.finish(core, id, put, Outcome::Ok);
         }
         self.waiting.restore(id, put);
-        core.when_synced(Due::Own(id));
+        core.when_synced(AfterFsync::Own(id));
     }
 
     /// Ends a request. (When a test breaks a rule it goes on for a while: replicas that answer late may name values.)

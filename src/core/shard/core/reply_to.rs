@@ -38,7 +38,7 @@ impl Head {
 
 /// The sender of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::shard) enum Asker {
+pub(in crate::shard) enum ReplyTo {
     /// A client of this node.
     Client(Origin),
     /// A member that forwarded a client's request.

@@ -24,7 +24,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Core;
-use super::steps::Due;
+use super::continuations::AfterFsync;
 use crate::ring::steps::{Report, Stage};
 use crate::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot, View};
 use crate::rules::{Rule, holds};
@@ -34,15 +34,15 @@ use crate::wire::{Frame, Level, Message, PeerMessage, Reason};
 
 /// The replica changes of this node: slots that it joins, and copies that it must drop.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Seats {
+pub(in crate::shard) struct Transitions {
     ring: Option<Arc<Ring>>,
-    coming: BTreeMap<Slot, Coming>,
+    coming: BTreeMap<Slot, IncomingSlot>,
     told: BTreeSet<Report>,
 }
 
 /// A slot that this node copies for a step.
 #[derive(Debug)]
-struct Coming {
+struct IncomingSlot {
     /// The step that it belongs to.
     since: Epoch,
     /// The members that have sent everything they had after they knew of the step.
@@ -50,7 +50,7 @@ struct Coming {
     done: bool,
 }
 
-impl Coming {
+impl IncomingSlot {
     /// Whether `me` has copied all that the step needs.
     fn suffices(&self, ring: &Ring, slot: Slot, me: MemberNumber) -> bool {
         let heard = |set: &[MemberNumber]| set.iter().filter(|o| self.from.contains(o)).count();
@@ -76,23 +76,23 @@ impl Coming {
 impl<D: Disk> Core<D> {
     /// Whether this shard must still copy anything to complete a step.
     pub(in crate::shard) fn comes(&self) -> bool {
-        self.seats.coming.values().any(|coming| !coming.done)
+        self.transitions.coming.values().any(|coming| !coming.done)
     }
 
     /// Whether a slot must still be copied to complete a step.
     pub(in crate::shard) fn comes_in(&self, slot: Slot) -> bool {
-        self.seats.coming.get(&slot).is_some_and(|coming| !coming.done)
+        self.transitions.coming.get(&slot).is_some_and(|coming| !coming.done)
     }
 
     /// Whether a step is about the own copy of a slot, done or not.
     pub(in crate::shard) fn has_step(&self, slot: Slot) -> bool {
-        self.seats.coming.contains_key(&slot)
+        self.transitions.coming.contains_key(&slot)
     }
 
     /// The members from which this node must still copy to complete a step.
     pub(in crate::shard) fn copied_from(&self, view: &View) -> BTreeSet<MemberNumber> {
         let (mut peers, mut last) = (BTreeSet::new(), None);
-        for (slot, coming) in self.seats.coming.iter().filter(|(_, coming)| !coming.done) {
+        for (slot, coming) in self.transitions.coming.iter().filter(|(_, coming)| !coming.done) {
             let index = view.ring.partition_index(*slot);
             // The slots of a partition are copied in order, so most wait for the same members as the one before.
             if last.replace((index, &coming.from)) == Some((index, &coming.from)) {
@@ -117,7 +117,7 @@ impl<D: Disk> Core<D> {
 
     /// Whether this node is a replica that does not count yet.
     pub(in crate::shard) fn unsettled(&self, slot: Slot) -> bool {
-        let done = || self.seats.coming.get(&slot).is_some_and(|coming| coming.done);
+        let done = || self.transitions.coming.get(&slot).is_some_and(|coming| coming.done);
         self.view.as_ref().is_some_and(|view| {
             let settling = view.ring.partition(slot).settling();
             settling.is_some_and(|(member, _)| member == view.me)
@@ -174,10 +174,10 @@ impl<D: Disk> Core<D> {
 
     /// A new ring: notes which slots this node copies for a step. `false` when it knows the ring already.
     pub(in crate::shard) fn learn_seats(&mut self, view: &View) -> bool {
-        if self.seats.ring.as_ref().is_some_and(|known| Arc::ptr_eq(known, &view.ring)) {
+        if self.transitions.ring.as_ref().is_some_and(|known| Arc::ptr_eq(known, &view.ring)) {
             return false;
         }
-        let mut before = std::mem::take(&mut self.seats.coming);
+        let mut before = std::mem::take(&mut self.transitions.coming);
         for (index, partition) in view.ring.partitions.iter().enumerate() {
             if !comes_into(partition, view.me) {
                 continue;
@@ -187,26 +187,26 @@ impl<D: Disk> Core<D> {
                 view.ring.slots_of(index).filter(|slot| self.mine(*slot)).collect::<Vec<_>>()
             {
                 let known = before.remove(&slot).filter(|coming| coming.since == since);
-                let new = || Coming { since, from: BTreeSet::new(), done: false };
+                let new = || IncomingSlot { since, from: BTreeSet::new(), done: false };
                 let mut coming = known.unwrap_or_else(new);
                 // From this ring on, copies that were given up are not waited for.
                 coming.done |= coming.suffices(&view.ring, slot, view.me);
-                self.seats.coming.insert(slot, coming);
+                self.transitions.coming.insert(slot, coming);
             }
         }
-        self.seats.ring = Some(Arc::clone(&view.ring));
+        self.transitions.ring = Some(Arc::clone(&view.ring));
         // `Delivered` is reported again for each ring: in one between, which this node missed, it may not have been
         // leaving.
         let stands = |told: &Report| {
             told.stage != Stage::Delivered && view.ring.partition(told.first).since == told.since
         };
-        self.seats.told.retain(stands);
+        self.transitions.told.retain(stands);
         true
     }
 
     /// The own copy has everything that a peer had of a slot when it knew the ring of this epoch.
     pub(in crate::shard) fn seat_pulled(&mut self, slot: Slot, from: MemberNumber, epoch: Epoch) {
-        let Some(coming) = self.seats.coming.get_mut(&slot) else { return };
+        let Some(coming) = self.transitions.coming.get_mut(&slot) else { return };
         let fenced = epoch >= coming.since || !holds(Rule::AfterFence);
         if coming.done || !fenced {
             return;
@@ -218,7 +218,7 @@ impl<D: Disk> Core<D> {
             // Slots are copied in order: usually another one is left, and this finds it at once.
             let index = view.ring.partition_index(slot);
             let after = (Bound::Excluded(slot), Bound::Unbounded);
-            let next = self.seats.coming.range(after).next();
+            let next = self.transitions.coming.range(after).next();
             let next = next.filter(|(next, _)| view.ring.partition_index(**next) == index);
             if next.is_none_or(|(_, next)| next.done) {
                 self.report_seat(&view, index);
@@ -231,7 +231,8 @@ impl<D: Disk> Core<D> {
         let partition = &view.ring.partitions[index];
         let mut slots = view.ring.slots_of(index).filter(|slot| self.mine(*slot));
         let stage = if comes_into(partition, view.me) {
-            let done = |slot: Slot| self.seats.coming.get(&slot).is_some_and(|coming| coming.done);
+            let done =
+                |slot: Slot| self.transitions.coming.get(&slot).is_some_and(|coming| coming.done);
             let stage = match &partition.change {
                 Some(Change::Prepare { .. }) | None => Stage::Copied,
                 Some(Change::Settle { .. }) => Stage::Settled,
@@ -250,8 +251,8 @@ impl<D: Disk> Core<D> {
     }
 
     pub(in crate::shard) fn report(&mut self, report: Report) {
-        if self.seats.told.insert(report) {
-            self.when_synced(Due::Report(report));
+        if self.transitions.told.insert(report) {
+            self.when_synced(AfterFsync::Report(report));
         }
     }
 

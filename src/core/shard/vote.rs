@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use super::core::Core;
 use super::core::classes::leading_slot;
-use super::core::steps::Due;
+use super::core::continuations::AfterFsync;
 use super::event::Effect;
 use super::hints::Hints;
 use crate::causality::{Actor, DotSet};
@@ -84,7 +84,7 @@ impl Listing {
         self.next_answer += 1;
         let id = self.next_answer;
         self.answers.insert(id, verdicts);
-        core.when_synced(Due::Refused(id));
+        core.when_synced(AfterFsync::Refused(id));
     }
 }
 

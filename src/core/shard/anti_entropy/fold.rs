@@ -51,8 +51,8 @@ use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::core::classes::{classes, leading_slot};
+use crate::shard::core::continuations::AfterFsync;
 use crate::shard::core::reply::Head;
-use crate::shard::core::steps::Due;
 use crate::storage::Disk;
 use crate::wire::{Closing as Reports, ClosingWanted, Decline, Frame, Message, Part, PeerMessage};
 
@@ -249,7 +249,7 @@ impl AntiEntropy {
         let id = self.closing.next;
         let listed = core.store.dead().count();
         self.closing.waiting.insert(id, (from, head, Reports { listed, reports }));
-        core.when_synced(Due::Closing(id));
+        core.when_synced(AfterFsync::Closing(id));
     }
 
     /// The contents of a report are durable now, or never will be.

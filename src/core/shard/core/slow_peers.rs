@@ -20,14 +20,14 @@ const SPARED: Duration = Duration::from_millis(100);
 
 /// The members that are asked last. There are few.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Silent {
+pub(in crate::shard) struct SlowPeers {
     /// Those that were asked and have not been heard since, each with the time from which it is silent.
     asked: Vec<(MemberNumber, Duration)>,
     /// Those that have missed writes, each with the time until which it is spared.
     behind: Vec<(MemberNumber, Duration)>,
 }
 
-impl Silent {
+impl SlowPeers {
     /// This member was asked for something that it can answer at once.
     #[inline]
     pub(in crate::shard) fn asked(&mut self, member: MemberNumber, now: Duration) {
@@ -108,8 +108,8 @@ mod tests {
     fn a_member_is_asked_last_from_when_it_is_silent_until_it_is_heard() {
         let members = [1, 2, 3].map(MemberNumber);
         let [first, second, _] = members;
-        let order = |silent: &Silent, now| silent.last::<Vec<_>>(now, members.into_iter());
-        let mut silent = Silent::default();
+        let order = |silent: &SlowPeers, now| silent.last::<Vec<_>>(now, members.into_iter());
+        let mut silent = SlowPeers::default();
         silent.asked(first, QUIET);
         silent.asked(first, QUIET * 2);
         assert_eq!(order(&silent, QUIET), members, "it has some time");
@@ -126,8 +126,8 @@ mod tests {
     fn a_member_that_is_behind_is_spared_for_a_while_unless_the_other_one_is_late() {
         let [behind, other] = [1, 2].map(MemberNumber);
         let first =
-            |silent: &Silent, now| silent.ranked::<Vec<_>>(now, [behind, other].into_iter())[0];
-        let mut silent = Silent::default();
+            |silent: &SlowPeers, now| silent.ranked::<Vec<_>>(now, [behind, other].into_iter())[0];
+        let mut silent = SlowPeers::default();
         silent.found_behind(behind, QUIET);
         silent.heard(behind);
         assert_eq!([SPARED, SPARED + QUIET].map(|now| first(&silent, now)), [other, behind]);

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
 use super::core::classes::{classes, leading_slot};
+use super::core::continuations::AfterFsync;
 use super::core::reply::Head;
-use super::core::steps::Due;
 use super::hints::Hints;
 use crate::causality::Actor;
 use crate::ring::steps::{Report, Stage};
@@ -53,7 +53,7 @@ impl Going {
 
 /// The copies here that will be dropped.
 #[derive(Debug, Default)]
-pub(super) struct OldCopies {
+pub(super) struct OutgoingSlots {
     slots: BTreeMap<Slot, Going>,
     /// The last request to each peer, by class, and the slot where the next one begins.
     asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
@@ -62,7 +62,7 @@ pub(super) struct OldCopies {
     next: u64,
 }
 
-impl OldCopies {
+impl OutgoingSlots {
     /// Whether any copy here will or may be dropped.
     pub(super) fn goes(&self) -> bool {
         !self.slots.is_empty()
@@ -183,7 +183,7 @@ impl OldCopies {
         self.next += 1;
         let epoch = core.epoch();
         self.waiting.insert(self.next, (to, head, epoch, clocks));
-        core.when_synced(Due::Clocks(self.next));
+        core.when_synced(AfterFsync::Clocks(self.next));
     }
 
     /// The clocks are durable now, or never will be.

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 
 use super::Shard;
 use super::core::Core;
+use super::core::continuations::AfterRead;
 use super::core::loads::Values;
-use super::core::steps::Then;
 use super::core::written::as_written;
 use crate::causality::{Actor, Delta, Dot, Entry, Renewal, Renewals, Value};
 use crate::key::Key;
@@ -114,7 +114,7 @@ impl<D: Disk> Shard<D> {
             write_again(&mut self.core, Token::of(&key).slot(), &key, delta);
         }
         for (slot, key, values) in again.values {
-            self.core.load(values, Then::Again(slot, key));
+            self.core.load(values, AfterRead::Again(slot, key));
             // At once, or the values of all keys would be in memory together.
             self.go_on_with_ready();
         }

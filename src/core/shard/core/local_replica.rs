@@ -6,7 +6,7 @@
 //! Not here: when and why deltas are sent.
 
 use super::Core;
-use super::steps::Ready;
+use super::continuations::Ready;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -24,13 +24,13 @@ pub(in crate::shard) struct Live {
 
 impl<D: Disk> Core<D> {
     /// The own entry of a key, empty when there is none.
-    pub(in crate::shard) fn copy_of(&self, slot: Slot, key: &Key) -> Entry<Place> {
+    pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<Place> {
         self.store.entry(slot, key).unwrap_or_default()
     }
 
     /// A value of a key could not be read just now: all of them will be checked.
     pub(in crate::shard) fn rotten(&mut self, slot: Slot, key: &Key) {
-        self.ready.push_back(Ready::Rotten(slot, key.clone()));
+        self.ready.push_back(Ready::Corrupt(slot, key.clone()));
     }
 
     /// The dot that will be minted next in a slot.
@@ -56,7 +56,7 @@ impl<D: Disk> Core<D> {
     ) -> Live {
         delta.replaced.retain(|dot| !self.is_over(dot.actor));
         let written = delta.dots().next();
-        let before = self.copy_of(slot, key);
+        let before = self.local_entry(slot, key);
         let count = before.values().len();
         let mut clock = self.store.clock(slot).clone();
         let mut entry = before.map(|_, place| Body::Kept(place));
@@ -116,7 +116,7 @@ impl<D: Disk> Core<D> {
 
     /// Drops what the clock now covers of a key's residual context and waiting renewals. Returns whether there was any.
     pub(in crate::shard) fn strip(&mut self, slot: Slot, key: &Key) -> bool {
-        let before = self.copy_of(slot, key);
+        let before = self.local_entry(slot, key);
         let count = before.values().len();
         let mut entry = before.map(|_, place| Body::Kept(place));
         let strips = holds(Rule::StripResidual) && entry.strip(self.store.clock(slot));

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::asker::{Asker, Head};
 use super::loads::{Load, Values};
+use super::reply_to::{Head, ReplyTo};
 use crate::causality::{Dot, DotSet, Entry, Renewals, Seen};
 use crate::key::Key;
 use crate::ring::steps::Report;
@@ -16,7 +16,7 @@ use crate::wire::{Failure, Get, Put, Renew, SyncPage};
 
 /// The step that follows once the values are loaded.
 #[derive(Debug)]
-pub(in crate::shard) enum Then {
+pub(in crate::shard) enum AfterRead {
     /// A member is sent this node's copy of a key.
     Fetched(Fetching),
     /// A read goes on.
@@ -45,7 +45,7 @@ pub(in crate::shard) enum Then {
 
 /// What happens when a batch is durable.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::shard) enum Due {
+pub(in crate::shard) enum AfterFsync {
     /// A member is told that its delta is stored.
     Stored(MemberNumber, Head),
     /// A member is told that a hint is kept.
@@ -66,17 +66,20 @@ pub(in crate::shard) enum Due {
     Report(Report),
 }
 
-impl Due {
+impl AfterFsync {
     /// Whether it may be enough that the batch is written. That holds for acknowledgements of a write under way, but
     /// not if the receiver then drops data from its own disk.
     pub(in crate::shard) fn acknowledges(self) -> bool {
         match self {
-            Due::Kept(..) | Due::Voted(..) | Due::Own(_) | Due::Answer(_) => true,
-            Due::Stored(..)
-            | Due::Closing(_)
-            | Due::Refused(_)
-            | Due::Clocks(_)
-            | Due::Report(_) => false,
+            AfterFsync::Kept(..)
+            | AfterFsync::Voted(..)
+            | AfterFsync::Own(_)
+            | AfterFsync::Answer(_) => true,
+            AfterFsync::Stored(..)
+            | AfterFsync::Closing(_)
+            | AfterFsync::Refused(_)
+            | AfterFsync::Clocks(_)
+            | AfterFsync::Report(_) => false,
         }
     }
 }
@@ -85,15 +88,15 @@ impl Due {
 #[derive(Debug)]
 pub(in crate::shard) enum Ready {
     /// Its values are loaded.
-    Loaded(Load<Then>),
+    Loaded(Load<AfterRead>),
     /// Its data are durable, or never will be.
-    Durable(Due, bool),
+    Durable(AfterFsync, bool),
     /// The same for several steps, in their order.
-    AllDurable(Vec<Due>, bool),
+    AllDurable(Vec<AfterFsync>, bool),
     /// A value of this key could not be read.
-    Rotten(Slot, Key),
+    Corrupt(Slot, Key),
     /// No replica took this request.
-    NoReplica(Asker, Request, Option<Failure>),
+    NoReplica(ReplyTo, Request, Option<Failure>),
     /// This node keeps less for others than before.
     KeepsLess,
     /// A read has met expired values.
@@ -117,7 +120,7 @@ pub(in crate::shard) struct Requested {
 /// Such a request, with what its read found.
 #[derive(Debug)]
 pub(in crate::shard) struct Renewing {
-    pub(in crate::shard) asker: Asker,
+    pub(in crate::shard) reply_to: ReplyTo,
     pub(in crate::shard) requested: Requested,
     /// The joined answers.
     pub(in crate::shard) seen: Seen<()>,
@@ -173,7 +176,7 @@ pub(in crate::shard) struct Fetching {
 /// A read at level one that is answered from hints.
 #[derive(Debug)]
 pub(in crate::shard) struct FromHints {
-    pub(in crate::shard) asker: Asker,
+    pub(in crate::shard) reply_to: ReplyTo,
     pub(in crate::shard) token: Token,
     pub(in crate::shard) key: Key,
     pub(in crate::shard) context: DotSet,

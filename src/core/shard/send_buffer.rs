@@ -32,12 +32,12 @@ struct Post {
 
 /// The frames of a step.
 #[derive(Debug, Default)]
-pub struct Posts {
+pub struct SendBuffer {
     bytes: Vec<u8>,
     posts: Vec<Post>,
 }
 
-impl Posts {
+impl SendBuffer {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.posts.is_empty()
