@@ -92,7 +92,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Appends the frame that refuses a client's request because of that. A node without time must spend little on it.
-    pub fn turn_away(&mut self, asked: &Header, out: &mut Vec<u8>) {
+    pub fn shed_request(&mut self, asked: &Header, out: &mut Vec<u8>) {
         static BODY: LazyLock<Vec<u8>> = LazyLock::new(|| {
             let mut body = Vec::new();
             Failure::new(FailureCode::Overloaded, BUSY).put(&mut body);

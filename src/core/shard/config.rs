@@ -23,7 +23,7 @@ pub struct ShardConfig {
     /// No request waits longer than this.
     pub timeout_max: Duration,
     /// A late node is given up, and another asked, after the timeout divided by this.
-    pub patience_divisor: u32,
+    pub hedge_divisor: u32,
     /// Questions about the cluster wait this long for members.
     pub question_timeout: Duration,
 
@@ -112,7 +112,7 @@ impl Default for ShardConfig {
             seed: 0,
             timeout_default: Duration::from_secs(5),
             timeout_max: Duration::from_secs(60),
-            patience_divisor: 3,
+            hedge_divisor: 3,
             question_timeout: Duration::from_secs(2),
             requests_max: 65_536,
             request_bytes_max: 256 << 20,
@@ -164,7 +164,7 @@ impl ShardConfig {
     pub(super) fn check(&self) {
         assert!(self.shards.is_power_of_two(), "a node's shards are a power of two");
         assert!(self.shard < self.shards, "a shard is one of the node's shards");
-        assert!(self.patience_divisor > 0, "patience is a part of the timeout");
+        assert!(self.hedge_divisor > 0, "patience is a part of the timeout");
         assert!(self.siblings_warn <= self.siblings_max, "a warning comes before the limit");
     }
 }

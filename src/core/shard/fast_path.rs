@@ -84,7 +84,7 @@ impl<D: Disk> Shard<D> {
         });
         if taken {
             self.core.metrics.fast += 1;
-            self.go_on_with_ready();
+            self.run_ready();
         }
         taken
     }

@@ -66,7 +66,7 @@ impl Forwards {
     ) {
         let replicas = self.replicas(core, token);
         let timeout = core.config.timeout(timeout_ms);
-        let patience = timeout / core.config.patience_divisor;
+        let patience = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
             token,
@@ -171,7 +171,7 @@ impl Forwards {
     }
 
     /// The patience or the whole timeout has run out.
-    pub(super) fn woke<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
+    pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
         core.silent.waited_for(&forward.asked);
         let over = core.now.elapsed >= forward.deadline;
         match forward.what {

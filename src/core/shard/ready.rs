@@ -22,7 +22,7 @@ use crate::wire::{Decline, Failure, FailureCode, Get, Level, PeerMessage, Put, R
 
 impl<D: Disk> Shard<D> {
     /// Goes on with every step that can, until none is left.
-    pub(super) fn go_on_with_ready(&mut self) {
+    pub(super) fn run_ready(&mut self) {
         while let Some(ready) = self.core.ready.pop_front() {
             match ready {
                 Ready::Loaded(load) => self.loaded(load),

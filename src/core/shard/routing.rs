@@ -71,7 +71,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
         }
-        self.go_on_with_ready();
+        self.run_ready();
         self.core.pace.copying = self.sync.pulls() || self.removals.is_busy();
         effects.append(&mut self.core.effects);
     }
@@ -197,7 +197,7 @@ impl<D: Disk> Shard<D> {
         self.sync.learn_view(&mut self.core, &self.old);
         self.hints.rehome(&self.core, &view);
         self.reseat(&view);
-        self.go_on_with_ready();
+        self.run_ready();
         let Some(before) = before else {
             self.look_for_retired_actors();
             return self.hints.deliver_all(&mut self.core);
@@ -281,17 +281,17 @@ impl<D: Disk> Shard<D> {
     fn wake(&mut self, id: u64) {
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
-            self.puts.woke(core, id, put);
+            self.puts.on_timer(core, id, put);
         } else if let Some(get) = self.gets.waiting.take(id) {
-            self.gets.woke(core, id, get);
+            self.gets.on_timer(core, id, get);
         } else if let Some(seek) = self.puts.seeks.take(id) {
             self.puts.end_seek(core, hints, id, seek);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
-            self.forwards.woke(core, id, forward);
+            self.forwards.on_timer(core, id, forward);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
-            self.gathers.woke(core, id, gather);
+            self.gathers.on_timer(core, id, gather);
         } else if let Some(draft) = self.lists.waiting.take(id) {
-            self.lists.woke(core, hints, id, draft);
+            self.lists.on_timer(core, hints, id, draft);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
             self.hints.retry_later(core, id, delivery);
         } else if let Some(exchange) = self.sync.exchanges.take(id) {
@@ -329,14 +329,14 @@ impl<D: Disk> Shard<D> {
             self.next_wake().filter(|(wake, _)| *wake <= self.core.now.elapsed)
         {
             self.wake(id);
-            self.go_on_with_ready();
+            self.run_ready();
             let again = self
                 .next_wake()
                 .is_some_and(|(wake, next)| next == id && wake <= self.core.now.elapsed);
             assert!(!again, "a request that woke up sleeps on or ends, or this would never end");
         }
         self.hints.deliver_all(&mut self.core);
-        self.go_on_with_ready();
+        self.run_ready();
         self.sync_tick();
         self.look_for_retired_actors();
         self.sync.pull_more(&mut self.core);
@@ -346,7 +346,7 @@ impl<D: Disk> Shard<D> {
             self.give_up_hint(hint);
         }
         self.removals.go_on(&mut self.core, &mut self.gets);
-        self.go_on_with_ready();
+        self.run_ready();
     }
 
     /// The first request that wakes up, and when.

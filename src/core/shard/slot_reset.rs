@@ -116,7 +116,7 @@ impl<D: Disk> Shard<D> {
         for (slot, key, values) in again.values {
             self.core.load(values, AfterRead::Again(slot, key));
             // At once, or the values of all keys would be in memory together.
-            self.go_on_with_ready();
+            self.run_ready();
         }
     }
 

@@ -68,7 +68,7 @@ pub(super) fn store_fast<D: Disk>(
         && core.unsynced.len() < core.config.unsynced_max
         && !core.takes_no_new_keys()
         && core.check_disk(bytes, true).is_ok()
-        && !core.is_over(dot.actor);
+        && !core.is_retired(dot.actor);
     let clock = core.store.clock(slot);
     if !fits || clock.contains(dot) || !seen.is_below(clock) {
         return false;

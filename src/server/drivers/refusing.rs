@@ -29,7 +29,7 @@ impl<D: Disk> Driver<D> {
             && !connection.awaits(header.request)
         {
             reply.clear();
-            self.shard.turn_away(&header, &mut reply);
+            self.shard.shed_request(&header, &mut reply);
             connection.push(&reply);
             let kind = if header.kind == wire::Kind::Get { Kind::Get } else { Kind::Put };
             timings.count_alone(kind, End::Refused, Duration::ZERO);

@@ -49,7 +49,7 @@ impl AntiEntropy {
         if partitions.is_empty() {
             return;
         }
-        let recovering = core.recovers() || core.comes();
+        let recovering = core.recovers() || core.has_incoming();
         let summary = Summary { class, classes, partitions, recovering };
         core.send(peer, Head::slot(leading_slot(class), request), PeerMessage::Summary(summary));
     }
@@ -254,7 +254,7 @@ impl AntiEntropy {
         with: MemberNumber,
         epoch: Epoch,
     ) {
-        if !core.recovers_slot(slot) && !core.comes_in(slot) {
+        if !core.recovers_slot(slot) && !core.is_incoming(slot) {
             return;
         }
         let Some(view) = &core.view else { return };
@@ -276,7 +276,7 @@ impl AntiEntropy {
         with: MemberNumber,
         epoch: Epoch,
     ) {
-        if !core.recovers() && !core.comes() {
+        if !core.recovers() && !core.has_incoming() {
             return;
         }
         let classes = core.classes_with(with);

@@ -94,7 +94,7 @@ impl AntiEntropy {
                 return;
             }
             let page = self.usual_page.unwrap_or(core.config.page_bytes);
-            let is_for_step = self.queue.keys().next().is_some_and(|slot| core.comes_in(*slot));
+            let is_for_step = self.queue.keys().next().is_some_and(|slot| core.is_incoming(*slot));
             if self.frames_lately >= SOME_FRAMES && !self.bursts.take(page, is_for_step) {
                 return;
             }

@@ -56,12 +56,12 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a delta has a dot of a refused or listed actor, known here or not: no hint of it is kept any more.
-    pub(in crate::shard) fn is_of_the_dead(&self, delta: &Delta<Value>) -> bool {
-        delta.dots().any(|dot| self.is_over(dot.actor)) && holds(Rule::LifeFence)
+    pub(in crate::shard) fn has_retired_dot(&self, delta: &Delta<Value>) -> bool {
+        delta.dots().any(|dot| self.is_retired(dot.actor)) && holds(Rule::LifeFence)
     }
 
     /// Whether an actor is refused or listed.
-    pub(in crate::shard) fn is_over(&self, actor: Actor) -> bool {
+    pub(in crate::shard) fn is_retired(&self, actor: Actor) -> bool {
         self.store.refuses(actor) || self.store.dead().contains(actor)
     }
 

@@ -54,7 +54,7 @@ impl<D: Disk> Core<D> {
         key: &Key,
         mut delta: Delta<Value>,
     ) -> Live {
-        delta.replaced.retain(|dot| !self.is_over(dot.actor));
+        delta.replaced.retain(|dot| !self.is_retired(dot.actor));
         let written = delta.dots().next();
         let before = self.local_entry(slot, key);
         let count = before.values().len();

@@ -14,9 +14,9 @@
 use std::time::Duration;
 
 /// How long a request may wait for those before it.
-const SOON: Duration = Duration::from_millis(25);
+const TARGET_QUEUE_DELAY: Duration = Duration::from_millis(25);
 /// So many requests are taken in any case.
-const FEW: usize = 1024;
+const MIN_REQUEST_LIMIT: usize = 1024;
 /// How long requests may be left in the sockets before any is refused.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// An overload that comes back within this time is the same one, and there is no patience for it: clients that were refused turn
@@ -104,7 +104,7 @@ impl Overload {
             self.until = now + HOLD;
         }
         self.since = (now < self.until).then(|| self.since.unwrap_or(now));
-        let limit = FEW.max((self.rate * SOON.as_secs_f64()) as usize);
+        let limit = MIN_REQUEST_LIMIT.max((self.rate * TARGET_QUEUE_DELAY.as_secs_f64()) as usize);
         self.limit =
             self.since.filter(|since| now >= *since + PATIENCE || now < self.wary).map(|_| limit);
         if self.is_on() {
@@ -168,7 +168,7 @@ mod tests {
         for _ in 0..1_000 {
             assert_eq!(node.pass(1_000, ROUND), 500);
             let wait = ROUND * (node.under_way / node.capacity) as u32;
-            assert!(wait <= SOON, "{wait:?}");
+            assert!(wait <= TARGET_QUEUE_DELAY, "{wait:?}");
         }
         assert!(node.overload.is_on() && node.refused > 490_000, "{}", node.refused);
         // With less to do, nothing is refused any more.

@@ -75,12 +75,12 @@ impl IncomingSlot {
 
 impl<D: Disk> Core<D> {
     /// Whether this shard must still copy anything to complete a step.
-    pub(in crate::shard) fn comes(&self) -> bool {
+    pub(in crate::shard) fn has_incoming(&self) -> bool {
         self.transitions.coming.values().any(|coming| !coming.done)
     }
 
     /// Whether a slot must still be copied to complete a step.
-    pub(in crate::shard) fn comes_in(&self, slot: Slot) -> bool {
+    pub(in crate::shard) fn is_incoming(&self, slot: Slot) -> bool {
         self.transitions.coming.get(&slot).is_some_and(|coming| !coming.done)
     }
 
@@ -127,7 +127,7 @@ impl<D: Disk> Core<D> {
 
     /// Whether this node still copies a slot and does not count. Quick where no replica changes.
     pub(in crate::shard) fn is_new_here(&self, slot: Slot) -> bool {
-        self.comes_in(slot) && self.has_no_vote(slot)
+        self.is_incoming(slot) && self.has_no_vote(slot)
     }
 
     /// Whether a write that is stored here does not count.
@@ -156,7 +156,7 @@ impl<D: Disk> Core<D> {
 
     /// Whether a replica's answer counts for a request that needs this many. A new replica counts for quorums and lower
     /// levels: for a higher one more of the old replicas may have been asked than it has to copy from.
-    pub(in crate::shard) fn vouches(
+    pub(in crate::shard) fn counts_for_level(
         &self,
         slot: Slot,
         replica: MemberNumber,

@@ -234,7 +234,7 @@ impl Gathers {
     }
 
     /// Time is over.
-    pub(super) fn woke<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut gather: Gather) {
+    pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut gather: Gather) {
         let late: BTreeSet<MemberNumber> = gather.waiting.iter().map(|(from, _)| *from).collect();
         gather.missing.extend(late);
         gather.waiting.clear();

@@ -44,7 +44,7 @@ pub(super) fn look_here<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     get.own = core.local_entry(slot, &get.key);
     let seen = Seen::of(&get.own.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
-    let vouches = core.vouches(slot, me, get.level, get.needed);
+    let vouches = core.counts_for_level(slot, me, get.level, get.needed);
     get.note(me, core.recovering(slot) || !vouches);
 }
 

@@ -147,7 +147,7 @@ impl Gets {
         core.silent.asked(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
-        let late = self.late(core, timeout / core.config.patience_divisor);
+        let late = self.late(core, timeout / core.config.hedge_divisor);
         while let Some(first) = self.fast.crowded(id) {
             self.move_to_slow_path(core, first);
         }
@@ -219,7 +219,7 @@ impl Gets {
             deadline: began + get.timeout,
             began,
             began_ms,
-            patience: get.timeout / core.config.patience_divisor,
+            patience: get.timeout / core.config.hedge_divisor,
             late: get.late,
             answers: BTreeMap::from([(me, Seen::of(&own.clone().map(|_, _| ()), &clock))]),
             own,

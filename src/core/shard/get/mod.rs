@@ -213,7 +213,7 @@ impl Gets {
         let spare =
             core.silent.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
         let timeout = core.config.timeout(get.timeout_ms);
-        let patience = timeout / core.config.patience_divisor;
+        let patience = timeout / core.config.hedge_divisor;
         let late = self.late(core, patience);
         core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
@@ -275,7 +275,8 @@ impl Gets {
         if clock.has_gap_in(core.store.clock(get.slot())) {
             core.silent.found_behind(from, core.now.elapsed);
         }
-        let recovering = recovering || !core.vouches(get.slot(), from, get.level, get.needed);
+        let recovering =
+            recovering || !core.counts_for_level(get.slot(), from, get.level, get.needed);
         let mut seen = Seen::of(&entry.clone().map(|_, _| ()), &clock);
         // It left out the renewals that are here. Its clock tells which of them it need not be sent.
         seen.renewals.join(&get.own.renewals().only(|dot| clock.contains(dot)));
@@ -353,7 +354,7 @@ impl Gets {
     }
 
     /// The patience or the whole timeout has run out.
-    pub(super) fn woke<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
+    pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
         core.silent.waited_for(&get.asked);
         if core.now.elapsed >= get.deadline {
             get.asked.clear();

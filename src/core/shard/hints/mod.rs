@@ -89,7 +89,7 @@ impl Hints {
         };
         if !core.view.as_ref().is_some_and(mine) {
             Some(Decline::NotMine)
-        } else if core.is_of_the_dead(delta) {
+        } else if core.has_retired_dot(delta) {
             Some(Decline::OtherRing)
         } else if self.bytes() + hint_bytes(key, delta) > core.config.hint_bytes_max
             || core.unsynced.len() >= core.config.unsynced_max

@@ -188,7 +188,7 @@ impl Lists {
     }
 
     /// Some members are late, or it is time to ask again under a newer ring.
-    pub(super) fn woke<D: Disk>(
+    pub(super) fn on_timer<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,

@@ -207,7 +207,7 @@ impl Puts {
         while let Some(first) = self.fast.crowded(id) {
             self.move_to_slow_path(core, first);
         }
-        let wake = began + timeout / core.config.patience_divisor;
+        let wake = began + timeout / core.config.hedge_divisor;
         self.fast.insert(id, wake, size as u32, fast);
         core.when_synced(AfterFsync::Own(id));
     }

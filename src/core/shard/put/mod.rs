@@ -52,7 +52,7 @@ use dedup_cache::Operations;
 use operations::RetryLookup;
 use plan::{Plan, plan_put};
 use reconfiguration::ask_again;
-use send::{ask_for_late, hand_on, send_out};
+use send::{ask_for_late, send_hint, send_out};
 
 pub(super) use uncovered::look_beside;
 
@@ -159,7 +159,7 @@ impl Puts {
             if replica {
                 !core.is_refused(slot, &put.key, delta, Reason::Write)
             } else {
-                !core.is_of_the_dead(delta)
+                !core.has_retired_dot(delta)
             }
         };
         let earlier = earlier.filter(taken);
@@ -235,7 +235,7 @@ impl Puts {
         let id = core.ids.draw();
         let deadline = core.now.elapsed + timeout;
         let spare = view.ring.fallbacks(token).into_iter().filter(|other| *other != view.me);
-        let patience_at = core.now.elapsed + timeout / core.config.patience_divisor;
+        let patience_at = core.now.elapsed + timeout / core.config.hedge_divisor;
         let mut request = PutRequest {
             reply_to: Some(reply_to),
             token,
@@ -334,21 +334,21 @@ impl Puts {
         from: MemberNumber,
     ) {
         if let Some(owed_to) = put.standing.remove(&from) {
-            hand_on(core, id, &mut put, owed_to);
+            send_hint(core, id, &mut put, owed_to);
         } else if let Some(seat) = put.seats.get_mut(&from) {
             let before = *seat;
             if before != AckState::Acked {
                 *seat = AckState::Unavailable;
             }
             if before == AckState::Pending {
-                hand_on(core, id, &mut put, from);
+                send_hint(core, id, &mut put, from);
             }
         }
         self.settle(core, id, put);
     }
 
     /// The patience or the whole timeout has run out.
-    pub(super) fn woke<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut put: PutRequest) {
+    pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut put: PutRequest) {
         if core.now.elapsed >= put.deadline {
             return self.finish(core, id, put, Outcome::Unknown);
         }
@@ -454,7 +454,7 @@ fn count_own<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
 }
 
 fn vouches_for<D: Disk>(core: &Core<D>, put: &PutRequest, replica: MemberNumber) -> bool {
-    core.vouches(put.token.slot(), replica, put.level, put.acks.needed().into())
+    core.counts_for_level(put.token.slot(), replica, put.level, put.acks.needed().into())
 }
 
 fn size(put: &Put) -> usize {

@@ -124,7 +124,7 @@ impl Puts {
         let deadline = core.now.elapsed + timeout;
         let seek =
             RetryLookup { reply_to, put, deadline, asked, loading: true, found: Found::Nothing };
-        let wake = core.now.elapsed + timeout / core.config.patience_divisor;
+        let wake = core.now.elapsed + timeout / core.config.hedge_divisor;
         self.seeks.insert(id, wake, bytes as u64, seek);
         core.load(here, AfterRead::Seek(id));
     }

@@ -130,5 +130,5 @@ pub(super) fn ask_all_anew<D: Disk>(
     put.since = core.replica_set_epoch(put.slot());
     let fallbacks = view.ring.fallbacks(put.token).into_iter();
     put.spare = fallbacks.filter(|other| *other != view.me).collect();
-    put.patience_at = core.now.elapsed + timeout / core.config.patience_divisor;
+    put.patience_at = core.now.elapsed + timeout / core.config.hedge_divisor;
 }

@@ -5,7 +5,7 @@
 //! replica set. Not here: how a replica settles (`seats`), fallbacks for unreachable replicas (the module above).
 
 use super::overwrite_round2::ask_all_anew;
-use super::send::{hand_on, send_delta, send_incoming, send_out};
+use super::send::{send_delta, send_hint, send_incoming, send_out};
 use super::{AckState, PutRequest, Puts, count_own, look_beside};
 use crate::ring::{MemberNumber, View};
 use crate::rules::{Rule, holds};
@@ -59,7 +59,7 @@ impl Puts {
             if up {
                 send_delta(core, id, &put, member);
             } else if !put.standing.values().any(|owed_to| *owed_to == member) {
-                hand_on(core, id, &mut put, member);
+                send_hint(core, id, &mut put, member);
             }
         }
         send_incoming(core, view, &put);

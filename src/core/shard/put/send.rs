@@ -33,7 +33,7 @@ pub(super) fn send_out<D: Disk>(
     let away =
         replica_set.iter().filter(|member| put.seats.get(member) == Some(&AckState::Unavailable));
     for member in away.take(wanted).copied().collect::<Vec<_>>() {
-        hand_on(core, id, put, member);
+        send_hint(core, id, put, member);
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest,
 }
 
 /// Asks the next fallback to keep the delta for an unreachable replica.
-pub(super) fn hand_on<D: Disk>(
+pub(super) fn send_hint<D: Disk>(
     core: &mut Core<D>,
     id: u64,
     put: &mut PutRequest,
@@ -79,7 +79,7 @@ pub(super) fn ask_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRe
         })
         .collect();
     for member in late {
-        hand_on(core, id, put, member);
+        send_hint(core, id, put, member);
     }
 }
 

@@ -73,7 +73,7 @@ impl Watch {
         };
         let others = self.replica_set.iter().copied().filter(|replica| *replica != turn.at.0);
         let asked = others.filter(|replica| turn.seat.up.contains(replica)).collect();
-        let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.patience_divisor;
+        let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.hedge_divisor;
         let until = turn.now + patience;
         let mut seek = Seek { reply_to, id: None, put, asked, until, found };
         seek.look(&here);
