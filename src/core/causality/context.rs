@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128, SipHasher24};
 use thiserror::Error;
 
-use super::{Bases, Dead, DotSet, Resolve, Unresolved};
+use super::{DotSet, Resolve, RetiredActors, Unresolved, VersionVectorRef};
 use crate::fields::{Reader, WriteFields};
 use crate::key::Key;
 
@@ -100,16 +100,20 @@ fn unsealed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<&'a [u8]
 }
 
 /// The context in a token for this key, if it has no gaps.
-pub fn open_borrowed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<Bases<'a>> {
+pub fn open_borrowed<'a>(
+    secret: &Secret,
+    key: &[u8],
+    token: &'a [u8],
+) -> Option<VersionVectorRef<'a>> {
     let mut reader = Reader::new(unsealed(secret, key, token)?);
     let known = reader.byte() == Ok(VERSION);
-    Bases::read(&mut reader).filter(|_| known && reader.rest().is_empty())
+    VersionVectorRef::read(&mut reader).filter(|_| known && reader.rest().is_empty())
 }
 
 /// Reads a token that came back with a write to this key. `dead` is the ring's list of retired actors.
 pub fn open_context(
     secret: &Secret,
-    dead: &Dead,
+    dead: &RetiredActors,
     key: &Key,
     token: &[u8],
 ) -> Result<DotSet, ContextError> {
@@ -147,28 +151,31 @@ mod tests {
     #[test]
     fn comes_back_for_its_own_key_only() {
         let token = seal_context(&SECRET, &key("cart", "ann"), &context());
-        assert_eq!(open_context(&SECRET, &Dead::NONE, &key("cart", "ann"), &token), Ok(context()));
+        assert_eq!(
+            open_context(&SECRET, &RetiredActors::NONE, &key("cart", "ann"), &token),
+            Ok(context())
+        );
         for other in [key("cart", "bob"), key("car", "tann"), key("cat", "ann")] {
             assert_eq!(
-                open_context(&SECRET, &Dead::NONE, &other, &token),
+                open_context(&SECRET, &RetiredActors::NONE, &other, &token),
                 Err(ContextError::NotOurs)
             );
         }
         let other = Secret([8; 16]);
         assert_eq!(
-            open_context(&other, &Dead::NONE, &key("cart", "ann"), &token),
+            open_context(&other, &RetiredActors::NONE, &key("cart", "ann"), &token),
             Err(ContextError::NotOurs)
         );
     }
 
     #[test]
     fn waits_for_a_ring_that_lists_as_many_dead() {
-        let dead = Dead::new(vec![Actor::new(3, 7)]).expect("one actor");
+        let dead = RetiredActors::new(vec![Actor::new(3, 7)]).expect("one actor");
         let mut closed = context();
         closed.union(&DotSet::of_dead(1, &dead));
         let (key, open) = (key("cart", "ann"), open_context);
         let token = seal_context(&SECRET, &key, &closed);
-        assert_eq!(open(&SECRET, &Dead::NONE, &key, &token), Err(ContextError::Ahead));
+        assert_eq!(open(&SECRET, &RetiredActors::NONE, &key, &token), Err(ContextError::Ahead));
         let opened = open(&SECRET, &dead, &key, &token).expect("a token of this cluster");
         assert!(opened == closed && opened.contains(Dot::new(Actor::new(3, 7), 1 << 40)));
     }
@@ -181,12 +188,12 @@ mod tests {
             let mut forged = token.clone();
             forged[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(
-                open_context(&SECRET, &Dead::NONE, &key, &forged),
+                open_context(&SECRET, &RetiredActors::NONE, &key, &forged),
                 Err(ContextError::NotOurs)
             );
         }
         for len in 0..token.len() {
-            assert!(open_context(&SECRET, &Dead::NONE, &key, &token[..len]).is_err());
+            assert!(open_context(&SECRET, &RetiredActors::NONE, &key, &token[..len]).is_err());
         }
     }
 }

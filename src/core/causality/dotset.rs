@@ -8,7 +8,7 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
 
-use super::{Actor, Dead, Dot, Resolve, Runs, Unresolved};
+use super::{Actor, Dot, Resolve, RetiredActors, Runs, Unresolved};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::rules::{Rule, holds};
 
@@ -21,7 +21,7 @@ pub struct DotSet {
     closed: u32,
     /// The ring's list, or a prefix that is long enough for `closed`. It serves look-ups and is not part of the
     /// contents. Empty while `closed` is 0, and until a set that was read from bytes is resolved.
-    dead: Dead,
+    dead: RetiredActors,
 }
 
 impl PartialEq for DotSet {
@@ -34,7 +34,7 @@ impl Eq for DotSet {}
 
 impl DotSet {
     /// The set with nothing in it.
-    pub const EMPTY: DotSet = DotSet { rows: Vec::new(), closed: 0, dead: Dead::NONE };
+    pub const EMPTY: DotSet = DotSet { rows: Vec::new(), closed: 0, dead: RetiredActors::NONE };
 
     /// The set of one dot.
     pub fn of(dot: Dot) -> Self {
@@ -47,9 +47,9 @@ impl DotSet {
     ///
     /// # Panics
     /// If the list is shorter.
-    pub fn of_dead(closed: u32, dead: &Dead) -> Self {
+    pub fn of_dead(closed: u32, dead: &RetiredActors) -> Self {
         assert!(closed <= dead.count(), "only listed actors are closed");
-        let dead = if closed == 0 { Dead::NONE } else { dead.clone() };
+        let dead = if closed == 0 { RetiredActors::NONE } else { dead.clone() };
         DotSet { rows: Vec::new(), closed, dead }
     }
 
@@ -274,12 +274,12 @@ impl DotSet {
 
     /// A set that was read. It must be resolved before it is asked for dots that it does not name.
     pub(super) fn unresolved(rows: Vec<(Actor, Runs)>, closed: u32) -> Self {
-        DotSet { rows, closed, dead: Dead::NONE }
+        DotSet { rows, closed, dead: RetiredActors::NONE }
     }
 }
 
 impl Resolve for DotSet {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         if self.closed == 0 {
             return Ok(());
         }

@@ -5,7 +5,7 @@
 //! without values, renewals and residual is empty and need not exist: the clock is its tombstone.
 //! Not here: storing entries and clocks (`storage`), minting dots (`shard`).
 
-use super::{Dead, Dot, DotSet, Renewals, Resolve, Unresolved};
+use super::{Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved};
 use crate::rules::{Rule, holds};
 
 /// A key's live values by dot, their renewals, and the context its slot's clock does not cover yet.
@@ -100,7 +100,7 @@ impl<V> Default for Entry<V> {
 }
 
 impl<V: Resolve> Resolve for Entry<V> {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.residual.resolve(dead)?;
         self.renewals.resolve(dead)?;
         self.values.iter_mut().try_for_each(|(_, value)| value.resolve(dead))
@@ -108,7 +108,7 @@ impl<V: Resolve> Resolve for Entry<V> {
 }
 
 impl<V: Resolve> Resolve for Delta<V> {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.context.resolve(dead)?;
         self.renewals.resolve(dead)?;
         self.values.iter_mut().try_for_each(|(_, value)| value.resolve(dead))

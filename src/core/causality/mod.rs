@@ -22,29 +22,29 @@
 //! Invariant: joins are commutative, associative, idempotent and monotone; a value leaves an entry only when a delta
 //! that had seen it is applied. Not here: bytes on disk or wire, slots, time.
 
-mod bases;
 mod context;
-mod dead;
 mod dot;
 mod dotset;
 mod entry;
 mod join;
 mod renewal;
+mod retired;
 mod runs;
 mod text;
 pub mod ttl;
 mod value;
+mod version_vector;
 
 #[cfg(test)]
 mod tests;
 
-pub use bases::{Bases, ValueRef, is_live, show_deadline};
 pub use context::{ContextError, Secret, open_borrowed, open_context, put_token, seal_context};
-pub use dead::{Dead, ListedTwice, Resolve, Unresolved};
 pub use dot::{Actor, Dot};
 pub use dotset::DotSet;
 pub use entry::{Applied, Delta, Entry};
 pub use join::{Seen, join};
 pub use renewal::{Renewal, Renewals, later};
+pub use retired::{ListedTwice, Resolve, RetiredActors, Unresolved};
 pub use runs::Runs;
 pub use value::{Meta, Value, as_shown};
+pub use version_vector::{ValueRef, VersionVectorRef, is_live, show_deadline};

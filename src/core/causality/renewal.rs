@@ -22,7 +22,7 @@
 //!
 //! Not here: when a renewal is written, and when an expired value is deleted (`shard`).
 
-use super::{Actor, Dead, Dot, DotSet, Resolve, Unresolved};
+use super::{Actor, Dot, DotSet, Resolve, RetiredActors, Unresolved};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::rules::{Rule, holds};
 
@@ -219,7 +219,7 @@ impl FromIterator<(Dot, Renewal)> for Renewals {
 }
 
 impl Resolve for Renewals {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.0.iter_mut().try_for_each(|(_, renewal)| renewal.context.resolve(dead))
     }
 }

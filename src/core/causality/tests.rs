@@ -332,8 +332,9 @@ const DEAD: [u16; 4] = [4, 1, 6, 2];
 /// The highest counter minted. Higher ones are only in sets that cover an actor.
 const MINTED: u64 = 8;
 
-fn dead() -> Dead {
-    Dead::new(DEAD.iter().map(|member| Actor::new(*member, 7)).collect()).expect("each once")
+fn dead() -> RetiredActors {
+    RetiredActors::new(DEAD.iter().map(|member| Actor::new(*member, 7)).collect())
+        .expect("each once")
 }
 
 fn universe() -> impl Iterator<Item = Dot> {
@@ -358,7 +359,7 @@ fn changes() -> impl Strategy<Value = Vec<Change>> {
 }
 
 /// The set that these changes make, and the dots it should have. It closes only actors in `list`.
-fn made(changes: &[Change], list: &Dead) -> (DotSet, BTreeSet<Dot>) {
+fn made(changes: &[Change], list: &RetiredActors) -> (DotSet, BTreeSet<Dot>) {
     let (mut set, mut all) = (DotSet::EMPTY, BTreeSet::new());
     let dot = |member: u16, counter: u64| Dot::new(Actor::new(member, 7), counter);
     for change in changes {
@@ -386,11 +387,11 @@ fn made(changes: &[Change], list: &Dead) -> (DotSet, BTreeSet<Dot>) {
 #[test]
 fn an_actor_dies_once() {
     let actor = Actor::new(3, 5);
-    assert_eq!(Dead::new(vec![actor, Actor::new(3, 6), actor]), Err(ListedTwice(actor)));
+    assert_eq!(RetiredActors::new(vec![actor, Actor::new(3, 6), actor]), Err(ListedTwice(actor)));
     assert_eq!(dead().and([Actor::new(1, 7)]), Err(ListedTwice(Actor::new(1, 7))));
     let longer = dead().and([actor]).expect("a new one");
     assert_eq!((longer.place(actor), longer.count(), dead().place(actor)), (Some(5), 5, None));
-    assert_eq!(Dead::new(Vec::new()).expect("nobody twice"), Dead::NONE);
+    assert_eq!(RetiredActors::new(Vec::new()).expect("nobody twice"), RetiredActors::NONE);
 }
 
 proptest! {
@@ -473,7 +474,7 @@ proptest! {
 
     #[test]
     fn sets_with_dead_actors_are_sets(a in changes(), b in changes(), short in 0..=DEAD.len()) {
-        let list = Dead::new(dead().actors()[..short].to_vec()).expect("each once");
+        let list = RetiredActors::new(dead().actors()[..short].to_vec()).expect("each once");
         // The second set is of a node that lists fewer actors.
         let ((x, in_x), (y, in_y)) = (made(&a, &dead()), made(&b, &list));
         let all = || universe().collect::<Vec<Dot>>();
@@ -504,7 +505,7 @@ proptest! {
             prop_assert_eq!((&read, reader.finish()), (set, Ok(())));
             let needed = set.closed() as usize;
             if needed > 0 {
-                let fewer = Dead::new(dead().actors()[..needed - 1].to_vec()).expect("each once");
+                let fewer = RetiredActors::new(dead().actors()[..needed - 1].to_vec()).expect("each once");
                 prop_assert_eq!(read.resolve(&fewer), Err(Unresolved::Ahead(set.closed())));
             }
             prop_assert_eq!(read.resolve(&dead()), Ok(()));

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Dead, Dot, DotSet, Renewals, Resolve, Unresolved, ttl};
+use super::{Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const FORMAT: u8 = 1;
@@ -102,13 +102,13 @@ pub fn as_shown(mut values: Vec<(Dot, Value)>, renewals: &Renewals) -> Vec<(Dot,
 }
 
 impl Resolve for Value {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.meta.resolve(dead)
     }
 }
 
 impl Resolve for Meta {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.context.resolve(dead)
     }
 }

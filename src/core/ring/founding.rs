@@ -5,7 +5,7 @@
 
 use super::planner::plan;
 use super::{ClusterId, Epoch, Member, MemberNumber, Partition, Ring, SLOTS, Settings, Slot};
-use crate::causality::{Dead, Secret};
+use crate::causality::{RetiredActors, Secret};
 
 /// How many partitions there are for each member: enough that shares are even and a new member can take a little from
 /// each, few enough that the table stays small.
@@ -28,7 +28,7 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
         partition
     });
     let partitions = partitions.collect();
-    let (epoch, previous, dead) = (Epoch(1), 0, Dead::NONE);
+    let (epoch, previous, dead) = (Epoch(1), 0, RetiredActors::NONE);
     let (highest, paused, lineage) = (0, false, 0);
     let ring = Ring {
         cluster,

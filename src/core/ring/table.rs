@@ -12,7 +12,7 @@ use siphasher::sip::SipHasher24;
 use super::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, SLOTS, Slot, Token, enough,
 };
-use crate::causality::{Dead, Secret};
+use crate::causality::{RetiredActors, Secret};
 use crate::pack::{is_zero, pack};
 
 /// Settings on which all members agree.
@@ -56,8 +56,8 @@ pub struct Ring {
     pub secret: Secret,
     /// Retired actors, which never write again. A later ring lists these first, in this order, then more. Left out of
     /// the bytes while it is empty.
-    #[serde(default, skip_serializing_if = "Dead::is_empty")]
-    pub dead: Dead,
+    #[serde(default, skip_serializing_if = "RetiredActors::is_empty")]
+    pub dead: RetiredActors,
     /// The highest member number that was ever given: none is given twice. Left out of the bytes while it is 0, as in
     /// the founding ring.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -219,15 +219,15 @@ pub(super) mod tests {
     #[test]
     fn the_dead_are_part_of_a_ring_and_of_its_hash() {
         let first = alone();
-        let dead = Dead::new(vec![Actor::new(2, 9), Actor::new(1, 5)]).expect("each once");
+        let dead = RetiredActors::new(vec![Actor::new(2, 9), Actor::new(1, 5)]).expect("each once");
         let second = Ring { epoch: Epoch(2), previous: first.hash(), dead, ..first.clone() };
-        assert_ne!(Ring { dead: Dead::NONE, ..second.clone() }.hash(), second.hash());
+        assert_ne!(Ring { dead: RetiredActors::NONE, ..second.clone() }.hash(), second.hash());
         for ring in [&first, &second] {
             let read: Ring = unpack(&pack(ring)).expect("a ring");
             assert_eq!((&read, read.hash()), (ring, ring.hash()));
             assert_eq!(read.check(), Ok(()));
         }
         let twice = pack(&vec![Actor::new(2, 9); 2]);
-        assert!(unpack::<Dead>(&twice).is_err(), "an actor is listed once");
+        assert!(unpack::<RetiredActors>(&twice).is_err(), "an actor is listed once");
     }
 }

@@ -6,10 +6,10 @@
 use super::{
     Ask, Clocks, Closing, Fetched, Glimpse, Inspected, ListedSlot, Message, PeerMessage, SyncPage,
 };
-use crate::causality::{Dead, Resolve, Unresolved};
+use crate::causality::{Resolve, RetiredActors, Unresolved};
 
 impl Resolve for PeerMessage {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         match self {
             PeerMessage::Store(store) => store.delta.resolve(dead),
             PeerMessage::KeepHint(hint) => hint.delta.resolve(dead),
@@ -49,13 +49,13 @@ impl Resolve for PeerMessage {
 
 impl Resolve for Message {
     /// Clients' own messages have no sets that this node looks at.
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         if let Message::Peer(message) = self { message.resolve(dead) } else { Ok(()) }
     }
 }
 
 impl Resolve for Ask {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         let Ask { nonce: _, clock, after: _, began } = self;
         clock.resolve(dead)?;
         began.resolve(dead)
@@ -63,7 +63,7 @@ impl Resolve for Ask {
 }
 
 impl Resolve for SyncPage {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         let SyncPage { nonce: _, clock, began, after: _, upto: _, entries, deletes: _, mark } =
             self;
         clock.resolve(dead)?;
@@ -74,7 +74,7 @@ impl Resolve for SyncPage {
 }
 
 impl Resolve for Inspected {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         let Inspected { clock, entry, hints } = self;
         clock.resolve(dead)?;
         entry.resolve(dead)?;
@@ -83,7 +83,7 @@ impl Resolve for Inspected {
 }
 
 impl Resolve for ListedSlot {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         let ListedSlot { slot: _, counts: _, clock, expired: _, keys } = self;
         clock.resolve(dead)?;
         keys.iter_mut().try_for_each(|(_, entry)| entry.resolve(dead))
@@ -91,7 +91,7 @@ impl Resolve for ListedSlot {
 }
 
 impl Resolve for Glimpse {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.meta.resolve(dead)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Value};
+use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, RetiredActors, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
@@ -22,7 +22,7 @@ pub struct State {
     pub hints: BTreeMap<HintId, (u16, u16, Vec<u8>, Delta<Value>)>,
     pub deletes: BTreeMap<(u16, Dot), Vec<u8>>,
     pub marks: BTreeMap<u16, DotSet>,
-    pub dead: Dead,
+    pub dead: RetiredActors,
     pub refused: BTreeSet<Actor>,
 }
 

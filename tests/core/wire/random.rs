@@ -5,7 +5,9 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use ringdove::causality::{Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, Value};
+use ringdove::causality::{
+    Actor, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, RetiredActors, Value,
+};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, MemberNumber, SLOTS, Slot, Token};
 use ringdove::wire::{self, *};
@@ -32,7 +34,7 @@ fn set() -> impl Strategy<Value = DotSet> {
         .prop_map(|(actor, counter)| Dot::new(Actor::from_bits(actor << 60), counter));
     let dots = vec(prop_oneof![9 => near, 1 => dot()], 0..30);
     (dots, prop_oneof![3 => Just(0), 1 => 0..=3u32]).prop_map(|(dots, closed)| {
-        let dead = Dead::new((1..=3).map(Actor::from_bits).collect()).expect("each once");
+        let dead = RetiredActors::new((1..=3).map(Actor::from_bits).collect()).expect("each once");
         let mut set: DotSet = dots.into_iter().collect();
         set.union(&DotSet::of_dead(closed, &dead));
         set

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringdove::causality::{
-    Actor, Dead, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, Secret, Value,
+    Actor, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, RetiredActors, Secret, Value,
 };
 use ringdove::key::Key;
 use ringdove::ring::{
@@ -166,7 +166,7 @@ fn vote() -> ControlMessage {
         partitions: vec![Partition::settled(slot(0), vec![MemberNumber(1)])],
         settings: Settings::default(),
         secret: Secret([7; 16]),
-        dead: Dead::NONE,
+        dead: RetiredActors::NONE,
         highest: 0,
         paused: false,
         lineage: 0,
@@ -464,7 +464,8 @@ fn lane_sample(kind: Kind) -> Sample {
             &[("how many slots", 1), ("slot", 2), ("slot", 2)],
         ),
         Kind::Closing => {
-            let dead = Dead::new(vec![dot(5, 1).actor, dot(1, 1).actor]).expect("each once");
+            let dead =
+                RetiredActors::new(vec![dot(5, 1).actor, dot(1, 1).actor]).expect("each once");
             let mut report = DotSet::of_dead(1, &dead);
             report.insert(dot(1, 1));
             message_sample(

@@ -1,6 +1,6 @@
 //! Context tokens, and the sets and values inside them and inside frames. The input is a set, or a value.
 
-use ringdove::causality::{Dead, DotSet, Secret, Value, open_context, seal_context};
+use ringdove::causality::{DotSet, RetiredActors, Secret, Value, open_context, seal_context};
 use ringdove::fields::{Malformed, Reader};
 use ringdove::key::Key;
 
@@ -10,12 +10,12 @@ const SECRET: Secret = Secret([7; 16]);
 
 pub(crate) fn check(bytes: &[u8]) {
     let key = Key::new("cart", b"ann").expect("a short key");
-    assert!(open_context(&SECRET, &Dead::NONE, &key, bytes).is_err(), "a forged token");
+    assert!(open_context(&SECRET, &RetiredActors::NONE, &key, bytes).is_err(), "a forged token");
     comes_back(bytes, Value::decode, Value::encode);
     let Some(set) = comes_back(bytes, DotSet::decode, DotSet::encode) else { return };
     let token = seal_context(&SECRET, &key, &set);
     // A set that covers retired actors is ahead of this ring, which has none.
-    let Ok(opened) = open_context(&SECRET, &Dead::NONE, &key, &token) else { return };
+    let Ok(opened) = open_context(&SECRET, &RetiredActors::NONE, &key, &token) else { return };
     assert_eq!(opened, set);
     let mut twice = set.clone();
     twice.union(&set);

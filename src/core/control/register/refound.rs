@@ -17,7 +17,7 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 
 use super::force::{AHEAD, among};
 use super::{ForceError, highest};
-use crate::causality::{Dead, Secret};
+use crate::causality::{RetiredActors, Secret};
 use crate::ring::steps::set_goals;
 use crate::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::datagram::Card;
@@ -96,7 +96,7 @@ fn list_known(next: &mut Ring, known: u32) {
     else {
         return;
     };
-    next.dead = Dead::new(first.to_vec()).unwrap_or_default();
+    next.dead = RetiredActors::new(first.to_vec()).unwrap_or_default();
     let mut hasher = SipHasher24::new();
     hasher.write(b"secret after a restore");
     hasher.write(&next.secret.0);

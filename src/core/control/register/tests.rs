@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::*;
-use crate::causality::{Dead, Secret};
+use crate::causality::{RetiredActors, Secret};
 use crate::ring::{Member, MemberNumber, Partition, Settings, Slot};
 use crate::rules::{Rule, without};
 
@@ -28,7 +28,7 @@ pub(super) fn ring_of(ids: &[u128]) -> Ring {
         partitions: vec![Partition::settled(first, vec![MemberNumber(1)])],
         settings: Settings::default(),
         secret: Secret([0; 16]),
-        dead: Dead::NONE,
+        dead: RetiredActors::NONE,
         highest: 0,
         paused: false,
         lineage: 0,

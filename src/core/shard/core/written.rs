@@ -3,7 +3,7 @@
 //! Invariant: a value keeps its dot, its operation and what its writer had seen, so its delta can be repeated exactly.
 
 use super::Core;
-use crate::causality::{Dead, Delta, Dot, DotSet, Entry, Resolve, Value};
+use crate::causality::{Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
@@ -58,7 +58,7 @@ pub(in crate::shard) fn without_hidden(
 }
 
 /// The key and the delta in a frame with a [`Store`] that this node wrote.
-pub(in crate::shard) fn stored(frame: &[u8], dead: &Dead) -> (Key, Delta<Value>) {
+pub(in crate::shard) fn stored(frame: &[u8], dead: &RetiredActors) -> (Key, Delta<Value>) {
     let frame = wire::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
     let Message::Peer(PeerMessage::Store(Store { key, mut delta, .. })) = frame.message else {
         unreachable!("it was written as a store");

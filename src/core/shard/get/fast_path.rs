@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::hide::Hiding;
 use super::{GetRequest, Gets, Purpose};
-use crate::causality::{Bases, Dot, DotSet, Entry, Renewal, Resolve, Seen, put_token};
+use crate::causality::{Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_token};
 use crate::fields::{Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
@@ -58,9 +58,9 @@ struct Read {
 
 impl FastGet {
     #[inline]
-    fn key_and_clock(&self) -> (&[u8], Bases<'_>) {
+    fn key_and_clock(&self) -> (&[u8], VersionVectorRef<'_>) {
         let (key, clock) = self.bytes.split_at(self.key as usize);
-        (key, Bases::read(&mut Reader::new(clock)).expect("it was written without gaps"))
+        (key, VersionVectorRef::read(&mut Reader::new(clock)).expect("it was written without gaps"))
     }
 
     /// The place of the value that will be the answer.

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use foldhash::HashMap;
 
-use crate::causality::{Dead, Delta, Dot, Value};
+use crate::causality::{Delta, Dot, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::shard::core::written::stored;
@@ -45,7 +45,7 @@ enum First {
 }
 
 impl First {
-    fn delta(&self, dead: &Dead) -> (Key, Delta<Value>) {
+    fn delta(&self, dead: &RetiredActors) -> (Key, Delta<Value>) {
         match self {
             First::Delta(both) => (**both).clone(),
             First::Frame(frame) => stored(frame, dead),
@@ -136,7 +136,7 @@ impl Operations {
         &mut self,
         (operation, first): (u128, Dot),
         second: &Delta<Value>,
-        dead: &Dead,
+        dead: &RetiredActors,
     ) {
         let Some(place) = self.places.get(&operation) else { return };
         let written = &mut self.recent[(place - self.forgotten) as usize];
@@ -149,7 +149,7 @@ impl Operations {
     pub(in crate::shard) fn about(
         &self,
         slots: &BTreeSet<Slot>,
-        dead: &Dead,
+        dead: &RetiredActors,
     ) -> Vec<(Key, Delta<Value>)> {
         let deltas = self.recent.iter().flat_map(|written| {
             let (key, first) = written.first.delta(dead);
@@ -160,7 +160,7 @@ impl Operations {
     }
 
     /// The delta of an earlier attempt at this write.
-    pub(super) fn find(&self, put: &Put, dead: &Dead) -> Found {
+    pub(super) fn find(&self, put: &Put, dead: &RetiredActors) -> Found {
         let Some(place) = self.places.get(&put.operation) else { return Found::Nothing };
         let written = &self.recent[(place - self.forgotten) as usize];
         let (key, first) = written.first.delta(dead);

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{AckState, PutRequest, Puts};
-use crate::causality::{Bases, Dot, DotSet, ValueRef, open_borrowed, put_token};
+use crate::causality::{Dot, DotSet, ValueRef, VersionVectorRef, open_borrowed, put_token};
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
@@ -172,7 +172,7 @@ impl Puts {
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(written);
         put_token(core.secret(), put.key, &mut bytes, |out| {
-            match Bases::read(&mut Reader::new(seen)) {
+            match VersionVectorRef::read(&mut Reader::new(seen)) {
                 Some(context) if !overwrites => context.put_with(dot, core.store.dead(), out),
                 _ => core.store.clock(slot).put_without_gaps(out),
             }

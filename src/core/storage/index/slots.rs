@@ -13,7 +13,7 @@ use super::held::{Held, weigh};
 use super::ordered::Ordered;
 use super::packed::PackedKey;
 use super::worth::{self, Worth};
-use crate::causality::{Actor, Dead, Dot, DotSet, Entry};
+use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
@@ -87,7 +87,7 @@ pub(in crate::storage) struct Index {
     /// Whether synced data went missing, and the copy has not caught up since.
     pub(super) recovering: bool,
     /// The ring's list of retired actors, as far as this store knows it.
-    pub(super) dead: Dead,
+    pub(super) dead: RetiredActors,
     /// Actors that are not listed yet, but whose dots are refused from now on.
     pub(super) refused: BTreeSet<Actor>,
     pub(super) expiries: Expiries,
@@ -112,13 +112,13 @@ impl Index {
             with_deletes: BTreeSet::new(),
             delete_count: 0,
             recovering: false,
-            dead: Dead::NONE,
+            dead: RetiredActors::NONE,
             refused: BTreeSet::new(),
             expiries: Expiries::default(),
         }
     }
 
-    pub(in crate::storage) fn dead(&self) -> &Dead {
+    pub(in crate::storage) fn dead(&self) -> &RetiredActors {
         &self.dead
     }
 
@@ -127,7 +127,7 @@ impl Index {
     }
 
     /// Replaces the ring's list of retired actors.
-    pub(in crate::storage) fn list_dead(&mut self, dead: Dead) {
+    pub(in crate::storage) fn list_dead(&mut self, dead: RetiredActors) {
         self.refused.retain(|actor| !dead.contains(*actor));
         self.dead = dead;
     }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
-use crate::causality::{Actor, Dead, Dot, DotSet, Entry, Resolve, Value};
+use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
@@ -90,7 +90,7 @@ struct Pieces {
     doubted: BTreeSet<At>,
     /// The key of each delete in the delete log.
     deletes: BTreeMap<(Slot, Dot), At>,
-    dead: Dead,
+    dead: RetiredActors,
     refused: BTreeSet<Actor>,
     hints: BTreeMap<HintId, HintHead>,
     salvaged: Salvaged,
@@ -360,7 +360,7 @@ fn write<D: Disk>(
 /// The values at these places, if all of them can be read with this list of retired actors.
 fn values<D: Disk>(
     disk: &mut D,
-    dead: &Dead,
+    dead: &RetiredActors,
     places: &[(Dot, Place)],
 ) -> Option<Vec<(Dot, Value)>> {
     let read = |(dot, place): &(_, Place)| {

@@ -3,7 +3,7 @@
 //! Not here: the usual read (`usual`).
 
 use super::Store;
-use crate::causality::{Actor, Dead, Dot, DotSet, Entry, Resolve, Value};
+use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::fields::Malformed;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -180,7 +180,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The ring's list of retired actors, as far as this store knows it.
-    pub fn dead(&self) -> &Dead {
+    pub fn dead(&self) -> &RetiredActors {
         self.index.dead()
     }
 

@@ -7,7 +7,7 @@
 //! read here says the same there. Not here: the formats (`body`), and what a replica does with the messages (`shard`).
 
 use super::{Kind, Level, NAME_BYTES_MAX};
-use crate::causality::{Bases, Dot, ValueRef, ttl};
+use crate::causality::{Dot, ValueRef, VersionVectorRef, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::Token;
@@ -56,7 +56,7 @@ pub struct StoreRef<'a> {
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
     /// All that the writer had seen.
-    pub seen: Bases<'a>,
+    pub seen: VersionVectorRef<'a>,
     /// The write.
     pub dot: Dot,
     /// The value as it is stored.
@@ -78,7 +78,7 @@ pub struct FetchRef<'a> {
 #[derive(Debug, Clone, Copy)]
 pub struct FetchedRef<'a> {
     /// The clock of the key's slot.
-    pub clock: Bases<'a>,
+    pub clock: VersionVectorRef<'a>,
     /// The only value of the key there.
     pub value: Option<Dot>,
 }
@@ -202,7 +202,7 @@ impl<'a> StoreRef<'a> {
             return None;
         }
         let key = key(reader.run().ok()?)?;
-        let seen = Bases::read(&mut reader)?;
+        let seen = VersionVectorRef::read(&mut reader)?;
         let (flags, values) = (reader.byte().ok()?, reader.byte().ok()?);
         let dot = dot(&mut reader)?;
         let value = ValueRef::read(reader.rest(), seen)?;
@@ -254,7 +254,7 @@ impl<'a> FetchedRef<'a> {
         if reader.byte().ok()? != 0 {
             return None;
         }
-        let clock = Bases::read(&mut reader)?;
+        let clock = VersionVectorRef::read(&mut reader)?;
         let residual = (reader.byte().ok()?, reader.byte().ok()?);
         let value = match reader.byte().ok()? {
             0 => None,

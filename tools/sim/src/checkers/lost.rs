@@ -54,7 +54,7 @@ pub(super) mod tests {
     use std::collections::BTreeSet;
 
     use bytes::Bytes;
-    use ringdove::causality::{Actor, Dead, Dot, DotSet};
+    use ringdove::causality::{Actor, Dot, DotSet, RetiredActors};
     use ringdove::key::Key;
     use ringdove::ring::Token;
     use ringdove::wire::Level;
@@ -70,7 +70,7 @@ pub(super) mod tests {
         pub(in crate::checkers) renewals: Observed,
         dump: Dump,
         actors: BTreeSet<Actor>,
-        dead: Dead,
+        dead: RetiredActors,
     }
 
     pub(in crate::checkers) fn op(kind: Kind, seen: &[OpId]) -> Op {
@@ -102,7 +102,13 @@ pub(super) mod tests {
             let place = KeyPlace { name: "k".into(), token, slot: token.slot(), key };
             let history = History { keys: vec![place], ops: Vec::new() };
             let (dump, actors) = (Dump::default(), BTreeSet::new());
-            Story { history, renewals: Observed::default(), dump, actors, dead: Dead::NONE }
+            Story {
+                history,
+                renewals: Observed::default(),
+                dump,
+                actors,
+                dead: RetiredActors::NONE,
+            }
         }
 
         /// The ring lists this actor ID as retired.

@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use ringdove::causality::{Actor, Dead, Dot, DotSet};
+use ringdove::causality::{Actor, Dot, DotSet, RetiredActors};
 use ringdove::ring::Slot;
 
 pub(crate) use convergence::{difference, unequal};
@@ -123,7 +123,7 @@ pub(crate) struct Evidence<'a> {
     /// The actor IDs in use in the end.
     pub(crate) actors: BTreeSet<Actor>,
     /// The actor IDs retired by then.
-    pub(crate) dead: &'a Dead,
+    pub(crate) dead: &'a RetiredActors,
     /// The renewals that were minted.
     pub(crate) renewals: &'a Observed,
     /// Whether no disk lost synced data.

@@ -3,7 +3,7 @@
 //! Invariant: all seeds compute the same founding ring from the same node IDs. Not here: when a machine says something
 //! (`machine`), and whether it arrives (`world`).
 
-use ringdove::causality::{Dead, Secret};
+use ringdove::causality::{RetiredActors, Secret};
 use ringdove::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot,
 };
@@ -63,7 +63,7 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         )],
         settings: Settings::default(),
         secret: Secret([0; 16]),
-        dead: Dead::NONE,
+        dead: RetiredActors::NONE,
         highest: 0,
         paused: false,
         lineage: 0,

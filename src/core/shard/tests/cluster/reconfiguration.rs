@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::super::steps::{member, step};
 use super::Cluster;
-use crate::causality::{Actor, Dead};
+use crate::causality::{Actor, RetiredActors};
 use crate::ring::steps::Verdict;
 use crate::ring::{Epoch, Ring};
 use crate::shard::Event;
@@ -100,7 +100,7 @@ impl Cluster {
     /// Gives a node an older ring than the others have, as old as its disk, without the last `fewer` retired actors.
     pub(in crate::shard) fn forget_dead(&mut self, node: u16, fewer: usize) {
         let listed = self.ring.dead.actors();
-        let dead = Dead::new(listed[..listed.len() - fewer].to_vec()).expect("each once");
+        let dead = RetiredActors::new(listed[..listed.len() - fewer].to_vec()).expect("each once");
         let epoch = Epoch(self.ring.epoch.0 - fewer as u32);
         self.behind.insert(node, Arc::new(Ring { epoch, dead, ..(*self.ring).clone() }));
     }

@@ -48,7 +48,7 @@ mod write;
 
 use std::fmt;
 
-use crate::causality::{Actor, Dead, Delta, Dot, DotSet, Entry, Resolve, Unresolved};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Unresolved};
 use crate::fields::Malformed;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -151,7 +151,7 @@ impl Record {
 }
 
 impl Resolve for Record {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         match self {
             Record::Entry { entry, .. } => entry.resolve(dead),
             Record::Clock { clock, .. } => clock.resolve(dead),
@@ -168,7 +168,7 @@ impl Resolve for Record {
 
 impl Resolve for Stored {
     /// The value's own context is resolved when it is read.
-    fn resolve(&mut self, _: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, _: &RetiredActors) -> Result<(), Unresolved> {
         Ok(())
     }
 }

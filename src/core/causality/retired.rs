@@ -20,7 +20,7 @@ use super::Actor;
 /// Retired actors, which never write again, in the order in which the ring listed them. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Actor>", into = "Vec<Actor>")]
-pub struct Dead(Option<Arc<List>>);
+pub struct RetiredActors(Option<Arc<List>>);
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct List {
@@ -48,42 +48,42 @@ pub enum Unresolved {
 /// A type whose sets of dots may have been read from bytes.
 pub trait Resolve {
     /// Gives every set in it the list that `closed` refers to. After an error it must not be used.
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved>;
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved>;
 }
 
 /// For entries without their values.
 impl Resolve for () {
-    fn resolve(&mut self, _: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, _: &RetiredActors) -> Result<(), Unresolved> {
         Ok(())
     }
 }
 
 impl<T: Resolve> Resolve for Option<T> {
-    fn resolve(&mut self, dead: &Dead) -> Result<(), Unresolved> {
+    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.iter_mut().try_for_each(|one| one.resolve(dead))
     }
 }
 
-impl Dead {
+impl RetiredActors {
     /// The empty list.
-    pub const NONE: Dead = Dead(None);
+    pub const NONE: RetiredActors = RetiredActors(None);
 
     /// The list of these actors, in this order.
     pub fn new(order: Vec<Actor>) -> Result<Self, ListedTwice> {
         if order.is_empty() {
-            return Ok(Dead::NONE);
+            return Ok(RetiredActors::NONE);
         }
         let mut places: Vec<(Actor, u32)> = order.iter().copied().zip(1..).collect();
         places.sort_unstable();
         match places.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(pair) => Err(ListedTwice(pair[0].0)),
-            None => Ok(Dead(Some(Arc::new(List { order, places })))),
+            None => Ok(RetiredActors(Some(Arc::new(List { order, places })))),
         }
     }
 
     /// The list with these added.
     pub fn and(&self, more: impl IntoIterator<Item = Actor>) -> Result<Self, ListedTwice> {
-        Dead::new(self.actors().iter().copied().chain(more).collect())
+        RetiredActors::new(self.actors().iter().copied().chain(more).collect())
     }
 
     /// Whether these actors follow the first `before` ones in this list.
@@ -120,16 +120,16 @@ impl Dead {
     }
 }
 
-impl TryFrom<Vec<Actor>> for Dead {
+impl TryFrom<Vec<Actor>> for RetiredActors {
     type Error = ListedTwice;
 
     fn try_from(order: Vec<Actor>) -> Result<Self, ListedTwice> {
-        Dead::new(order)
+        RetiredActors::new(order)
     }
 }
 
-impl From<Dead> for Vec<Actor> {
-    fn from(dead: Dead) -> Self {
+impl From<RetiredActors> for Vec<Actor> {
+    fn from(dead: RetiredActors) -> Self {
         dead.actors().to_vec()
     }
 }

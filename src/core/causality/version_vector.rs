@@ -6,14 +6,14 @@
 //! Invariant: bytes that are read here are a whole [`DotSet`] or [`Value`](super::Value), in its one encoding. Not here:
 //! sets with gaps, which are read as [`DotSet`]s.
 
-use super::{Actor, Dead, Dot, DotSet, Resolve, ttl};
+use super::{Actor, Dot, DotSet, Resolve, RetiredActors, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
 
 /// The bytes of a set of dots without gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Bases<'a> {
+pub struct VersionVectorRef<'a> {
     bytes: &'a [u8],
     closed: u32,
     /// The rows, without their count.
@@ -31,7 +31,7 @@ fn row(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
     Some((actor, reader.varint().ok()?.checked_add(1)?))
 }
 
-impl<'a> Bases<'a> {
+impl<'a> VersionVectorRef<'a> {
     /// Takes a set off the front of a reader. `None` if it has gaps or is malformed; the reader is then of no use.
     #[inline(always)]
     pub fn read(reader: &mut Reader<'a>) -> Option<Self> {
@@ -48,7 +48,7 @@ impl<'a> Bases<'a> {
         }
         let left = reader.rest().len();
         let (bytes, rows) = (&whole[..whole.len() - left], &from[..from.len() - left]);
-        Some(Bases { bytes, closed, rows })
+        Some(VersionVectorRef { bytes, closed, rows })
     }
 
     /// The output of [`DotSet::encode`] for this set.
@@ -75,7 +75,7 @@ impl<'a> Bases<'a> {
     }
 
     /// Appends the set that has all of this one and a dot.
-    pub fn put_with(&self, dot: Dot, dead: &Dead, out: &mut Vec<u8>) -> bool {
+    pub fn put_with(&self, dot: Dot, dead: &RetiredActors, out: &mut Vec<u8>) -> bool {
         let Ok(mut set) = DotSet::decode(&mut Reader::new(self.bytes)) else { return false };
         let resolved = set.resolve(dead).is_ok();
         if resolved {
@@ -86,7 +86,7 @@ impl<'a> Bases<'a> {
     }
 
     /// Appends the set that has all of this one and of another.
-    pub fn put_union(&self, other: &Bases<'_>, out: &mut Vec<u8>) -> Option<()> {
+    pub fn put_union(&self, other: &VersionVectorRef<'_>, out: &mut Vec<u8>) -> Option<()> {
         if self.bytes == other.bytes {
             out.extend_from_slice(self.bytes);
             return Some(());
@@ -151,7 +151,7 @@ pub struct ValueRef<'a> {
 impl<'a> ValueRef<'a> {
     /// All of `bytes`, if they are such a value, whose writer had seen this.
     #[inline]
-    pub fn read(bytes: &'a [u8], seen: Bases<'_>) -> Option<Self> {
+    pub fn read(bytes: &'a [u8], seen: VersionVectorRef<'_>) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let expires_at = expiry(&mut reader).ok()?;
         let context = reader.take(seen.bytes.len()).ok()?;
@@ -256,7 +256,7 @@ mod tests {
         fn a_set_without_gaps_is_read_as_it_is(set in dots(), clock in dots(), n in 1..4_u64) {
             let bytes = encoded(&set);
             let mut reader = Reader::new(&bytes);
-            let read = Bases::read(&mut reader);
+            let read = VersionVectorRef::read(&mut reader);
             prop_assert_eq!(read.is_some(), set.bases() == set);
             let mut again = Vec::new();
             prop_assert_eq!(set.put_without_gaps(&mut again), read.is_some());
@@ -268,7 +268,7 @@ mod tests {
             prop_assert_eq!(read.names(dot), set.contains(dot));
             let other = encoded(&clock.bases());
             let mut union = Vec::new();
-            let other = Bases::read(&mut Reader::new(&other)).expect("bases have no gaps");
+            let other = VersionVectorRef::read(&mut Reader::new(&other)).expect("bases have no gaps");
             read.put_union(&other, &mut union).expect("few actors");
             let mut both = set.clone();
             both.union(&clock.bases());
@@ -277,7 +277,7 @@ mod tests {
 
         #[test]
         fn bytes_that_are_no_set_are_none_here_either(bytes in prop::collection::vec(0..20_u8, 0..40)) {
-            if let Some(read) = Bases::read(&mut Reader::new(&bytes)) {
+            if let Some(read) = VersionVectorRef::read(&mut Reader::new(&bytes)) {
                 let set = DotSet::decode(&mut Reader::new(read.as_bytes())).expect("a set");
                 prop_assert_eq!(encoded(&set), read.as_bytes());
             }
@@ -292,7 +292,7 @@ mod tests {
             value.encode(&mut bytes);
             prop_assert_eq!(is_live(&bytes, 10), ttl.is_none_or(|ttl| ttl > 4));
             let context = encoded(&seen);
-            let Some(seen) = Bases::read(&mut Reader::new(&context)) else { return Ok(()) };
+            let Some(seen) = VersionVectorRef::read(&mut Reader::new(&context)) else { return Ok(()) };
             let expires_at = ValueRef::read(&bytes, seen).map(|read| read.expires_at());
             prop_assert_eq!(expires_at, Some(value.meta.expires_at()));
             let mut again = Vec::new();
