@@ -27,7 +27,7 @@ use crate::client::{Client, ClientError};
 use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone};
-use crate::storage::{Notes, Options, ReadResult, RealDisk, Store, StoreError};
+use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
 use crate::wire::{Basis, Message};
 
 /// The number of writes in progress at once, and of values read ahead.
@@ -126,7 +126,7 @@ fn read(directory: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
         ));
     }
     // Holds the lock until all is read, so that no node starts on the directory meanwhile.
-    let notes = Notes::open(directory).map_err(|why| refused(directory, &why))?;
+    let notes = MetaFiles::open(directory).map_err(|why| refused(directory, &why))?;
     if !ran_alone(&notes).map_err(|why| refused(directory, &why))? {
         return Err(Trouble::usage(
             format!("{} is from a node that was in a cluster with others", directory.display()),

@@ -8,7 +8,7 @@ use ringdove::rt;
 use ringdove::server::{
     Node, NodeConfig, NodeOptions, StartError, back_up, restore, restore_detached, verify,
 };
-use ringdove::storage::Notes;
+use ringdove::storage::MetaFiles;
 use ringdove::wire::Level;
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
@@ -312,7 +312,7 @@ fn a_detached_backup_keeps_the_values_of_actors_that_were_retired_while_it_was_m
     let node =
         eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
     eventually("the ring lists the actor", || {
-        let note = Notes::read(&cluster.path("n0"), "control").unwrap().unwrap();
+        let note = MetaFiles::read(&cluster.path("n0"), "control").unwrap().unwrap();
         let ring = ControlState::decode(&note).unwrap().ring.unwrap();
         if ring.dead.is_empty() { Err("it lists none".to_owned()) } else { Ok(()) }
     });

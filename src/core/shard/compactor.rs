@@ -9,7 +9,7 @@ use rand::RngExt;
 
 use super::core::Core;
 use crate::rules::{Rule, holds};
-use crate::storage::{Compacted, Counters, Disk, Going, HintId};
+use crate::storage::{Compacted, Counters, Disk, HintId, VictimSegments};
 
 /// The pause between two steps, so that requests come in between.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -44,7 +44,7 @@ impl Compactor {
     pub(super) fn go_on<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        needed: impl Fn(&Going) -> bool,
+        needed: impl Fn(&VictimSegments) -> bool,
     ) -> Option<HintId> {
         let (now, mut corrupt) = (core.now.elapsed, None);
         if self.due(core).is_none_or(|due| due > now) {

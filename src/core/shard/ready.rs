@@ -17,7 +17,7 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 use crate::wire::{Decline, Failure, FailureCode, Get, Level, PeerMessage, Put, Renew};
 
 impl<D: Disk> Shard<D> {
@@ -145,11 +145,17 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The values of a key were read, as far as they are readable.
-    fn scrubbed(&mut self, slot: Slot, key: Key, places: Vec<(Dot, Place)>, values: &Values) {
+    fn scrubbed(
+        &mut self,
+        slot: Slot,
+        key: Key,
+        places: Vec<(Dot, ValuePointer)>,
+        values: &Values,
+    ) {
         self.core.metrics.scrubbed += values.len() as u64;
         note_expiries(&mut self.core, slot, &key, values);
         let corrupt = places.into_iter().filter(|(dot, _)| !values.contains_key(dot));
-        let corrupt: BTreeMap<Dot, Place> = corrupt.collect();
+        let corrupt: BTreeMap<Dot, ValuePointer> = corrupt.collect();
         let view = self.core.view.clone().filter(|_| !corrupt.is_empty());
         if let Some(view) = view.filter(|_| self.old.is_stray(&self.core, slot)) {
             // The replicas copy nothing of it as long as a value is missing, and it could never be dropped.

@@ -18,7 +18,7 @@ use crate::causality::{Delta, Dot, Entry, Seen, Value, join};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, Place};
+use crate::storage::{Disk, ValuePointer};
 use crate::wire::{PeerMessage, Reason, Store};
 
 /// After a read: sends every replica that answered the values that it lacks.
@@ -27,7 +27,7 @@ pub(super) fn repair<D: Disk>(
     token: Token,
     key: Key,
     answers: BTreeMap<MemberNumber, Seen<()>>,
-    own: Entry<Place>,
+    own: Entry<ValuePointer>,
     values: Values,
 ) {
     let joined = join(&answers.values().cloned().collect::<Vec<_>>());

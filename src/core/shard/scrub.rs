@@ -24,7 +24,7 @@ use super::core::waiting::Waiting;
 use crate::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
-use crate::storage::{Body, Disk, Place, Position};
+use crate::storage::{Body, Disk, Position, ValuePointer};
 use crate::wire::{Fetch, Fetched, PeerMessage};
 
 /// Where the walk over all entries is.
@@ -46,7 +46,7 @@ pub(super) struct Heal {
     slot: Slot,
     key: Key,
     /// The unreadable values, and where they are stored.
-    corrupt: BTreeMap<Dot, Place>,
+    corrupt: BTreeMap<Dot, ValuePointer>,
     asked: MemberNumber,
     spare: VecDeque<MemberNumber>,
     /// The replicas that may have the values, because they have not said otherwise.
@@ -89,7 +89,13 @@ impl Scrub {
         }
     }
 
-    fn read<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, key: Key, entry: Entry<Place>) {
+    fn read<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        slot: Slot,
+        key: Key,
+        entry: Entry<ValuePointer>,
+    ) {
         if core.loads.len() < core.config.loads_max && self.busy.insert(key.clone()) {
             let places = entry.values().to_vec();
             core.load(places.clone(), AfterRead::Scrub(slot, key, places));
@@ -216,7 +222,7 @@ impl Scrub {
         core: &mut Core<D>,
         slot: Slot,
         key: Key,
-        corrupt: BTreeMap<Dot, Place>,
+        corrupt: BTreeMap<Dot, ValuePointer>,
     ) {
         let is_copied_from = |view: &&View| view.is_replica(slot) || is_former(view, slot);
         let Some(view) = core.view.as_ref().filter(is_copied_from).filter(|_| !corrupt.is_empty())

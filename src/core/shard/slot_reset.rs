@@ -18,11 +18,11 @@ use crate::causality::{Actor, Delta, Dot, Entry, Renewal, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token, View};
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, HintHead, HintId, Place};
+use crate::storage::{Disk, HintHead, HintId, ValuePointer};
 use crate::wire::Reason;
 
 /// Values of a key, and where they are stored.
-type OfKey = (Slot, Key, Vec<(Dot, Place)>);
+type OfKey = (Slot, Key, Vec<(Dot, ValuePointer)>);
 
 /// Bytes of values that are written again before they are made durable.
 const RENEWED_AT_ONCE: u64 = 16 << 20;
@@ -39,9 +39,9 @@ fn values_of<D: Disk>(
     core: &Core<D>,
     slot: Slot,
     dead: &[Actor],
-    lies: impl Fn(Place) -> bool,
+    lies: impl Fn(ValuePointer) -> bool,
 ) -> Vec<OfKey> {
-    let of_key = |((_, key), entry): ((Token, Key), Entry<Place>)| {
+    let of_key = |((_, key), entry): ((Token, Key), Entry<ValuePointer>)| {
         let mut values = entry.values().to_vec();
         values.retain(|(dot, place)| lies(*place) && !dead.contains(&dot.actor));
         (!values.is_empty()).then_some((slot, key, values))
@@ -54,7 +54,7 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key,
     let is_left = |(dot, renewal): &&(Dot, Renewal)| {
         !dead.contains(&dot.actor) && !dead.contains(&renewal.value.actor)
     };
-    let of_key = |(key, entry): (Key, Entry<Place>)| {
+    let of_key = |(key, entry): (Key, Entry<ValuePointer>)| {
         let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
         (!left.is_empty()).then(|| (key, Delta::renew(left)))
     };

@@ -23,14 +23,14 @@
 //! (`causality`, called by `shard`), and the requests that wait for a sync.
 
 mod backup;
-mod detection;
 mod error;
 mod files;
 mod index;
 mod log;
-mod opening;
 mod place;
+mod recovery;
 mod repair;
+mod restore_guard;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -43,10 +43,6 @@ pub use backup::scan::Damage;
 pub use backup::verify::{CheckedLog, check_log};
 pub use backup::writer::require_empty;
 pub use backup::writer::{BackedUp, BackupError, BackupWriter};
-#[doc(hidden)]
-pub use detection::file::RestoreFile as Page;
-pub use detection::file::{Life, PageError, RestoreFile, Written};
-pub use detection::past::{RunEnd, Witness, note_end};
 pub use error::StoreError;
 pub use files::contents::{DiskCall, Fault};
 pub use files::directory::DirectoryError;
@@ -55,14 +51,20 @@ pub use files::disk::{
     key_file_bytes, lacks_room,
 };
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
-pub use files::notes::Notes;
+pub use files::notes::MetaFiles;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::expiries::Expiry;
 pub use log::checkpoint::Counters;
-pub use place::{Batch, Body, Going, HintHead, HintId, LogEnd, Place, Position, ReadResult};
+pub use place::{
+    Batch, Body, HintHead, HintId, LogEnd, Position, ReadResult, ValuePointer, VictimSegments,
+};
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::Live;
 pub use repair::salvage::{Salvaged, salvage};
+#[doc(hidden)]
+pub use restore_guard::file::RestoreFile as Page;
+pub use restore_guard::file::{Life, RestoreFile, RestoreFileError, Written};
+pub use restore_guard::past::{RunEnd, Witness, note_end};
 pub use store::compact::{CannotMove, Compacted};
 pub use store::fast_path::Found;
 pub use store::jobs::{SegmentJob, SegmentMade, SyncJob};

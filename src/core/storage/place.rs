@@ -34,9 +34,9 @@ impl LogEnd {
 
 /// The segments that a compaction empties together, ascending.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Going(pub(super) Vec<u32>);
+pub struct VictimSegments(pub(super) Vec<u32>);
 
-impl Going {
+impl VictimSegments {
     /// Whether this is one of them.
     pub fn has(&self, segment: u32) -> bool {
         self.0.binary_search(&segment).is_ok()
@@ -45,7 +45,7 @@ impl Going {
 
 /// The place of a value's stored bytes: a checksum, then [`Value::encode`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct ValuePointer {
     /// The segment's number.
     pub segment: u32,
     /// Offset of the first byte in the segment.
@@ -63,7 +63,7 @@ pub enum Body {
     /// Bytes to append.
     New(Value),
     /// Stored before.
-    Kept(Place),
+    Kept(ValuePointer),
     /// Bytes to append that were stored elsewhere before: the same ones, readable or not.
     Moved(Vec<u8>),
 }
@@ -74,7 +74,7 @@ pub struct HintId(pub u64);
 
 /// A hint: in the index with the places of its values, on its way to the log with their bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HintHead<V = Place> {
+pub struct HintHead<V = ValuePointer> {
     /// The number of the member that will receive it.
     pub owed_to: u16,
     /// The key's slot.

@@ -94,7 +94,7 @@ fn counters(store: &mut Store<RealDisk>) -> BTreeMap<Key, u64> {
     let slots: Vec<_> = store.occupied().collect();
     let entries: Vec<_> =
         slots.into_iter().flat_map(|slot| store.walk(slot, None).collect::<Vec<_>>()).collect();
-    let mut read = |((_, key), entry): (Position, Entry<Place>)| {
+    let mut read = |((_, key), entry): (Position, Entry<ValuePointer>)| {
         let [(dot, place)] = entry.values() else { panic!("{key}: {entry:?}") };
         let Ok(ReadResult::Now(value)) = store.read(*place) else { panic!("{key} is unreadable") };
         assert!(value.bytes.iter().all(|byte| *byte == dot.counter as u8));
@@ -198,10 +198,10 @@ fn a_key_file_whose_slots_are_out_of_order_is_refused() {
     let keyed = segments(&log).into_iter().filter_map(|name| names::number(&name));
     let file = keyed.map(names::key_file).find(|name| log.join(name).exists()).expect("a key file");
     let bytes = fs::read(log.join(&file)).expect("a file");
-    let mut document = Notes::unseal(&bytes).expect("it is whole").to_vec();
+    let mut document = MetaFiles::unseal(&bytes).expect("it is whole").to_vec();
     // The slot of the first record, behind a list of one actor.
     document[49..51].copy_from_slice(&(crate::ring::SLOTS - 1).to_le_bytes());
-    fs::write(log.join(&file), Notes::seal(&document)).expect("there is room");
+    fs::write(log.join(&file), MetaFiles::seal(&document)).expect("there is room");
     let refused = open().expect_err("its first record names the last slot now").to_string();
     assert!(refused.contains(&file) && refused.contains("not in the order"), "{refused}");
 }
@@ -413,7 +413,7 @@ fn a_restore_that_fails_leaves_nothing() {
             assert_eq!(replica(&path), replica(&home.path().join("data/shard-0")));
         }
         assert_eq!(
-            Notes::read(data, "node").expect("whole").as_deref(),
+            MetaFiles::read(data, "node").expect("whole").as_deref(),
             Some(&b"another note"[..])
         );
         let (mut store, _) =

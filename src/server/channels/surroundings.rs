@@ -61,7 +61,7 @@ pub(in crate::server) struct Surroundings {
     /// The synced end of the shard's log.
     pub(in crate::server) position: Arc<AtomicU64>,
     /// The restore-detection file, which records the end of the shard's log; `None` if there is none.
-    pub(in crate::server) page: Option<RestoreFile>,
+    pub(in crate::server) restore_file: Option<RestoreFile>,
     /// The node's data directory.
     pub(in crate::server) data: Arc<Path>,
     /// The node's clients.

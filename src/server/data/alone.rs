@@ -6,10 +6,10 @@
 use std::io;
 
 use crate::control::ControlState;
-use crate::storage::Notes;
+use crate::storage::MetaFiles;
 
 /// Whether the node of this directory was never in a cluster with others.
-pub fn ran_alone(notes: &Notes) -> io::Result<bool> {
+pub fn ran_alone(notes: &MetaFiles) -> io::Result<bool> {
     let Some(state) = notes.load("control")? else { return Ok(false) };
     let state = ControlState::decode(&state);
     let state = state.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;

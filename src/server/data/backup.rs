@@ -21,7 +21,7 @@ use rand::rngs::SysRng;
 use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, halves};
 use crate::control::ControlState;
 use crate::storage::{
-    BackedUp, BackupError, BackupWriter, Checked, Damage, Examined, MANIFEST, Manifest, Notes,
+    BackedUp, BackupError, BackupWriter, Checked, Damage, Examined, MANIFEST, Manifest, MetaFiles,
     Origin, examine, require_empty, restore_with,
 };
 
@@ -67,7 +67,7 @@ pub fn verify_backup(backup: &Path) -> Result<(Checked, Option<Coverage>), Backu
 
 /// Whether a directory is a backup, or a copy of one, whether it is complete or not.
 pub fn is_backup(dir: &Path) -> bool {
-    let node = Notes::read(dir, NODE).ok().flatten().and_then(|node| decode_node(&node).ok());
+    let node = MetaFiles::read(dir, NODE).ok().flatten().and_then(|node| decode_node(&node).ok());
     // Backups of earlier releases have no mark. They lack the files that each process leaves in a data directory.
     let was_used = ["lock", "notes.spare", "shard-0/lock"].iter().any(|it| dir.join(it).exists());
     node.is_some_and(|node| node.backup) || !was_used && dir.join("shard-0").is_dir()
@@ -76,10 +76,10 @@ pub fn is_backup(dir: &Path) -> bool {
 fn examine_directory(dir: &Path) -> Result<Examined, BackupError> {
     let notes = [NODE, CONTROL];
     // The check names notes that are damaged. Those of a later release are whole, and no node of this one starts on them.
-    if let Ok(Some(control)) = Notes::read(dir, CONTROL) {
+    if let Ok(Some(control)) = MetaFiles::read(dir, CONTROL) {
         decode_control(&control).map_err(foreign(dir))?;
     }
-    let node = match Notes::read(dir, NODE) {
+    let node = match MetaFiles::read(dir, NODE) {
         Ok(Some(node)) => Some(decode_node(&node).map_err(foreign(dir))?),
         Ok(None) if !dir.join("shard-0").is_dir() => {
             return Err(BackupError::NotData(dir.to_owned()));
@@ -176,7 +176,7 @@ fn shards_of(dir: &Path) -> u16 {
 }
 
 fn note(dir: &Path, name: &str) -> Result<Vec<u8>, BackupError> {
-    let note = Notes::read(dir, name).map_err(|why| match why.kind() {
+    let note = MetaFiles::read(dir, name).map_err(|why| match why.kind() {
         // It names the file.
         io::ErrorKind::InvalidData => BackupError::Note(why),
         _ => unreadable(dir, name)(why),

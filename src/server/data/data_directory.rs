@@ -30,7 +30,8 @@ use super::node_note::{
 use crate::control::ControlState;
 use crate::ring::NodeId;
 use crate::storage::{
-    Batch, Life, LogEnd, MANIFEST, Notes, PageError, RealDisk, RestoreFile, RunEnd, note_end,
+    Batch, Life, LogEnd, MANIFEST, MetaFiles, RealDisk, RestoreFile, RestoreFileError, RunEnd,
+    note_end,
 };
 
 /// The space that is taken from a log for notes: the spare file, and a few small notes.
@@ -63,7 +64,7 @@ pub(in crate::server) struct Begins {
 /// A data directory that this process alone uses.
 #[derive(Debug)]
 pub(in crate::server) struct DataDirectory {
-    notes: Notes,
+    notes: MetaFiles,
     path: PathBuf,
     /// How many shards it has.
     pub(in crate::server) shards: u16,
@@ -75,7 +76,7 @@ pub(in crate::server) struct DataDirectory {
     /// The same, as the last process left it.
     found: u32,
     /// The restore-detection file that this process updates, once it has begun.
-    page: Option<RestoreFile>,
+    restore_file: Option<RestoreFile>,
     /// The restore-detection file when it cannot be written: it stays locked all the same.
     _held: Option<RestoreFile>,
     /// Removes the directory if this start has made it and does not get as far as [`DataDirectory::begin`].
@@ -91,7 +92,7 @@ impl DataDirectory {
     ) -> Result<(Self, ControlState), StartError> {
         let unreadable = |why: io::Error| StartError::Notes { dir: path.to_owned(), why };
         let missing = Missing::in_directory(path);
-        let notes = Notes::open(path)?;
+        let notes = MetaFiles::open(path)?;
         if !notes.has_spare() {
             make_room(&notes);
         }
@@ -121,16 +122,26 @@ impl DataDirectory {
         }
         let found = found.unwrap_or_else(|| crc32c::crc32c(&state.encode()));
         let (path, shards, control) = (path.to_owned(), note.shards, found.into());
-        let (page, _held) = (None, None);
+        let (restore_file, _held) = (None, None);
         let format = note.format.into();
-        let directory =
-            DataDirectory { notes, path, shards, note, format, control, found, page, _held, new };
+        let directory = DataDirectory {
+            notes,
+            path,
+            shards,
+            note,
+            format,
+            control,
+            found,
+            restore_file,
+            _held,
+            new,
+        };
         Ok((directory, state))
     }
 
     /// Opens and locks the directory's restore-detection file. `None`, with a log message, when that is impossible;
     /// this is an error only if the configuration names a place for the file and that place is not merely full.
-    pub(in crate::server) fn page(
+    pub(in crate::server) fn restore_file(
         &mut self,
         pages: Option<&Path>,
     ) -> Result<Option<RestoreFile>, StartError> {
@@ -144,19 +155,21 @@ impl DataDirectory {
             return Err(StartError::Page { page: pages, why: io::Error::other(why) });
         }
         let opened = RestoreFile::open(pages.unwrap_or(Path::new(PAGES)), directory);
-        let read = opened.and_then(|page| match page.witness(self.shards) {
-            Ok(_) => Ok(page),
-            Err(why) => Err(PageError::Io(page.path().to_owned(), why)),
+        let read = opened.and_then(|restore_file| match restore_file.witness(self.shards) {
+            Ok(_) => Ok(restore_file),
+            Err(why) => Err(RestoreFileError::Io(restore_file.path().to_owned(), why)),
         });
         match read {
-            Ok(page) => {
-                self.new.iter_mut().for_each(|new| new.add(page.path()));
-                Ok(Some(page))
+            Ok(restore_file) => {
+                self.new.iter_mut().for_each(|new| new.add(restore_file.path()));
+                Ok(Some(restore_file))
             }
-            Err(PageError::InUse(page)) => {
-                Err(StartError::CopyInUse { dir: self.path.clone(), page })
+            Err(RestoreFileError::InUse(restore_file)) => {
+                Err(StartError::CopyInUse { dir: self.path.clone(), page: restore_file })
             }
-            Err(PageError::Io(page, why)) => without_page(&page, why, pages.is_some()),
+            Err(RestoreFileError::Io(restore_file, why)) => {
+                without_restore_file(&restore_file, why, pages.is_some())
+            }
         }
     }
 
@@ -219,7 +232,7 @@ impl DataDirectory {
         }
         self.note.directory = [draw()?, draw()?];
         self.save_note()?;
-        self.page(pages)
+        self.restore_file(pages)
     }
 
     fn save_note(&self) -> Result<(), StartError> {
@@ -230,17 +243,19 @@ impl DataDirectory {
     /// Whether the restore-detection file shows that votes, or synced data in logs with these ends, are missing.
     pub(in crate::server) fn lacks(
         &self,
-        page: Option<&RestoreFile>,
+        restore_file: Option<&RestoreFile>,
         ends: &[LogEnd],
     ) -> Result<bool, StartError> {
-        let Some(page) = page else { return Ok(false) };
-        let witness = page.witness(self.shards).map_err(|why| page_failed(page, why))?;
+        let Some(restore_file) = restore_file else { return Ok(false) };
+        let witness = restore_file
+            .witness(self.shards)
+            .map_err(|why| restore_file_failed(restore_file, why))?;
         let Some(witness) = witness else { return Ok(false) };
         let now = self.last_end(ends);
         if witness.is_old(&now, ends, &self.note.ended) {
             log::info!(
                 "{} is older than the data directory, which was started elsewhere since: it says nothing",
-                page.path().display()
+                restore_file.path().display()
             );
         }
         Ok(witness.sees_loss(&now, ends, &self.note.ended))
@@ -249,14 +264,14 @@ impl DataDirectory {
     /// The last control state that the previous process saved, as far as the restore-detection file shows.
     pub(in crate::server) fn last_state(
         &self,
-        page: Option<&RestoreFile>,
+        restore_file: Option<&RestoreFile>,
     ) -> Result<LastState, StartError> {
-        let Some(page) = page else { return Ok(LastState::default()) };
-        let failed = |why| page_failed(page, why);
-        let Some(written) = page.control(self.shards).map_err(failed)? else {
+        let Some(restore_file) = restore_file else { return Ok(LastState::default()) };
+        let failed = |why| restore_file_failed(restore_file, why);
+        let Some(written) = restore_file.control(self.shards).map_err(failed)? else {
             return Ok(LastState::default());
         };
-        let kept = page.state().map_err(failed)?;
+        let kept = restore_file.state().map_err(failed)?;
         let whole = kept.as_ref().map_or(self.found, |kept| crc32c::crc32c(kept));
         let whole = written.contains(&whole) || written.contains(&self.found);
         let state = kept.and_then(|kept| ControlState::decode(&kept).ok());
@@ -279,14 +294,16 @@ impl DataDirectory {
     /// nothing as a member. The file is returned if it can be written.
     pub(in crate::server) fn begin(
         &mut self,
-        page: Option<RestoreFile>,
+        restore_file: Option<RestoreFile>,
         ends: &[LogEnd],
         Begins { id, member, pages_named }: Begins,
     ) -> Result<(u64, Option<RestoreFile>), StartError> {
         let unwritten = |why| StartError::Notes { dir: self.path.clone(), why };
-        let written = match &page {
+        let written = match &restore_file {
             None => None,
-            Some(page) => page.written(self.shards).map_err(|why| page_failed(page, why))?,
+            Some(restore_file) => restore_file
+                .written(self.shards)
+                .map_err(|why| restore_file_failed(restore_file, why))?,
         };
         let drawn = draw()?;
         let last = self.last_actor_nonce().filter(|_| member);
@@ -313,23 +330,23 @@ impl DataDirectory {
         }
         (self.note.restored, self.note.backup, self.note.salvaged) = (false, false, false);
         self.notes.save(NODE, &encode_node(&self.note)).map_err(unwritten)?;
-        if let Some(mut page) = page {
-            let begun = page.begin(actor_nonce.actor_nonce(), ends);
-            match begun.and_then(|()| page.controlled(self.control(), self.control())) {
-                Ok(()) => self.page = Some(page),
+        if let Some(mut restore_file) = restore_file {
+            let begun = restore_file.begin(actor_nonce.actor_nonce(), ends);
+            match begun.and_then(|()| restore_file.controlled(self.control(), self.control())) {
+                Ok(()) => self.restore_file = Some(restore_file),
                 Err(why) => {
-                    without_page(page.path(), why, pages_named)?;
-                    self._held = Some(page);
+                    without_restore_file(restore_file.path(), why, pages_named)?;
+                    self._held = Some(restore_file);
                 }
             }
         }
         self.new.take().into_iter().for_each(NewDirectory::keep);
-        Ok((actor_nonce.actor_nonce(), self.page.clone()))
+        Ok((actor_nonce.actor_nonce(), self.restore_file.clone()))
     }
 
     /// Writes a new directory's notes. The control state comes first: a directory with a node note is complete.
     fn make(
-        notes: &Notes,
+        notes: &MetaFiles,
         control: Option<Vec<u8>>,
         shards: Option<u16>,
     ) -> Result<(NodeNote, ControlState), StartError> {
@@ -371,13 +388,13 @@ impl DataDirectory {
         }
         let bytes = state.encode();
         let next = crc32c::crc32c(&bytes);
-        if let Some(page) = &self.page {
-            page.controlled(self.control(), next)?;
+        if let Some(restore_file) = &self.restore_file {
+            restore_file.controlled(self.control(), next)?;
             // Without this copy, a restore of all members at once needs an operator's decision.
-            if let Err(why) = page.keep_state(&bytes) {
+            if let Err(why) = restore_file.keep_state(&bytes) {
                 log::warn!(
                     "{} cannot keep the control state: {why}. Free space there",
-                    page.path().display()
+                    restore_file.path().display()
                 );
             }
         }
@@ -410,7 +427,7 @@ impl DataDirectory {
 }
 
 /// Makes room for notes on a full disk, in a directory that has no space set aside for them.
-fn make_room(notes: &Notes) {
+fn make_room(notes: &MetaFiles) {
     let logs = (0..SHARDS_MAX).map(|shard| notes.dir().join(format!("shard-{shard}")));
     let shorter = |log: &PathBuf| RealDisk::shorten(log, ROOM_BYTES).is_ok_and(|shorter| shorter);
     if logs.filter(shorter).count() > 0 {
@@ -424,25 +441,25 @@ fn draw() -> Result<u64, StartError> {
 }
 
 /// Continues without a restore-detection file, and logs that.
-fn without_page(
-    page: &Path,
+fn without_restore_file(
+    restore_file: &Path,
     why: io::Error,
     named: bool,
 ) -> Result<Option<RestoreFile>, StartError> {
     let full = matches!(why.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
     if named && !full {
-        return Err(StartError::Page { page: page.to_owned(), why });
+        return Err(StartError::Page { page: restore_file.to_owned(), why });
     }
     log::warn!(
         "the restore-detection file {} cannot be used: {why}. This start draws a new actor ID, and a backup put back here goes \
          unnoticed. Name a place that works with --pages DIR.",
-        page.display()
+        restore_file.display()
     );
     Ok(None)
 }
 
-fn page_failed(page: &RestoreFile, why: io::Error) -> StartError {
-    StartError::Page { page: page.path().to_owned(), why }
+fn restore_file_failed(restore_file: &RestoreFile, why: io::Error) -> StartError {
+    StartError::Page { page: restore_file.path().to_owned(), why }
 }
 
 /// One shard on small machines; on larger ones a power of two near a quarter of the cores.
@@ -481,9 +498,9 @@ mod tests {
         let ends = [LogEnd::default()];
         let begin = |member| {
             let (mut directory, _) = DataDirectory::open(data.path(), Some(1)).unwrap();
-            let page = directory.page(Some(pages.path())).unwrap();
+            let restore_file = directory.restore_file(Some(pages.path())).unwrap();
             let begins = Begins { id: NodeId(1), member, pages_named: true };
-            directory.begin(page, &ends, begins).unwrap().0
+            directory.begin(restore_file, &ends, begins).unwrap().0
         };
         let first = begin(true);
         assert_eq!(begin(true), first, "nothing is missing");

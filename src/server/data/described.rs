@@ -4,12 +4,12 @@
 
 use super::node_note::{CONTROL, NODE, decode_node};
 use crate::control::ControlState;
-use crate::storage::Notes;
+use crate::storage::MetaFiles;
 
 /// The fields in the bytes of `node.note` or `control.note`, or why they cannot be read. `None` for any other file, and for
 /// one that is damaged.
 pub fn describe_note(file: &str, bytes: &[u8]) -> Option<String> {
-    let document = Notes::unseal(bytes).ok()?;
+    let document = MetaFiles::unseal(bytes).ok()?;
     let name = file.strip_suffix(".note")?;
     if name == NODE {
         Some(decode_node(document).map_or_else(|why| why.to_string(), |note| format!("{note:#?}")))

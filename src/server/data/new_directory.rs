@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::storage::Notes;
+use crate::storage::MetaFiles;
 
 /// The most shards of a directory.
 pub(super) const SHARDS_MAX: u16 = 64;
@@ -34,7 +34,7 @@ impl Missing {
     }
 
     /// The directory is open, and has no notes yet.
-    pub(super) fn made(mut self, notes: &Notes) -> NewDirectory {
+    pub(super) fn made(mut self, notes: &MetaFiles) -> NewDirectory {
         // Another process may have put something there before this one had the lock.
         let opened = |part: &Path| OPENED.iter().any(|name| part.ends_with(name));
         self.parts.retain(|part| opened(part) || !part.exists());
@@ -46,7 +46,7 @@ impl Missing {
 #[derive(Debug)]
 pub(super) struct NewDirectory {
     made: Missing,
-    _locked: Notes,
+    _locked: MetaFiles,
 }
 
 impl NewDirectory {

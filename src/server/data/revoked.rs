@@ -5,11 +5,11 @@ use std::path::Path;
 
 use super::node_note::CONTROL;
 use crate::control::ControlState;
-use crate::storage::{BackupError, Notes};
+use crate::storage::{BackupError, MetaFiles};
 
 /// The numbers of the tokens that the ring in a backup or data directory lists as revoked.
 pub fn revoked_tokens(dir: &Path) -> Result<Vec<u32>, BackupError> {
-    let note = Notes::read(dir, CONTROL).map_err(BackupError::Note)?;
+    let note = MetaFiles::read(dir, CONTROL).map_err(BackupError::Note)?;
     let note = note.ok_or_else(|| BackupError::NotData(dir.to_owned()))?;
     let state = ControlState::decode(&note).map_err(|why| {
         let why = io::Error::new(io::ErrorKind::InvalidData, why.to_string());

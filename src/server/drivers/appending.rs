@@ -140,11 +140,12 @@ impl<D: Disk> Appending<D> {
         let store = shard.store();
         let whole = !store.unwritten() && store.poisoned().is_none();
         let end = whole.then(|| store.end());
-        if let Some(page) = &self.around.page
+        if let Some(restore_file) = &self.around.restore_file
             && end != self.told_end
         {
-            let failed = |error| io::Error::other(format!("{}: {error}", page.path().display()));
-            page.ended(self.around.number, end).map_err(failed)?;
+            let failed =
+                |error| io::Error::other(format!("{}: {error}", restore_file.path().display()));
+            restore_file.ended(self.around.number, end).map_err(failed)?;
             self.told_end = end;
         }
         Ok(())

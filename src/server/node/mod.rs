@@ -107,7 +107,7 @@ impl Node {
         let notices = Notices::default();
         let secrets = Arc::new(NodeSecrets::open(&config, &notices)?);
         let (mut directory, mut state) = DataDirectory::open(&config.data, config.shards)?;
-        let page = directory.page(config.pages.as_deref())?;
+        let restore_file = directory.restore_file(config.pages.as_deref())?;
         let (tcp, udp, addr) = rt::block_on(listen(config.listen))
             .map_err(|why| StartError::Listen { addr: config.listen, why })?;
         let advertise = config.advertise.unwrap_or(addr);
@@ -140,7 +140,7 @@ impl Node {
             state: &mut state,
             peers,
         };
-        let (prepared, page) = opening.run(page)?;
+        let (prepared, restore_file) = opening.run(restore_file)?;
         let id = state.id;
         let was_member = state.ring.is_some();
         // A node that gave up its ID has no ring yet, but already answers clients.
@@ -155,7 +155,7 @@ impl Node {
         control.set_hold_protocol(options.hold_protocol);
         let ends = ends(&prepared);
         let begins = Begins { id, member: was_member, pages_named: config.pages.is_some() };
-        let (actor_nonce, page) = directory.begin(page, &ends, begins)?;
+        let (actor_nonce, restore_file) = directory.begin(restore_file, &ends, begins)?;
         let directory = Arc::new(directory);
         let kept_logs = report_kept(&directory, notices.clone());
 
@@ -185,7 +185,8 @@ impl Node {
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
         let clock = Clock::start();
         let (failing, failed) = async_channel::unbounded();
-        let drivers = drive(&context, (actor_nonce, page), &config, clock, prepared, &failing)?;
+        let drivers =
+            drive(&context, (actor_nonce, restore_file), &config, clock, prepared, &failing)?;
         let looped = ControlLoop {
             control,
             inbox: control_inbox,

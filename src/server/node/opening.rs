@@ -45,7 +45,7 @@ impl Opening<'_> {
     /// restore-detection file that the node goes on with.
     pub(super) fn run(
         mut self,
-        mut page: Option<RestoreFile>,
+        mut restore_file: Option<RestoreFile>,
     ) -> Result<(Vec<Prepared>, Option<RestoreFile>), StartError> {
         let mut prepared = self.open_shards()?;
         if self.state.is_freshly_detached() {
@@ -53,18 +53,19 @@ impl Opening<'_> {
             refuse_retired(self.state, &mut prepared)?;
         }
         let advertise = self.peers.config.advertise;
-        let predecessor = self.handle_lost_data(page.as_ref(), &mut prepared)?;
+        let predecessor = self.handle_lost_data(restore_file.as_ref(), &mut prepared)?;
         if predecessor.is_some_and(|predecessor| predecessor.addr != advertise)
             && self.state.ring.is_none()
         {
-            page = self.directory.part_from_original(page, self.config.pages.as_deref())?;
+            restore_file =
+                self.directory.part_from_original(restore_file, self.config.pages.as_deref())?;
         }
         if self.options.rejoin {
             self.state.set_predecessor(None);
         }
         self.directory.set_address(advertise);
         self.directory.set_synced(prepared.iter().map(|one| one.store.synced()));
-        Ok((prepared, page))
+        Ok((prepared, restore_file))
     }
 
     /// Opens the shards, and salvages the damaged ones if that is allowed.
@@ -98,12 +99,12 @@ impl Opening<'_> {
     /// continue safely with the data it has. Returns the predecessor if this start has found the directory to be a copy.
     fn handle_lost_data(
         &mut self,
-        page: Option<&RestoreFile>,
+        restore_file: Option<&RestoreFile>,
         prepared: &mut [Prepared],
     ) -> Result<Option<Predecessor>, StartError> {
         let salvaged = self.directory.is_salvaged();
         let restored = self.config.restored || self.directory.is_restored();
-        let went_back = restored || self.directory.lacks(page, &ends(prepared))?;
+        let went_back = restored || self.directory.lacks(restore_file, &ends(prepared))?;
         // A salvaged log is shorter than the restore-detection file says, but it is still the original.
         let is_copy = restored || went_back && !salvaged;
         let original_runs = (!is_copy || self.config.keep_id) && self.original_runs();
@@ -124,7 +125,7 @@ impl Opening<'_> {
             }
             return Ok(None);
         }
-        let mut last = directory.last_state(page)?;
+        let mut last = directory.last_state(restore_file)?;
         // A damaged log leaves the control state intact. Votes that only other members miss are in no file here.
         last.whole = (last.whole || !lacks) && !state.forgot;
         let advertise = self.peers.config.advertise;

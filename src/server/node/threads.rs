@@ -43,7 +43,7 @@ impl Drop for Watch {
 /// Starts the drivers' threads.
 pub(super) fn drive(
     context: &Arc<NodeContext>,
-    (actor_nonce, page): (u64, Option<RestoreFile>),
+    (actor_nonce, restore_file): (u64, Option<RestoreFile>),
     config: &NodeConfig,
     clock: Clock,
     prepared: Vec<Prepared>,
@@ -64,7 +64,7 @@ pub(super) fn drive(
             clock,
             counters: one.counters,
             position: one.position,
-            page: page.clone(),
+            restore_file: restore_file.clone(),
             data: config.data.as_path().into(),
             clients: Arc::clone(&context.clients),
             client_bytes: config.limits.request_bytes as usize,

@@ -8,7 +8,7 @@ use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
-    Body, Counters, DiskCall, MemoryDisk, Options, Place, Store, StoreError, salvage,
+    Body, Counters, DiskCall, MemoryDisk, Options, Store, StoreError, ValuePointer, salvage,
 };
 
 use crate::golden::fixture;
@@ -274,7 +274,7 @@ fn put_value(store: &mut Store<MemoryDisk>, key: &str, counter: u64, meta: Meta,
     make_ahead(store);
 }
 
-pub fn place(store: &Store<MemoryDisk>, key: &str) -> Place {
+pub fn place(store: &Store<MemoryDisk>, key: &str) -> ValuePointer {
     let key = Key::new("default", key.as_bytes()).expect("a key");
     let entry = store.entry(Token::of(&key).slot(), &key).expect("it was put");
     entry.values()[0].1

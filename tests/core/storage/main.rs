@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::storage::{Body, MemoryDisk, Options, Place, ReadResult, Store, SyncHandle};
+use ringdove::storage::{Body, MemoryDisk, Options, ReadResult, Store, SyncHandle, ValuePointer};
 
 const SMALL: Options = Options { segment_bytes: 4096, last_actor_nonce: None };
 
@@ -253,7 +253,7 @@ fn reads_that_come_later_give_what_was_stored_then() {
     let (mut store, _) = open(&disk);
     let mut writer = Writer::new(5, 300);
     (0..10).for_each(|_| writer.change(&mut store));
-    let places = |store: &Store<MemoryDisk>| -> Vec<Place> {
+    let places = |store: &Store<MemoryDisk>| -> Vec<ValuePointer> {
         let slots: Vec<Slot> = store.slots().collect();
         let entries = slots.into_iter().flat_map(|slot| store.walk(slot, None));
         entries.flat_map(|(_, entry)| entry.values().to_vec()).map(|(_, place)| place).collect()

@@ -8,7 +8,7 @@ use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, RetiredActors,
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
-    Body, Disk, HintId, MemoryDisk, Place, ReadResult, RealDisk, Store, StoreError, Ticket,
+    Body, Disk, HintId, MemoryDisk, ReadResult, RealDisk, Store, StoreError, Ticket, ValuePointer,
 };
 
 /// A key's values and residual context.
@@ -58,7 +58,7 @@ impl State {
 }
 
 /// Reads a value, and completes the read if the disk made it wait.
-fn try_read<D: TestDisk>(store: &mut Store<D>, place: Place) -> Result<Value, StoreError> {
+fn try_read<D: TestDisk>(store: &mut Store<D>, place: ValuePointer) -> Result<Value, StoreError> {
     match store.read(place)? {
         ReadResult::Now(value) => Ok(value),
         ReadResult::Later(ticket) => {
@@ -81,7 +81,7 @@ pub fn state<D: TestDisk>(store: &mut Store<D>) -> State {
 /// The same but for values that cannot be read, and the dots of these.
 pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
     let mut corrupt = BTreeSet::new();
-    let mut intact = |store: &mut Store<D>, values: &[(Dot, Place)]| {
+    let mut intact = |store: &mut Store<D>, values: &[(Dot, ValuePointer)]| {
         let values = values.iter().map(|(dot, place)| (*dot, try_read(store, *place).ok()));
         let values: Vec<_> = values.collect();
         corrupt.extend(values.iter().filter(|(_, value)| value.is_none()).map(|(dot, _)| *dot));

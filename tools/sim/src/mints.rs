@@ -10,7 +10,7 @@ use ringdove::causality::{Dot, DotSet};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
-use ringdove::storage::{HintHead, MemoryDisk, Place, Store as Log};
+use ringdove::storage::{HintHead, MemoryDisk, Store as Log, ValuePointer};
 use ringdove::wire::{Frame, KeepHint, Message, PeerMessage, Reason, Store};
 
 use crate::history::{Basis, History, KeyPlace, Kind, Op, OpId};
@@ -118,7 +118,7 @@ impl Watch {
         history: &History,
         node: &mut Node,
         shard: usize,
-        is_meant: impl Fn(&Log<MemoryDisk>, Place) -> bool,
+        is_meant: impl Fn(&Log<MemoryDisk>, ValuePointer) -> bool,
     ) -> Vec<(Slot, Dot, OpId, DotSet)> {
         let Some(process) = &node.process else { return Vec::new() };
         let actor = process.shards[shard].shard.actor().unwrap_or(process.actor);

@@ -13,8 +13,8 @@ use ringdove::key::Key;
 use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
 use ringdove::shard::{Now, Shard, ShardConfig};
 use ringdove::storage::{
-    Life, LogEnd, MemoryDisk, MemorySync, Options, Place, ReadResult, Store, StoreError, SyncJob,
-    Written,
+    Life, LogEnd, MemoryDisk, MemorySync, Options, ReadResult, Store, StoreError, SyncJob,
+    ValuePointer, Written,
 };
 
 use crate::happening::Happening;
@@ -51,9 +51,9 @@ pub(crate) struct Node {
     /// The random part of its last actor ID, from its directory.
     pub(crate) last_actor_nonce: Option<u64>,
     /// The restore-detection file of the last process, as long as there is power.
-    pub(crate) page: Option<Written>,
+    pub(crate) restore_file: Option<Written>,
     /// Whether its disks went back in time since it ran, and only that file shows it.
-    pub(crate) page_knows: bool,
+    pub(crate) restore_file_knows: bool,
     /// Whether they were put back to a time when it was another member.
     pub(crate) was_another: bool,
     /// Whether its operator will say that its disks went back in time.
@@ -91,7 +91,7 @@ pub(crate) struct Original {
     /// Its disks.
     pub(crate) copy: Copy,
     /// Its restore-detection file, until its power fails.
-    pub(crate) page: Option<Written>,
+    pub(crate) restore_file: Option<Written>,
 }
 
 /// A running node.
@@ -165,8 +165,8 @@ impl Node {
             starts: 0,
             pauses: 0,
             last_actor_nonce: None,
-            page: None,
-            page_knows: false,
+            restore_file: None,
+            restore_file_knows: false,
             was_another: false,
             restored: false,
             copies: Vec::new(),
@@ -192,7 +192,7 @@ impl Node {
         let written = self.written();
         let ended = self.process.take().is_some();
         if ended {
-            self.page = written;
+            self.restore_file = written;
             self.disks.iter().for_each(MemoryDisk::kill);
         }
         ended
@@ -226,7 +226,7 @@ impl Node {
 
     /// Whether its disks went back in time while it was down, and it will notice at its next start.
     pub(crate) fn is_to_be_another(&self) -> bool {
-        self.process.is_none() && (self.restored || self.page_knows)
+        self.process.is_none() && (self.restored || self.restore_file_knows)
     }
 
     /// Starts a process on the disks as they are. Returns its `Life`, or `Err` when a store does not open.
@@ -239,7 +239,10 @@ impl Node {
         let mut stores: Vec<_> = self.disks.iter().map(open).collect::<Result<_, _>>()?;
         let ends = |stores: &[Store<MemoryDisk>]| stores.iter().map(Store::end).collect();
         let found: Vec<LogEnd> = ends(&stores);
-        let lacks = self.page.as_ref().is_some_and(|page| page.reaches_beyond(&found));
+        let lacks = self
+            .restore_file
+            .as_ref()
+            .is_some_and(|restore_file| restore_file.reaches_beyond(&found));
         let renews = start.next.is_some();
         if lacks || self.restored || renews && stores.iter().any(Store::recovering) {
             if let Some(next) = start.next {
@@ -248,11 +251,11 @@ impl Node {
             stores.iter_mut().try_for_each(Store::begin_recovering)?;
         }
         self.restored = false;
-        self.page_knows = false;
+        self.restore_file_knows = false;
         let ends: Vec<LogEnd> = ends(&stores);
         // A node that has not joined yet has written nothing under its new number.
         let last = self.last_actor_nonce.filter(|_| self.joined);
-        let actor_nonce = Life::after(last, self.page.as_ref(), &ends, || start.drawn);
+        let actor_nonce = Life::after(last, self.restore_file.as_ref(), &ends, || start.drawn);
         self.last_actor_nonce = Some(actor_nonce.actor_nonce());
         let mut running = Vec::new();
         for (index, store) in stores.into_iter().enumerate() {
@@ -304,7 +307,7 @@ impl Node {
     }
 
     /// A value that a shard staged just now, so that no disk read is needed.
-    pub(crate) fn staged_value(&mut self, shard: usize, place: Place) -> Option<Value> {
+    pub(crate) fn staged_value(&mut self, shard: usize, place: ValuePointer) -> Option<Value> {
         let process = self.process.as_mut()?;
         match process.shards[shard].shard.store_mut().read(place) {
             Ok(ReadResult::Now(value)) => Some(value),

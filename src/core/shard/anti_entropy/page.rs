@@ -34,7 +34,7 @@ use crate::shard::core::continuations::{AfterRead, Drafted, Pushed};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::core::written::as_written;
-use crate::storage::{Disk, Place, Position};
+use crate::storage::{Disk, Position, ValuePointer};
 use crate::wire::{Ask, Decline, PeerMessage, Reason, Store, SyncPage};
 
 /// A slot being copied from a peer.
@@ -54,13 +54,13 @@ pub(in crate::shard) struct Exchange {
 
 /// The contents of the next page.
 struct Stretch {
-    entries: Vec<(Key, Entry<Place>)>,
+    entries: Vec<(Key, Entry<ValuePointer>)>,
     deletes: Vec<(Dot, Key)>,
-    wanted: Vec<(Dot, Place)>,
+    wanted: Vec<(Dot, ValuePointer)>,
     /// Whether the slot goes on after it.
     more: bool,
     /// The next entry, when it is too large for any page.
-    too_large: Option<(Key, Vec<(Dot, Place)>)>,
+    too_large: Option<(Key, Vec<(Dot, ValuePointer)>)>,
 }
 
 impl AntiEntropy {
@@ -172,7 +172,7 @@ fn stretch<D: Disk>(
     let (mut more, mut too_large, mut used) = (false, None, 0);
     for (key, entry, deleted) in unheard(core, slot, after, theirs) {
         let lacking = entry.values().iter().filter(|(dot, _)| !theirs.contains(*dot));
-        let lacking: Vec<(Dot, Place)> = lacking.copied().collect();
+        let lacking: Vec<(Dot, ValuePointer)> = lacking.copied().collect();
         let lacks_renewal =
             entry.renewals().dots().any(|dot| !theirs.contains(dot)) && holds(Rule::SyncRenewals);
         let is_known = lacking.is_empty() && deleted.is_empty() && !lacks_renewal;
@@ -207,7 +207,7 @@ fn unheard<'a, D: Disk>(
     slot: Slot,
     after: Option<&Key>,
     theirs: &DotSet,
-) -> impl Iterator<Item = (Key, Entry<Place>, Vec<Dot>)> + use<'a, D> {
+) -> impl Iterator<Item = (Key, Entry<ValuePointer>, Vec<Dot>)> + use<'a, D> {
     let after = after.map(position);
     let mut deleted: BTreeMap<Position, Vec<Dot>> = BTreeMap::new();
     for (dot, key) in core.store.deletes(slot).filter(|(dot, _)| !theirs.contains(*dot)) {

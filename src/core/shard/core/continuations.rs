@@ -11,7 +11,7 @@ use crate::causality::{Dot, DotSet, Entry, Renewals, Seen};
 use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
-use crate::storage::{HintHead, Place};
+use crate::storage::{HintHead, ValuePointer};
 use crate::wire::{Failure, Get, Put, Renew, SyncPage};
 
 /// The step that follows once the values are loaded.
@@ -34,7 +34,7 @@ pub(in crate::shard) enum AfterRead {
     /// The values of an entry that is too large for a page are sent one by one.
     Push(Pushed),
     /// A key's values are checked.
-    Scrub(Slot, Key, Vec<(Dot, Place)>),
+    Scrub(Slot, Key, Vec<(Dot, ValuePointer)>),
     /// The values are applied again, after their slot started over.
     Again(Slot, Key),
     /// An entry is shown to an operator.
@@ -170,7 +170,7 @@ pub(in crate::shard) struct Fetching {
     /// Whether the answer is sent only once its contents are durable.
     pub(in crate::shard) synced: bool,
     pub(in crate::shard) clock: DotSet,
-    pub(in crate::shard) entry: Entry<Place>,
+    pub(in crate::shard) entry: Entry<ValuePointer>,
 }
 
 /// A read at level one that is answered from hints.
@@ -204,7 +204,7 @@ pub(in crate::shard) struct Drafted {
     /// The ring's epoch when it was drafted.
     pub(in crate::shard) epoch: Epoch,
     pub(in crate::shard) page: SyncPage,
-    pub(in crate::shard) entries: Vec<(Key, Entry<Place>)>,
+    pub(in crate::shard) entries: Vec<(Key, Entry<ValuePointer>)>,
 }
 
 /// Values of one entry on their way to a peer, one by one.
@@ -220,7 +220,7 @@ pub(in crate::shard) struct Pushed {
 pub(in crate::shard) struct Looked {
     pub(in crate::shard) viewer: Viewer,
     pub(in crate::shard) clock: DotSet,
-    pub(in crate::shard) entry: Entry<Place>,
+    pub(in crate::shard) entry: Entry<ValuePointer>,
     pub(in crate::shard) hints: Vec<HintHead>,
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::causality::{Dot, Value};
-use crate::storage::{Disk, Place, ReadResult, Store, Ticket};
+use crate::storage::{Disk, ReadResult, Store, Ticket, ValuePointer};
 
 /// The values that a load brought, by dot.
 pub(in crate::shard) type Values = BTreeMap<Dot, Value>;
@@ -46,7 +46,7 @@ impl<T> Loads<T> {
     pub(in crate::shard) fn begin<D: Disk>(
         &mut self,
         store: &mut Store<D>,
-        wanted: Vec<(Dot, Place)>,
+        wanted: Vec<(Dot, ValuePointer)>,
         then: T,
     ) -> Option<Load<T>> {
         let (missing, values, failed) = (0, Values::new(), None);

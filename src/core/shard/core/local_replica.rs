@@ -11,7 +11,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
-use crate::storage::{Body, Disk, Place};
+use crate::storage::{Body, Disk, ValuePointer};
 
 /// The live values of a key once a delta is joined.
 #[derive(Debug, Clone, Copy)]
@@ -24,7 +24,7 @@ pub(in crate::shard) struct Live {
 
 impl<D: Disk> Core<D> {
     /// The own entry of a key, empty when there is none.
-    pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<Place> {
+    pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<ValuePointer> {
         self.store.entry(slot, key).unwrap_or_default()
     }
 
@@ -109,7 +109,12 @@ impl<D: Disk> Core<D> {
     }
 
     /// Writes the record of a key's entry again, without a change.
-    pub(in crate::shard) fn write_again(&mut self, slot: Slot, key: &Key, entry: Entry<Place>) {
+    pub(in crate::shard) fn write_again(
+        &mut self,
+        slot: Slot,
+        key: &Key,
+        entry: Entry<ValuePointer>,
+    ) {
         let count = entry.values().len();
         self.put_entry(slot, key, count, &[], &[], entry.map(|_, place| Body::Kept(place)));
     }
@@ -127,7 +132,10 @@ impl<D: Disk> Core<D> {
     }
 
     /// The first of these values: as many as are read and sent for one request.
-    pub(in crate::shard) fn first_frames(&self, lacking: Vec<(Dot, Place)>) -> Vec<(Dot, Place)> {
+    pub(in crate::shard) fn first_frames(
+        &self,
+        lacking: Vec<(Dot, ValuePointer)>,
+    ) -> Vec<(Dot, ValuePointer)> {
         let mut room = 2 * self.config.frame_values_max;
         let fits = lacking.into_iter().enumerate().take_while(|(index, (_, place))| {
             let fits = *index == 0 || u64::from(place.len) <= room;

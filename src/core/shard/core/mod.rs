@@ -40,7 +40,7 @@ use super::metrics::Metrics;
 use super::send_buffer::SendBuffer;
 use crate::causality::Dot;
 use crate::ring::{MemberNumber, Slot, View};
-use crate::storage::{Disk, Place, Store};
+use crate::storage::{Disk, Store, ValuePointer};
 
 use continuations::{AfterRead, Ready};
 use counters::Counters;
@@ -149,7 +149,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Reads values, and does `then` when all are loaded.
-    pub(super) fn load(&mut self, wanted: Vec<(Dot, Place)>, then: AfterRead) {
+    pub(super) fn load(&mut self, wanted: Vec<(Dot, ValuePointer)>, then: AfterRead) {
         let load = self.loads.begin(&mut self.store, wanted, then);
         self.ready.extend(load.map(Ready::Loaded));
     }

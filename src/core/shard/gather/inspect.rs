@@ -15,7 +15,7 @@ use crate::shard::core::continuations::{AfterRead, Looked, Viewer};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::hints::Hints;
-use crate::storage::{Disk, Place};
+use crate::storage::{Disk, ValuePointer};
 use crate::wire::{Count, Counted, Glimpse, Inspect, Inspected, PeerMessage, UnreadableKey};
 
 /// A member asks for everything that this node has of a key.
@@ -41,7 +41,7 @@ fn look<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
     let (entry, clock) = (core.local_entry(slot, &key), core.store.clock(slot).clone());
     let hints = hints.hints_for(core, &key);
     let kept = hints.iter().flat_map(|hint| hint.delta.values.iter().copied());
-    let all: BTreeMap<Dot, Place> = entry.values().iter().copied().chain(kept).collect();
+    let all: BTreeMap<Dot, ValuePointer> = entry.values().iter().copied().chain(kept).collect();
     let mut room = core.config.look_bytes_max;
     let wanted = all.into_iter().filter(|(_, place)| {
         let fits = u64::from(place.len) <= room;
@@ -137,7 +137,7 @@ impl Gathers {
         values: Values,
     ) {
         let Looked { viewer, clock, entry, hints } = looked;
-        let glimpse = |dot: Dot, place: Place| match values.get(&dot) {
+        let glimpse = |dot: Dot, place: ValuePointer| match values.get(&dot) {
             Some(value) => Glimpse::of(value),
             None => {
                 let (meta, head) = (Meta::default(), bytes::Bytes::new());

@@ -9,7 +9,7 @@ use crate::shard::core::Core;
 use crate::shard::core::continuations::{Ready, Renewing};
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::storage::Disk;
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 use crate::wire::{FailureCode, GetReply, Message, Source};
 
 /// The part of a joined answer that can be shown, as far as the bytes are known.
@@ -17,7 +17,7 @@ pub(super) enum Showable {
     /// These dots can be shown, and this many more are left out.
     Dots(Vec<Dot>, usize),
     /// First these bytes must be read from the own disk.
-    Load(Vec<(Dot, Place)>),
+    Load(Vec<(Dot, ValuePointer)>),
     /// First this member must be asked for bytes again.
     Refetch(MemberNumber),
     /// No replica that answered has the bytes of this dot.

@@ -10,7 +10,7 @@ use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
 use crate::storage::Disk;
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 use crate::wire::{Fetch, PeerMessage};
 
 /// Asks the next replica that is up.
@@ -50,7 +50,7 @@ pub(super) fn look_here<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
 
 /// Own values that may become the answer: at level one a copy that is catching up answers if no other replica does.
 /// They are read ahead, because at the deadline there is no time left for it.
-pub(super) fn wanted_ahead<D: Disk>(core: &Core<D>, get: &GetRequest) -> Vec<(Dot, Place)> {
+pub(super) fn wanted_ahead<D: Disk>(core: &Core<D>, get: &GetRequest) -> Vec<(Dot, ValuePointer)> {
     let last = get.needed == 1 && get.recovering.contains(&core.me());
     if !last || get.reply_to.is_none() || get.loading {
         return Vec::new();

@@ -20,7 +20,7 @@ use crate::shard::core::loads::Values;
 use crate::shard::core::replicas::Others;
 use crate::shard::core::reply::ReplyTo;
 use crate::shard::send_buffer::To;
-use crate::storage::{Disk, Going, Place};
+use crate::storage::{Disk, ValuePointer, VictimSegments};
 use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level};
 
 /// How many buffers of ended reads are used again, and up to which size.
@@ -51,7 +51,7 @@ struct Read {
     began_ms: u64,
     /// How many replicas answered, as many as were needed.
     answered: u8,
-    value: Option<(Dot, Place)>,
+    value: Option<(Dot, ValuePointer)>,
     /// The only renewal of that value.
     renewal: Option<Box<(Dot, Renewal)>>,
 }
@@ -64,12 +64,12 @@ impl FastGet {
     }
 
     /// The place of the value that will be the answer.
-    pub(in crate::shard) fn place(&self) -> Option<Place> {
+    pub(in crate::shard) fn place(&self) -> Option<ValuePointer> {
         self.read.value.map(|(_, place)| place)
     }
 
     /// Whether the value must be read from one of these segments.
-    pub(in crate::shard) fn reads_from(&self, going: &Going) -> bool {
+    pub(in crate::shard) fn reads_from(&self, going: &VictimSegments) -> bool {
         self.place().is_some_and(|place| going.has(place.segment))
     }
 }

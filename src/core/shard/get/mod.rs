@@ -34,7 +34,7 @@ use crate::causality::{Dot, DotSet, Entry, Seen, join};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, Going, Place};
+use crate::storage::{Disk, ValuePointer, VictimSegments};
 use crate::wire::{FailureCode, Fetched, Get, Level, Source};
 
 use answer::{Showable, fail_get, reply_get, showable};
@@ -85,7 +85,7 @@ pub(super) struct GetRequest {
     /// How long until a replica that was asked is late and the next one is asked. Doubles up to the patience.
     late: Duration,
     /// The own entry as it was last read.
-    own: Entry<Place>,
+    own: Entry<ValuePointer>,
     /// Own dots whose bytes cannot be read from the disk.
     unreadable: BTreeSet<Dot>,
     /// Replicas asked that have not answered yet.
@@ -300,7 +300,7 @@ impl Gets {
     }
 
     /// Whether a read may still need values from these segments.
-    pub(super) fn read_from(&self, going: &Going) -> bool {
+    pub(super) fn read_from(&self, going: &VictimSegments) -> bool {
         let old =
             |get: &GetRequest| get.own.values().iter().any(|(_, place)| going.has(place.segment));
         self.fast.any(|get| get.reads_from(going)) || !self.waiting.ids(old).is_empty()

@@ -18,7 +18,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, HintHead, HintId, Place};
+use crate::storage::{Disk, HintHead, HintId, ValuePointer};
 use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Reason, Store};
 
 use index::{HINT_OVERHEAD, hint_bytes};
@@ -46,7 +46,7 @@ pub(super) struct Delivery {
 #[derive(Debug, Default)]
 pub(super) struct Hinted {
     /// Live values by dot.
-    pub(super) values: Vec<(Dot, Place)>,
+    pub(super) values: Vec<(Dot, ValuePointer)>,
     /// The context for a client that is shown these values.
     pub(super) context: DotSet,
     pub(super) renewals: Renewals,

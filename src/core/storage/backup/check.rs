@@ -14,7 +14,7 @@ use super::verify::{CheckedLog, check_log};
 use super::writer::{BackupError, failed};
 use crate::storage::files::notes::note_file;
 use crate::storage::log::checkpoint::NAMES;
-use crate::storage::{Batch, LogEnd, Notes, StoreError};
+use crate::storage::{Batch, LogEnd, MetaFiles, StoreError};
 
 /// What a check of a directory found.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ fn check_note(
         }
         read => read.map_err(failed(&path))?,
     };
-    if let Err(why) = Notes::unseal(&bytes) {
+    if let Err(why) = MetaFiles::unseal(&bytes) {
         damage.push(Damage::new(file, 0, format!("it {why}")));
     }
     sums.insert(file.to_owned(), Sum::of(&bytes));

@@ -11,7 +11,7 @@ use super::snapshot::{Snapshot, with_snapshot};
 use super::writer::BackupError;
 use crate::causality::{Entry, Value};
 use crate::key::Key;
-use crate::storage::{Options, Place, ReadResult, Store, StoreError};
+use crate::storage::{Options, ReadResult, Store, StoreError, ValuePointer};
 
 /// Calls `visit` for each key of a backup with this number of shards, always in the same order, until it breaks.
 /// Hints are left out: they are writes for other members, of which nothing says whether they are still the newest.
@@ -47,7 +47,7 @@ fn read_log(
 /// An entry with its values in place of their positions in the log.
 fn load(
     store: &mut Store<&mut Snapshot>,
-    entry: &Entry<Place>,
+    entry: &Entry<ValuePointer>,
 ) -> Result<Entry<Value>, StoreError> {
     let mut values = Vec::with_capacity(entry.values().len());
     for (dot, place) in entry.values() {

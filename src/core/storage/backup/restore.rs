@@ -12,7 +12,7 @@ use std::path::Path;
 
 use super::manifest::{Manifest, Sum};
 use super::writer::{BackupError, failed, keep_replica, require_empty, sync};
-use crate::storage::Notes;
+use crate::storage::MetaFiles;
 use crate::storage::files::directory::Directory;
 use crate::storage::files::notes::note_file;
 use crate::storage::files::private;
@@ -83,7 +83,7 @@ fn copy(
     keep_replica(backup, data).map_err(failed(data))?;
     sync(data)?;
     for (name, document) in notes {
-        let (path, bytes) = (data.join(note_file(name)), Notes::seal(document));
+        let (path, bytes) = (data.join(note_file(name)), MetaFiles::seal(document));
         write(&path, &bytes)?;
         keep_replica(backup, &path).map_err(failed(&path))?;
         sync(data)?;

@@ -26,7 +26,7 @@ use crate::storage::log::batch;
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::keys::KeyFile;
 use crate::storage::{
-    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, Notes, StoreError, SyncHandle,
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, MetaFiles, StoreError, SyncHandle,
 };
 
 /// The most times that a log is read anew because a compaction removed segments meanwhile.
@@ -153,7 +153,7 @@ impl Snapshot {
         let file = fs::read(self.dir.join(key_file(segment)));
         let has_records =
             |document| KeyFile::decode(document).is_ok_and(|it| it.records().is_some());
-        file.as_deref().is_ok_and(|file| Notes::unseal(file).is_ok_and(has_records))
+        file.as_deref().is_ok_and(|file| MetaFiles::unseal(file).is_ok_and(has_records))
     }
 
     fn names(&self) -> io::Result<Vec<FileName>> {

@@ -17,7 +17,7 @@ use crate::causality::Entry;
 use crate::key::Key;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record::decode_value;
-use crate::storage::{Batch, FileName, LogEnd, Options, Place, Store, StoreError};
+use crate::storage::{Batch, FileName, LogEnd, Options, Store, StoreError, ValuePointer};
 
 /// What a check of a log found.
 #[derive(Debug, Default)]
@@ -64,8 +64,9 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
 /// Every key and hint that has values.
 fn entries<'s>(
     store: &'s Store<&mut Snapshot>,
-) -> Box<dyn Iterator<Item = (Key, Vec<Place>)> + 's> {
-    let places = |entry: &Entry<Place>| entry.values().iter().map(|(_, place)| *place).collect();
+) -> Box<dyn Iterator<Item = (Key, Vec<ValuePointer>)> + 's> {
+    let places =
+        |entry: &Entry<ValuePointer>| entry.values().iter().map(|(_, place)| *place).collect();
     let keys = store.occupied().flat_map(|slot| store.walk(slot, None));
     let keys = keys.map(move |((_, key), entry)| (key, places(&entry)));
     let hints = store.hints().map(|(_, head)| {
@@ -75,8 +76,8 @@ fn entries<'s>(
 }
 
 /// The places of all values that count, ascending.
-fn places(store: &Store<&mut Snapshot>) -> Vec<Place> {
-    let mut places: Vec<Place> = entries(store).flat_map(|(_, places)| places).collect();
+fn places(store: &Store<&mut Snapshot>) -> Vec<ValuePointer> {
+    let mut places: Vec<ValuePointer> = entries(store).flat_map(|(_, places)| places).collect();
     places.sort_unstable();
     places
 }
@@ -84,9 +85,9 @@ fn places(store: &Store<&mut Snapshot>) -> Vec<Place> {
 /// Reads the log, and checks the values at these places. Returns those that are broken.
 pub(in crate::storage) fn read(
     snapshot: &Snapshot,
-    places: &[Place],
+    places: &[ValuePointer],
     least: Batch,
-) -> Result<(CheckedLog, Vec<Place>), StoreError> {
+) -> Result<(CheckedLog, Vec<ValuePointer>), StoreError> {
     let (mut scan, mut sums, mut broken) =
         (Scan::after(&snapshot.start), BTreeMap::new(), Vec::new());
     scan.must_reach(least);
@@ -128,11 +129,11 @@ pub(in crate::storage) fn read(
 }
 
 /// Adds the broken values, with their keys.
-fn name_keys(store: &Store<&mut Snapshot>, broken: Vec<Place>, damage: &mut Vec<Damage>) {
+fn name_keys(store: &Store<&mut Snapshot>, broken: Vec<ValuePointer>, damage: &mut Vec<Damage>) {
     if broken.is_empty() {
         return;
     }
-    let mut keys: BTreeMap<Place, Vec<Key>> =
+    let mut keys: BTreeMap<ValuePointer, Vec<Key>> =
         broken.into_iter().map(|at| (at, Vec::new())).collect();
     for (key, places) in entries(store) {
         for place in places {

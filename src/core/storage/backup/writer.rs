@@ -16,7 +16,7 @@ use super::manifest::{MANIFEST, Manifest, Origin, Sum};
 use crate::storage::files::directory::{Directory, DirectoryError};
 use crate::storage::files::notes::note_file;
 use crate::storage::files::private;
-use crate::storage::{Batch, Notes, StoreError};
+use crate::storage::{Batch, MetaFiles, StoreError};
 
 /// The file by which a process holds a directory.
 const LOCK: &str = "lock";
@@ -178,7 +178,7 @@ impl BackupWriter {
 
     /// Adds a note.
     pub fn note(&mut self, name: &str, document: &[u8]) -> Result<(), BackupError> {
-        let (file, bytes) = (note_file(name), Notes::seal(document));
+        let (file, bytes) = (note_file(name), MetaFiles::seal(document));
         let path = self.unfinished.join(&file);
         write(&path, &bytes).map_err(failed(&path))?;
         self.copied += bytes.len() as u64;

@@ -33,11 +33,11 @@ const SPARE_BYTES: usize = 64 << 10;
 ///
 /// Invariant: after a crash a document is the complete result of one [`Notes::save`].
 #[derive(Debug, Clone)]
-pub struct Notes {
+pub struct MetaFiles {
     directory: Directory,
 }
 
-impl Notes {
+impl MetaFiles {
     const MAGIC: [u8; 4] = *b"RDno";
     const FORMAT: u16 = 1;
     const HEADER_BYTES: usize = 16;
@@ -46,14 +46,14 @@ impl Notes {
     /// Opens a directory for this process alone; makes it if it does not exist. For the notes beside segments use
     /// `RealDisk::notes`.
     pub fn open(dir: &Path) -> Result<Self, DirectoryError> {
-        let notes = Notes::of(Directory::open(dir)?);
+        let notes = MetaFiles::of(Directory::open(dir)?);
         notes.keep_spare(0);
         Ok(notes)
     }
 
     /// The notes of a directory that this process uses.
     pub(in crate::storage) fn of(directory: Directory) -> Self {
-        Notes { directory }
+        MetaFiles { directory }
     }
 
     /// The directory of the documents.
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_note_is_whole_or_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let notes = Notes::open(dir.path()).unwrap();
+        let notes = MetaFiles::open(dir.path()).unwrap();
         assert_eq!(notes.load("identity").unwrap(), None);
         notes.save("identity", b"first").unwrap();
         notes.save("identity", b"second").unwrap();

@@ -25,7 +25,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::path::PathBuf;
 
-    use crate::storage::{Notes, RealDisk};
+    use crate::storage::{MetaFiles, RealDisk};
 
     fn mode(path: PathBuf) -> u32 {
         fs::metadata(path).unwrap().permissions().mode() & 0o777
@@ -39,7 +39,7 @@ mod tests {
         let open = fs::Permissions::from_mode(0o755);
         fs::set_permissions(&old, open).unwrap();
         for (dir, rights) in [(new, 0o700), (old, 0o755)] {
-            Notes::open(&dir).unwrap().save("node", b"note").unwrap();
+            MetaFiles::open(&dir).unwrap().save("node", b"note").unwrap();
             drop(RealDisk::open(&dir.join("shard-0")).unwrap());
             assert_eq!(mode(dir.clone()), rights);
             assert_eq!(mode(dir.join("shard-0")), 0o700);

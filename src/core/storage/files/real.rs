@@ -15,7 +15,8 @@ use super::disk::{FileChange, another_length, nearly_full};
 use super::open::OpenFiles;
 use super::zeros::ZEROS;
 use crate::storage::{
-    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, Notes, SyncHandle, Wanted, free_bytes,
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, MetaFiles, SyncHandle, Wanted,
+    free_bytes,
 };
 
 /// The suffix of the directory that will replace a damaged one ...
@@ -158,8 +159,8 @@ impl RealDisk {
     }
 
     /// The documents beside the segments.
-    pub fn notes(&self) -> Notes {
-        Notes::of(self.directory.clone())
+    pub fn notes(&self) -> MetaFiles {
+        MetaFiles::of(self.directory.clone())
     }
 
     fn file(&mut self, name: &str) -> io::Result<&Arc<File>> {
@@ -318,7 +319,7 @@ impl Directory {
     }
 
     fn trim(&self, saved: &[(FileName, Vec<u8>)], gone: &[FileName]) -> io::Result<()> {
-        let notes = Notes::of(self.clone());
+        let notes = MetaFiles::of(self.clone());
         saved.iter().try_for_each(|(name, bytes)| notes.put(name, bytes))?;
         gone.iter().try_for_each(|name| match fs::remove_file(self.path.join(name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -363,7 +364,7 @@ mod tests {
         assert!(refused.contains("in use by another process"), "{refused}");
         assert!(refused.contains(path.to_str().unwrap()), "{refused}");
         drop(first);
-        assert!(Notes::open(&path).is_err(), "notes hold the directory too");
+        assert!(MetaFiles::open(&path).is_err(), "notes hold the directory too");
         drop(notes);
         RealDisk::open(&path).unwrap();
     }

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use super::held::{Held, weigh};
+use super::entry::{IndexEntry, weigh};
 use super::ordered::Spot;
 use super::packed::PackedKey;
 use super::slots::{Index, Logged, SlotIndex};
-use super::worth;
+use super::space;
 use crate::causality::{Dot, DotSet, Entry};
 use crate::ring::{Slot, Token};
-use crate::storage::{HintHead, HintId, Place};
+use crate::storage::{HintHead, HintId, ValuePointer};
 
 impl Index {
     /// Replaces the key's entry, and adds the dots to the slot's clock. Values that expire must be named after that
@@ -24,20 +24,20 @@ impl Index {
         key: &[u8],
         dots: &[Dot],
         deletes: &[Dot],
-        entry: Entry<Place>,
+        entry: Entry<ValuePointer>,
     ) {
         if !deletes.is_empty() {
             self.log_deletes(slot, key, deletes);
         }
         let recorded = self.recording;
-        let now = (!entry.is_empty()).then(|| Held::new(entry, recorded));
+        let now = (!entry.is_empty()).then(|| IndexEntry::new(entry, recorded));
         if now.is_none() {
-            self.worth.cancels(recorded, worth::head(key.len()));
+            self.worth.cancels(recorded, space::head(key.len()));
         }
         if now.is_none() && deletes.is_empty() {
-            self.worth.waste(recorded, worth::head(key.len()));
+            self.worth.waste(recorded, space::head(key.len()));
         }
-        if let Some(Held::Other(other)) = &now {
+        if let Some(IndexEntry::Other(other)) = &now {
             self.memory += other.renewal_memory();
         }
         self.hold(slot, token, key, dots, now);
@@ -50,9 +50,9 @@ impl Index {
         token: Token,
         key: &[u8],
         dots: &[Dot],
-        (dot, place): (Dot, Place),
+        (dot, place): (Dot, ValuePointer),
     ) {
-        self.hold(slot, token, key, dots, Some(Held::One(dot, place)));
+        self.hold(slot, token, key, dots, Some(IndexEntry::One(dot, place)));
     }
 
     fn log_deletes(&mut self, slot: Slot, key: &[u8], deletes: &[Dot]) {
@@ -68,7 +68,14 @@ impl Index {
         self.with_deletes.insert(slot);
     }
 
-    fn hold(&mut self, slot: Slot, token: Token, key: &[u8], dots: &[Dot], now: Option<Held>) {
+    fn hold(
+        &mut self,
+        slot: Slot,
+        token: Token,
+        key: &[u8],
+        dots: &[Dot],
+        now: Option<IndexEntry>,
+    ) {
         let spot = self.slot_mut(slot).keys.find(token, key);
         self.hold_at(spot, (slot, token, key), dots, now);
     }
@@ -79,7 +86,7 @@ impl Index {
         spot: Spot,
         (slot, token, key): (Slot, Token, &[u8]),
         dots: &[Dot],
-        now: Option<Held>,
+        now: Option<IndexEntry>,
     ) {
         let Index { slots, worth, fingerprints, .. } = self;
         if !dots.is_empty() {
@@ -88,7 +95,7 @@ impl Index {
         let slot = slots[usize::from(slot.number())].as_deref_mut();
         let slot = slot.expect("a key was looked up in it");
         dots.iter().for_each(|dot| slot.clock.insert(*dot));
-        let size = |held: &Held| (u64::from(held.has_values()), held.bytes());
+        let size = |held: &IndexEntry| (u64::from(held.has_values()), held.bytes());
         let (keys_now, bytes_now) = now.as_ref().map_or((0, 0), size);
         let memory = slot.keys.needs() as u64;
         let before = match (spot, now) {
@@ -115,7 +122,7 @@ impl Index {
         let grown = slot.keys.needs() as u64;
         self.memory = self.memory + grown - memory;
         self.key_count = self.key_count + keys_now - keys_before;
-        if let Some(Held::Other(other)) = &before {
+        if let Some(IndexEntry::Other(other)) = &before {
             self.memory -= other.renewal_memory();
         }
         if let Some(before) = before.filter(|_| !self.expiries.is_empty()) {
@@ -179,8 +186,8 @@ const HINT_DONE: u64 = 8;
 
 /// About how many bytes the record of a hint has.
 fn hint_bytes(head: &HintHead) -> u64 {
-    let values = head.delta.values.iter().map(|(_, place)| worth::value(*place));
-    worth::head(head.key.as_bytes().len()) + values.sum::<u64>() + head.delta.renewals.bytes()
+    let values = head.delta.values.iter().map(|(_, place)| space::value(*place));
+    space::head(head.key.as_bytes().len()) + values.sum::<u64>() + head.delta.renewals.bytes()
 }
 
 /// About how many bytes a record with a set of dots has.

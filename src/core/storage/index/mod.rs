@@ -5,11 +5,11 @@
 //! (`expiries`), and how much of the log still counts (`worth`). Not here: bytes of values.
 
 mod changes;
+pub(super) mod entry;
 pub(super) mod expiries;
 pub(super) mod fingerprints;
-pub(super) mod held;
 pub(super) mod old;
 pub(super) mod ordered;
 pub(super) mod packed;
 pub(super) mod slots;
-pub(super) mod worth;
+pub(super) mod space;

@@ -8,12 +8,12 @@ use super::slots::Index;
 use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::Slot;
-use crate::storage::{Going, HintHead, HintId, Place, Position};
+use crate::storage::{HintHead, HintId, Position, ValuePointer, VictimSegments};
 
 /// A part of a walk that looks for records in old segments.
 pub(in crate::storage) enum Found {
     /// The next key with such a record.
-    Key(Position, Entry<Place>),
+    Key(Position, Entry<ValuePointer>),
     /// None up to here.
     NoneUpTo(Position),
     /// None in the rest of the slot.
@@ -32,7 +32,7 @@ impl Index {
         &self,
         slot: Slot,
         after: Option<&Position>,
-        going: &Going,
+        going: &VictimSegments,
         most: usize,
     ) -> (Found, usize) {
         let after = after.map(|(token, key)| (*token, key.as_bytes()));
@@ -54,7 +54,7 @@ impl Index {
     pub(in crate::storage) fn old_deletes(
         &self,
         slot: Slot,
-        going: &Going,
+        going: &VictimSegments,
     ) -> BTreeMap<Key, Vec<Dot>> {
         let mut old: BTreeMap<Key, Vec<Dot>> = BTreeMap::new();
         for (dot, logged) in self.slot(slot).into_iter().flat_map(|slot| &slot.deletes) {
@@ -69,7 +69,7 @@ impl Index {
     pub(in crate::storage) fn next_old_hint(
         &self,
         from: HintId,
-        going: &Going,
+        going: &VictimSegments,
     ) -> Option<(HintId, &HintHead)> {
         let mut hints = self.hints.range(from..);
         let old = hints.find(|(_, (recorded, _))| going.has(*recorded));

@@ -7,18 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 
+use super::entry::{IndexEntry, weigh};
 use super::expiries::Expiries;
 use super::fingerprints::Fingerprints;
-use super::held::{Held, weigh};
 use super::ordered::Ordered;
 use super::packed::PackedKey;
-use super::worth::{self, Worth};
+use super::space::{self, SpaceUsage};
 use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::Removed;
-use crate::storage::{HintHead, HintId, Place, Position};
+use crate::storage::{HintHead, HintId, Position, ValuePointer};
 
 /// At most this part of a segment counts as dead because its end stays free.
 const END_SHARE: u32 = 8;
@@ -32,14 +32,14 @@ pub(super) struct Logged {
 
 impl Logged {
     pub(super) fn bytes(&self) -> u64 {
-        worth::head(self.key.len())
+        space::head(self.key.len())
     }
 }
 
 /// One slot: its clock and its keys.
 pub(super) struct SlotIndex {
     pub(super) clock: DotSet,
-    pub(super) keys: Ordered<Held>,
+    pub(super) keys: Ordered<IndexEntry>,
     /// How many of them have a value.
     pub(super) key_count: u64,
     /// The size of all values as stored.
@@ -79,7 +79,7 @@ pub(in crate::storage) struct Index {
     pub(super) memory: u64,
     /// The segment of the record that is applied next.
     pub(super) recording: u32,
-    pub(super) worth: Worth,
+    pub(super) worth: SpaceUsage,
     /// Slots with a delete log, ...
     pub(super) with_deletes: BTreeSet<Slot>,
     /// ... and the length of all these logs.
@@ -108,7 +108,7 @@ impl Index {
             key_count: 0,
             memory: 0,
             recording: 1,
-            worth: Worth::default(),
+            worth: SpaceUsage::default(),
             with_deletes: BTreeSet::new(),
             delete_count: 0,
             recovering: false,
@@ -150,7 +150,7 @@ impl Index {
     }
 
     /// How many bytes of the log count.
-    pub(in crate::storage) fn worth(&self) -> &Worth {
+    pub(in crate::storage) fn worth(&self) -> &SpaceUsage {
         &self.worth
     }
 
@@ -176,7 +176,7 @@ impl Index {
         for (token, key, held) in before.keys.walk(None) {
             weigh(&mut self.worth, &key.to_bytes(), Some(held), None);
             held.each_dot(|dot| self.expiries.remove(token, dot));
-            if let Held::Other(other) = held {
+            if let IndexEntry::Other(other) = held {
                 self.memory -= other.renewal_memory();
             }
         }
@@ -224,8 +224,8 @@ impl Index {
         }
     }
 
-    pub(in crate::storage) fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<Place>> {
-        self.slot(slot)?.keys.get(Token::of(key), key.as_bytes()).map(Held::entry)
+    pub(in crate::storage) fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
+        self.slot(slot)?.keys.get(Token::of(key), key.as_bytes()).map(IndexEntry::entry)
     }
 
     /// Reads memory that requests for these tokens will need. Each step needs what the one before it has read, so all tokens
@@ -261,7 +261,7 @@ impl Index {
         &'a self,
         slot: Slot,
         after: Option<&Position>,
-    ) -> impl Iterator<Item = (Position, Entry<Place>)> + use<'a> {
+    ) -> impl Iterator<Item = (Position, Entry<ValuePointer>)> + use<'a> {
         let after = after.map(|(token, key)| (*token, key.as_bytes()));
         let keys = self.slot(slot).map(|slot| slot.keys.walk(after));
         let keys = keys.into_iter().flatten();
@@ -270,7 +270,7 @@ impl Index {
 
     /// The keys of a slot, if it was ever touched.
     #[inline]
-    pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&Ordered<Held>> {
+    pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&Ordered<IndexEntry>> {
         self.slot(slot).map(|slot| &slot.keys)
     }
 

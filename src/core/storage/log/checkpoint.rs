@@ -29,7 +29,7 @@ use crate::fields::{Malformed, Reader, WriteFields};
 use crate::ring::Slot;
 use crate::storage::LogEnd;
 use crate::storage::files::notes::note_file;
-use crate::storage::{Batch, Disk, FileName, Notes, StoreError};
+use crate::storage::{Batch, Disk, FileName, MetaFiles, StoreError};
 
 const FORMAT: u16 = 2;
 /// The names of both copies, in the order in which they are saved.
@@ -62,7 +62,7 @@ impl Checkpoint {
 
     /// Both copies, as files.
     pub(in crate::storage) fn files(&self) -> Vec<(FileName, Vec<u8>)> {
-        let bytes = Notes::seal(&self.encode());
+        let bytes = MetaFiles::seal(&self.encode());
         NAMES.iter().map(|name| (note_file(name), bytes.clone())).collect()
     }
 
@@ -75,7 +75,7 @@ impl Checkpoint {
         for file in NAMES.map(note_file).into_iter().filter(|file| there.contains(file)) {
             let len = disk.len(&file)?;
             let bytes = disk.read_now(&file, 0, u32::try_from(len).unwrap_or(u32::MAX))?;
-            match Notes::unseal(&bytes).map(|document| Self::decode(&file, document)) {
+            match MetaFiles::unseal(&bytes).map(|document| Self::decode(&file, document)) {
                 Ok(checkpoint) => found.push(checkpoint?),
                 Err(why) => {
                     let why = format!("the checkpoint {why}");

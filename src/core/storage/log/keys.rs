@@ -25,12 +25,12 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use super::batch::{self, HEADER_BYTES};
-use super::record::{EntryDots, Record, Records, Scribe, SimpleRecord, Stored};
+use super::record::{EntryDots, Record, RecordWriter, Records, SimpleRecord, Stored};
 use crate::causality::Actor;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::files::disk::Extract;
-use crate::storage::files::notes::Notes;
-use crate::storage::{Body, LogEnd, Place};
+use crate::storage::files::notes::MetaFiles;
+use crate::storage::{Body, LogEnd, ValuePointer};
 
 const FORMAT: u16 = 2;
 /// Its records take at most this part of a segment's bytes once more, so that the disk's use has a bound. With longer keys or
@@ -42,7 +42,7 @@ const FEW_BYTES: usize = 64 << 10;
 /// A record as [`Stretch::read`] finds it.
 pub(in crate::storage) enum Met<'a> {
     /// A usual one, whose value lies in the same segment.
-    Usual(SimpleRecord<'a>, Place),
+    Usual(SimpleRecord<'a>, ValuePointer),
     Other(Record),
 }
 
@@ -111,12 +111,12 @@ struct Rows {
 }
 
 impl Rows {
-    fn add(&mut self, rank: u16, write: impl FnOnce(Scribe<'_>)) {
+    fn add(&mut self, rank: u16, write: impl FnOnce(RecordWriter<'_>)) {
         self.order.push((rank, self.bytes.len()));
-        write(Scribe::new(&mut self.bytes, &mut Vec::new()));
+        write(RecordWriter::new(&mut self.bytes, &mut Vec::new()));
     }
 
-    fn usual(&mut self, usual: &SimpleRecord<'_>, place: Place) {
+    fn usual(&mut self, usual: &SimpleRecord<'_>, place: ValuePointer) {
         let next = self.actors.len();
         let actor = *self.actors.entry(usual.dot.actor).or_insert(next);
         self.order.push((usual.slot.number() + 1, self.bytes.len()));
@@ -214,7 +214,7 @@ impl Extract for Stretch {
         if has_rows {
             rows.write(&mut document);
         }
-        Ok(Notes::seal(&document))
+        Ok(MetaFiles::seal(&document))
     }
 }
 

@@ -14,7 +14,7 @@ use std::io;
 use super::keys::Stretch;
 use super::removed::Removed;
 use crate::storage::files::names::{file_name, key_file, key_number, number};
-use crate::storage::{Batch, Disk, FileName, Going, LogEnd, StoreError};
+use crate::storage::{Batch, Disk, FileName, LogEnd, StoreError, VictimSegments};
 
 /// The length of the first two segments, and of those that are made on a full disk. A log with little data takes little space.
 pub(in crate::storage) const LEN_MIN: u32 = 1 << 20;
@@ -154,7 +154,7 @@ impl Segments {
     }
 
     /// All that will be removed once these are.
-    pub(in crate::storage) fn removed_with(&self, going: &Going) -> Removed {
+    pub(in crate::storage) fn removed_with(&self, going: &VictimSegments) -> Removed {
         self.removed.and(going.0.iter().map(|segment| self.stretch(*segment)))
     }
 

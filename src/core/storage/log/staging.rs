@@ -8,10 +8,10 @@
 //! order of their numbers. Not here: the contents of records.
 
 use super::batch::{self, ALIGNMENT, HEADER_BYTES, Header};
-use super::record::{Scribe, Spot};
+use super::record::{RecordWriter, Spot};
 use super::segment::Segments;
 use super::tail::Tail;
-use crate::storage::{Batch, Place};
+use crate::storage::{Batch, ValuePointer};
 
 /// Buffers larger than this are freed after a flush.
 const BUFFER_KEPT_BYTES: usize = 4 << 20;
@@ -49,7 +49,7 @@ impl Staged {
         batch::seal(&mut self.bytes, header)
     }
 
-    fn bytes_at(&self, place: Place) -> Option<&[u8]> {
+    fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
         let from = place.offset.checked_sub(self.offset)? as usize;
         let bytes = self.bytes.get(from..from + place.len as usize);
         bytes.filter(|_| self.segment == place.segment)
@@ -65,7 +65,7 @@ pub(in crate::storage) struct Staging {
     /// Those that were written last.
     pub(in crate::storage) tail: Tail,
     spots: Vec<Spot>,
-    places: Vec<Place>,
+    places: Vec<ValuePointer>,
     segment_bytes: u32,
     /// The bytes of all records that were staged.
     pub(in crate::storage) added: u64,
@@ -99,10 +99,10 @@ impl Staging {
     pub(in crate::storage) fn add(
         &mut self,
         segments: &Segments,
-        write: impl FnOnce(Scribe<'_>),
-    ) -> &[Place] {
+        write: impl FnOnce(RecordWriter<'_>),
+    ) -> &[ValuePointer] {
         let mut start = self.open.bytes.len();
-        write(Scribe::new(&mut self.open.bytes, &mut self.spots));
+        write(RecordWriter::new(&mut self.open.bytes, &mut self.spots));
         self.added += (self.open.bytes.len() - start) as u64;
         // The next segment may exist already, and be too short.
         while !self.open_fits(segments) {
@@ -112,7 +112,8 @@ impl Staging {
         self.open.records += 1;
         let Staged { segment, offset, .. } = self.open;
         let base = offset + start as u32;
-        let place = |spot: &Spot| Place { segment, offset: base + spot.offset, len: spot.len };
+        let place =
+            |spot: &Spot| ValuePointer { segment, offset: base + spot.offset, len: spot.len };
         self.places.clear();
         self.places.extend(self.spots.iter().map(place));
         &self.places
@@ -243,7 +244,7 @@ impl Staging {
     }
 
     /// The bytes at a place that is not written yet.
-    pub(in crate::storage) fn bytes_at(&self, place: Place) -> Option<&[u8]> {
+    pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
         let open = self.open.bytes_at(place);
         open.or_else(|| self.sealed.iter().find_map(|staged| staged.bytes_at(place)))
     }

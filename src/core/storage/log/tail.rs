@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 
 /// The last batches of the log, one behind the other in a ring.
 #[derive(Debug, Default)]
@@ -79,7 +79,7 @@ impl Tail {
 
     /// The bytes at a place, if it is near enough to the end.
     #[inline]
-    pub(in crate::storage) fn bytes_at(&self, place: Place) -> Option<&[u8]> {
+    pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
         let before = |kept: &Kept| (kept.segment, kept.offset) <= (place.segment, place.offset);
         let after = self.runs.partition_point(before);
         let kept = self.runs.get(after.checked_sub(1)?);
@@ -103,19 +103,23 @@ mod tests {
             let offset = log.len() as u32;
             tail.push(1, offset, &batch);
             log.extend_from_slice(&batch);
-            let here = Place { segment: 1, offset, len: batch.len() as u32 };
+            let here = ValuePointer { segment: 1, offset, len: batch.len() as u32 };
             assert_eq!(tail.bytes_at(here), Some(&batch[..]));
             for offset in (0..log.len() as u32).step_by(13) {
-                let place = Place { segment: 1, offset, len: 1 };
+                let place = ValuePointer { segment: 1, offset, len: 1 };
                 let found = tail.bytes_at(place);
                 assert!(found.is_none_or(|found| found == &log[offset as usize..][..1]));
-                assert_eq!(tail.bytes_at(Place { segment: 2, ..place }), None);
+                assert_eq!(tail.bytes_at(ValuePointer { segment: 2, ..place }), None);
             }
-            let early = Place { segment: 1, offset: log.len().saturating_sub(700) as u32, len: 1 };
+            let early =
+                ValuePointer { segment: 1, offset: log.len().saturating_sub(700) as u32, len: 1 };
             assert!(tail.bytes_at(early).is_some(), "less than one batch of the ring is unused");
             assert!(tail.ring.len() <= 1000 && tail.runs.len() <= 2);
         }
         tail.push(1, log.len() as u32, &[7; 1001]);
-        assert_eq!(tail.bytes_at(Place { segment: 1, offset: log.len() as u32, len: 1 }), None);
+        assert_eq!(
+            tail.bytes_at(ValuePointer { segment: 1, offset: log.len() as u32, len: 1 }),
+            None
+        );
     }
 }

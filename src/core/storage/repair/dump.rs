@@ -10,10 +10,10 @@ use std::io::{self, Write};
 use crate::causality::{Actor, Dot, DotSet, Renewal, Renewals};
 use crate::fields::Malformed;
 use crate::key::Key;
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 use crate::storage::files::directory::NOTE;
 use crate::storage::files::names;
-use crate::storage::files::notes::Notes;
+use crate::storage::files::notes::MetaFiles;
 use crate::storage::files::zeros;
 use crate::storage::log::batch::{self, ALIGNMENT, Header, NoBatch};
 use crate::storage::log::checkpoint::Checkpoint;
@@ -61,7 +61,7 @@ pub fn is_foreign(name: &str, bytes: &[u8]) -> bool {
 }
 
 fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
-    let document = match Notes::unseal(bytes) {
+    let document = match MetaFiles::unseal(bytes) {
         Ok(document) => document,
         Err(why) => return writeln!(out, "{name}: {} bytes; it {why}", bytes.len()),
     };
@@ -193,7 +193,7 @@ fn print_renewals(out: &mut impl Write, renewals: &Renewals) -> io::Result<()> {
 
 fn print_values(out: &mut impl Write, values: &[(Dot, Stored)], bytes: &[u8]) -> io::Result<()> {
     for (dot, stored) in values {
-        let Place { segment, offset, len } = stored.place();
+        let ValuePointer { segment, offset, len } = stored.place();
         write!(out, "    value {dot} ")?;
         match stored {
             Stored::There(_) => writeln!(out, "kept at {segment}:{offset} length {len}")?,

@@ -123,7 +123,7 @@ mod tests {
     use crate::causality::{Actor, Delta, DotSet, Entry, Value};
     use crate::ring::Token;
     use crate::storage::files::names::file_name;
-    use crate::storage::{Body, MemoryDisk, Options, Place};
+    use crate::storage::{Body, MemoryDisk, Options, ValuePointer};
 
     struct Log {
         disk: MemoryDisk,
@@ -147,7 +147,7 @@ mod tests {
             self.store.flush().expect("there is room");
         }
 
-        fn place(&self, dot: Dot) -> Place {
+        fn place(&self, dot: Dot) -> ValuePointer {
             *self.store.entry(self.slot, &self.key).expect("it is there").value(dot).expect("too")
         }
 

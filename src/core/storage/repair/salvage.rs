@@ -28,7 +28,7 @@ use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
 use crate::storage::log::removed::Run;
 use crate::storage::{
-    Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Place, Store, StoreError,
+    Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Store, StoreError, ValuePointer,
 };
 
 /// The steps in which a segment is read: an unreadable one is left out.
@@ -67,7 +67,7 @@ impl fmt::Display for Salvaged {
 
 /// A key's state after its last intact record.
 struct Piece {
-    entry: Entry<Place>,
+    entry: Entry<ValuePointer>,
     /// The slot's clock at a time when the key was in this state. `None` while nothing was lost since.
     then: Option<Rc<DotSet>>,
 }
@@ -361,9 +361,9 @@ fn write<D: Disk>(
 fn values<D: Disk>(
     disk: &mut D,
     dead: &RetiredActors,
-    places: &[(Dot, Place)],
+    places: &[(Dot, ValuePointer)],
 ) -> Option<Vec<(Dot, Value)>> {
-    let read = |(dot, place): &(_, Place)| {
+    let read = |(dot, place): &(_, ValuePointer)| {
         let bytes = disk.read_now(&file_name(place.segment), place.offset.into(), place.len);
         let mut value = record::decode_value(&bytes.ok()?).ok()?;
         value.resolve(dead).ok()?;

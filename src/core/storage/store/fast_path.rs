@@ -5,10 +5,10 @@
 
 use crate::causality::{Dot, Renewals, ValueRef, is_live, show_deadline};
 use crate::ring::{Slot, Token};
-use crate::storage::index::held::Held;
+use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::ordered::Spot;
 use crate::storage::log::record;
-use crate::storage::{Disk, Place, Store};
+use crate::storage::{Disk, Store, ValuePointer};
 
 /// The bytes that a processor fetches together, ...
 const CACHE_LINE: usize = 64;
@@ -20,7 +20,7 @@ const LINES_AHEAD: usize = 4;
 pub struct Found {
     spot: Spot,
     /// Its value.
-    pub value: Option<(Dot, Place)>,
+    pub value: Option<(Dot, ValuePointer)>,
     /// Whether that has renewals.
     pub renewed: bool,
 }
@@ -34,7 +34,7 @@ impl<D: Disk> Store<D> {
 
     /// The same for values that will be copied soon, if they are in memory. All are found first, because the processor looks
     /// only a few instructions ahead while it waits.
-    pub fn expect_values<const N: usize>(&self, places: &[Option<Place>; N]) {
+    pub fn expect_values<const N: usize>(&self, places: &[Option<ValuePointer>; N]) {
         let mut values: [&[u8]; N] = [&[]; N];
         let found = places.iter().flatten().filter_map(|place| self.staging.tail.bytes_at(*place));
         let count = values.iter_mut().zip(found).map(|(value, bytes)| *value = bytes).count();
@@ -52,8 +52,8 @@ impl<D: Disk> Store<D> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
         let (value, renewed) = match keys.at(spot) {
-            Some(Held::One(dot, place)) => (Some((*dot, *place)), false),
-            Some(Held::Other(other)) => (Some(other.renewed_value()?), true),
+            Some(IndexEntry::One(dot, place)) => (Some((*dot, *place)), false),
+            Some(IndexEntry::Other(other)) => (Some(other.renewed_value()?), true),
             None => (None, false),
         };
         Some(Found { spot, value, renewed })
@@ -64,8 +64,8 @@ impl<D: Disk> Store<D> {
     pub fn renewals(&self, slot: Slot, found: &Found) -> &Renewals {
         static NONE: Renewals = Renewals::NONE;
         match self.index.keys(slot).and_then(|keys| keys.at(found.spot)) {
-            Some(Held::Other(other)) => other.renewals(),
-            Some(Held::One(..)) | None => &NONE,
+            Some(IndexEntry::Other(other)) => other.renewals(),
+            Some(IndexEntry::One(..)) | None => &NONE,
         }
     }
 
@@ -80,7 +80,7 @@ impl<D: Disk> Store<D> {
         let places = self.staging.add(&self.segments, |scribe| {
             scribe.value(slot, (token, key), dot, value);
         });
-        let held = Held::One(dot, places[0]);
+        let held = IndexEntry::One(dot, places[0]);
         self.index.record_in(self.staging.end().0);
         self.index.hold_at(found.spot, (slot, token, key), &[dot], Some(held));
         if let Some(at) = value.expires_at() {
@@ -95,7 +95,7 @@ impl<D: Disk> Store<D> {
 
     /// Appends the value at a place to `out`, as [`UsualValue`] has it. `false` if it has expired, or cannot be had at once:
     /// [`Store::read`] tells why.
-    pub fn copy_value(&mut self, place: Place, now_ms: u64, out: &mut Vec<u8>) -> bool {
+    pub fn copy_value(&mut self, place: ValuePointer, now_ms: u64, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         self.copy_stored(place, out) && is_live(&out[start..], now_ms)
     }
@@ -104,7 +104,7 @@ impl<D: Disk> Store<D> {
     #[cold]
     pub fn copy_renewed(
         &mut self,
-        place: Place,
+        place: ValuePointer,
         deadline: Option<u64>,
         now_ms: u64,
         out: &mut Vec<u8>,
@@ -117,7 +117,7 @@ impl<D: Disk> Store<D> {
 
     /// Appends the value at a place to `out`, if it can be had at once and matches its checksum.
     #[inline(always)]
-    fn copy_stored(&mut self, place: Place, out: &mut Vec<u8>) -> bool {
+    fn copy_stored(&mut self, place: ValuePointer, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let bytes = self.staging.bytes_at(place).or_else(|| self.staging.tail.bytes_at(place));
         if let Some(bytes) = bytes {

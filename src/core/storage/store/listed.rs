@@ -7,16 +7,16 @@ use std::borrow::Cow;
 use crate::causality::Entry;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::index::held::Held;
+use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::packed::PackedKey;
-use crate::storage::{Disk, Place, Store};
+use crate::storage::{Disk, Store, ValuePointer};
 
 /// A key in the index.
 pub struct Indexed<'a> {
     /// Its token.
     pub token: Token,
     key: &'a PackedKey,
-    held: &'a Held,
+    held: &'a IndexEntry,
 }
 
 impl Indexed<'_> {
@@ -38,8 +38,12 @@ impl Indexed<'_> {
 
 impl<D: Disk> Store<D> {
     /// The entries of a slot that have several values, renewals or a residual context.
-    pub fn complex_entries(&self, slot: Slot) -> impl Iterator<Item = (Key, Entry<Place>)> + '_ {
-        let slow = self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, Held::Other(_)));
+    pub fn complex_entries(
+        &self,
+        slot: Slot,
+    ) -> impl Iterator<Item = (Key, Entry<ValuePointer>)> + '_ {
+        let slow =
+            self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, IndexEntry::Other(_)));
         slow.map(|it| (it.key(), it.held.entry()))
     }
 

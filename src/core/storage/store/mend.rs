@@ -11,12 +11,12 @@
 use crate::causality::Value;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record::{VALUE_CRC_BYTES, put_value};
-use crate::storage::{Batch, Disk, Place, Store};
+use crate::storage::{Batch, Disk, Store, ValuePointer};
 
 impl<D: Disk> Store<D> {
     /// Rewrites the corrupted value at this place. `false`, with nothing changed, when `value` is not the original or
     /// the disk refuses the write. It is durable once the next appended batch is.
-    pub fn put_right(&mut self, place: Place, value: &Value) -> bool {
+    pub fn put_right(&mut self, place: ValuePointer, value: &Value) -> bool {
         if self.poisoned().is_some() {
             return false;
         }

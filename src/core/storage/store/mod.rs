@@ -27,10 +27,10 @@ use crate::storage::error::StoreError;
 use crate::storage::index::slots::Index;
 use crate::storage::log::segment::Segments;
 use crate::storage::log::staging::Staging;
-use crate::storage::opening::mending::Mending;
-use crate::storage::opening::minted::Minted;
-use crate::storage::opening::recover::{Recovered, recover};
-use crate::storage::{Batch, Disk, LogEnd, Place};
+use crate::storage::recovery::mending::Mending;
+use crate::storage::recovery::minted::Minted;
+use crate::storage::recovery::recover::{Recovered, recover};
+use crate::storage::{Batch, Disk, LogEnd, ValuePointer};
 
 /// Options for opening the store.
 #[derive(Debug, Clone, Copy)]
@@ -67,7 +67,7 @@ pub struct Store<D: Disk> {
     pub(in crate::storage) staging: Staging,
     pub(in crate::storage) segment_bytes: u32,
     /// The end of the log when it was opened.
-    began: Place,
+    began: ValuePointer,
     pub(in crate::storage) moved: Moved,
     pub(in crate::storage) compaction: Compaction,
     pub(in crate::storage) unreadable: Unreadable,
@@ -123,7 +123,7 @@ impl<D: Disk> Store<D> {
             segments,
             staging,
             segment_bytes,
-            began: Place { segment, offset, len: 0 },
+            began: ValuePointer { segment, offset, len: 0 },
             moved: Moved::default(),
             compaction: Compaction::Idle,
             unreadable: Unreadable::default(),
@@ -178,7 +178,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a value was stored since the log was opened.
-    pub fn is_new(&self, place: Place) -> bool {
+    pub fn is_new(&self, place: ValuePointer) -> bool {
         place >= self.began && !self.moved.contains(place)
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::storage::{Going, Place};
+use crate::storage::{ValuePointer, VictimSegments};
 
 /// A byte in the log: its segment and offset.
 type At = (u32, u32);
@@ -22,7 +22,13 @@ pub(in crate::storage) struct Moved {
 impl Moved {
     /// A record was staged with older values at these places, and with others if not `all` of its values are older. The
     /// staged data ended at `before` and end at `after` now.
-    pub(in crate::storage) fn note(&mut self, before: At, after: At, places: &[Place], all: bool) {
+    pub(in crate::storage) fn note(
+        &mut self,
+        before: At,
+        after: At,
+        places: &[ValuePointer],
+        all: bool,
+    ) {
         for place in places {
             let at = (place.segment, place.offset);
             let end = place.offset + place.len;
@@ -41,13 +47,13 @@ impl Moved {
     }
 
     /// Whether a value at this place is older than the process.
-    pub(in crate::storage) fn contains(&self, place: Place) -> bool {
+    pub(in crate::storage) fn contains(&self, place: ValuePointer) -> bool {
         let run = self.runs.range(..=(place.segment, place.offset)).next_back();
         run.is_some_and(|((segment, _), end)| *segment == place.segment && place.offset < *end)
     }
 
     /// These segments are gone.
-    pub(in crate::storage) fn removed(&mut self, gone: &Going) {
+    pub(in crate::storage) fn removed(&mut self, gone: &VictimSegments) {
         self.runs.retain(|(segment, _), _| !gone.has(*segment));
     }
 }

@@ -10,7 +10,9 @@ use crate::ring::{Slot, Token};
 use crate::storage::error::StoreError;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record;
-use crate::storage::{Disk, DiskRead, Expiry, HintHead, HintId, Place, Position, ReadResult};
+use crate::storage::{
+    Disk, DiskRead, Expiry, HintHead, HintId, Position, ReadResult, ValuePointer,
+};
 
 impl<D: Disk> Store<D> {
     /// The clock of a slot: every dot applied here.
@@ -29,7 +31,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// A key's entry.
-    pub fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<Place>> {
+    pub fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
         self.index.entry(slot, key)
     }
 
@@ -38,7 +40,7 @@ impl<D: Disk> Store<D> {
         &self,
         slot: Slot,
         after: Option<&Position>,
-    ) -> Box<dyn Iterator<Item = (Position, Entry<Place>)> + '_> {
+    ) -> Box<dyn Iterator<Item = (Position, Entry<ValuePointer>)> + '_> {
         Box::new(self.index.walk(slot, after))
     }
 
@@ -139,7 +141,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The value at a place. It can be read as soon as it is staged, synced or not.
-    pub fn read(&mut self, place: Place) -> Result<ReadResult, StoreError> {
+    pub fn read(&mut self, place: ValuePointer) -> Result<ReadResult, StoreError> {
         if let Some(bytes) = self.staging.bytes_at(place) {
             return Ok(ReadResult::Now(self.decode(bytes)?));
         }
@@ -162,7 +164,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a value is in memory still, because its batch is open.
-    pub fn is_staged(&self, place: Place) -> bool {
+    pub fn is_staged(&self, place: ValuePointer) -> bool {
         self.staging.bytes_at(place).is_some()
     }
 

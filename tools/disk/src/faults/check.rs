@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::storage::{Disk, Place, ReadResult, RealDisk, RestoreFile, Store, StoreError};
+use ringdove::storage::{Disk, ReadResult, RealDisk, RestoreFile, Store, StoreError, ValuePointer};
 
 use super::change::{At, Contents};
 use super::driver::{Driver, ID, SMALL};
@@ -42,7 +42,11 @@ pub fn contents<D: Disk>(store: &mut Store<D>) -> Result<(Contents, Vec<At>), St
 }
 
 /// A value's bytes, or `None` if the store says that they are damaged.
-fn read<D: Disk>(store: &mut Store<D>, key: &Key, place: Place) -> Result<Option<Vec<u8>>, String> {
+fn read<D: Disk>(
+    store: &mut Store<D>,
+    key: &Key,
+    place: ValuePointer,
+) -> Result<Option<Vec<u8>>, String> {
     match store.read(place) {
         Ok(ReadResult::Now(value)) => Ok(Some(value.bytes.to_vec())),
         Ok(ReadResult::Later(_)) => Err("a real disk answered a read with a ticket".to_owned()),

@@ -6,7 +6,7 @@ use std::path::Path;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove::storage::{LogEnd, Place, RealDisk, Store, StoreError, Written};
+use ringdove::storage::{LogEnd, RealDisk, Store, StoreError, ValuePointer, Written};
 
 use super::Outcome;
 use super::check;
@@ -29,7 +29,7 @@ pub struct Whole {
     files: Files,
     journal: Journal,
     /// The places of all values.
-    values: Vec<Place>,
+    values: Vec<ValuePointer>,
     /// What the restore-detection file says.
     end: LogEnd,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::ValueEnum;
-use ringdove::storage::{FileName, Place};
+use ringdove::storage::{FileName, ValuePointer};
 
 /// The files of a directory.
 pub type Files = BTreeMap<FileName, Vec<u8>>;
@@ -43,9 +43,9 @@ impl Region {
     ];
 
     /// All places of this kind in the files.
-    pub fn places(self, files: &Files, values: &[Place]) -> Vec<(FileName, Range<usize>)> {
+    pub fn places(self, files: &Files, values: &[ValuePointer]) -> Vec<(FileName, Range<usize>)> {
         if self == Region::Value {
-            let value = |place: &Place| {
+            let value = |place: &ValuePointer| {
                 let from = place.offset as usize;
                 (format!("{:08}.seg", place.segment), from..from + place.len as usize)
             };

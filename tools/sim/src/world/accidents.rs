@@ -35,7 +35,7 @@ impl World {
             return self.cluster.excuse();
         }
         // The restore-detection file remembers where the logs ended.
-        let noticed = self.cluster.nodes[node].page.is_some();
+        let noticed = self.cluster.nodes[node].restore_file.is_some();
         self.went_back(node, noticed);
     }
 
@@ -60,7 +60,7 @@ impl World {
     fn went_back(&mut self, node: usize, noticed: bool) {
         let told = !noticed && self.faults.dice.chance(TOLD);
         let it = &mut self.cluster.nodes[node];
-        it.page_knows = noticed;
+        it.restore_file_knows = noticed;
         // A node that is put back to a former identity is told so, whatever the restore-detection file of the later one
         // says.
         it.restored = told || it.was_another;
@@ -73,9 +73,9 @@ impl World {
     }
 
     /// A node's restore-detection file is gone, and with it what only the file knew.
-    pub(crate) fn lose_page(&mut self, node: usize) {
-        self.cluster.nodes[node].page = None;
-        if std::mem::take(&mut self.cluster.nodes[node].page_knows) {
+    pub(crate) fn lose_restore_file(&mut self, node: usize) {
+        self.cluster.nodes[node].restore_file = None;
+        if std::mem::take(&mut self.cluster.nodes[node].restore_file_knows) {
             self.went_back(node, false);
         }
     }
@@ -90,7 +90,7 @@ impl World {
                 .trace
                 .line(self.cluster.now, || format!("n{} is its first machine again", node + 1));
             self.cluster.nodes[node].put_in_place(Some(&original.copy));
-            self.cluster.nodes[node].page = original.page;
+            self.cluster.nodes[node].restore_file = original.restore_file;
             self.cluster.counts.originals_back += 1;
             // Its restore-detection file fits its disks: it knows nothing of the copy.
             self.went_back(node, false);
@@ -102,11 +102,11 @@ impl World {
             self.cluster
                 .trace
                 .line(self.cluster.now, || format!("a copy of n{} runs elsewhere", node + 1));
-            let (copy, page) =
-                (self.cluster.nodes[node].copy(0), self.cluster.nodes[node].page.take());
-            self.cluster.nodes[node].original = Some(Original { copy, page });
+            let (copy, restore_file) =
+                (self.cluster.nodes[node].copy(0), self.cluster.nodes[node].restore_file.take());
+            self.cluster.nodes[node].original = Some(Original { copy, restore_file });
             self.cluster.counts.clones += 1;
-            self.lose_page(node);
+            self.lose_restore_file(node);
         }
         self.start(node);
     }
@@ -132,7 +132,7 @@ impl World {
             Fault::Blackout => (0..self.cluster.nodes.len()).for_each(|node| {
                 self.lose_power(node);
                 if let Some(original) = &mut self.cluster.nodes[node].original {
-                    original.page = None;
+                    original.restore_file = None;
                 }
             }),
             Fault::Restart => self.restart_one(),
@@ -185,7 +185,7 @@ impl World {
         for disk in &self.cluster.nodes[node].disks {
             disk.power_loss();
         }
-        self.lose_page(node);
+        self.lose_restore_file(node);
     }
 
     fn restart_one(&mut self) {

@@ -193,7 +193,8 @@ impl World {
     pub(crate) fn begins_anew(&mut self, node: usize) {
         self.cluster.nodes.renumber(node);
         let it = &mut self.cluster.nodes[node];
-        (it.joined, it.page, it.page_knows, it.restored) = (false, None, false, false);
+        (it.joined, it.restore_file, it.restore_file_knows, it.restored) =
+            (false, None, false, false);
         self.is_renewed(node);
     }
 

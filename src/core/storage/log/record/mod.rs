@@ -52,11 +52,11 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Resolve, RetiredActors,
 use crate::fields::Malformed;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::{HintId, Place};
+use crate::storage::{HintId, ValuePointer};
 
 pub(in crate::storage) use read::{Records, decode_value, is_intact};
 pub(in crate::storage) use short::SimpleRecord;
-pub(in crate::storage) use write::{EntryDots, Scribe, Spot, put_value};
+pub(in crate::storage) use write::{EntryDots, RecordWriter, Spot, put_value};
 
 const ENTRY: u8 = 1;
 const GONE: u8 = 2;
@@ -88,13 +88,13 @@ const RENEWALS: u64 = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) enum Stored {
     /// In this record.
-    Here(Place),
+    Here(ValuePointer),
     /// In an earlier one.
-    There(Place),
+    There(ValuePointer),
 }
 
 impl Stored {
-    pub(in crate::storage) fn place(self) -> Place {
+    pub(in crate::storage) fn place(self) -> ValuePointer {
         match self {
             Stored::Here(place) | Stored::There(place) => place,
         }
@@ -213,25 +213,25 @@ mod tests {
         let key = Key::new("cart", b"ann").unwrap();
         let dot = Dot::new(Actor::new(1, 2), 300);
         let slot = Slot::new(77).unwrap();
-        let kept = Place { segment: 1, offset: 9, len: 70 };
+        let kept = ValuePointer { segment: 1, offset: 9, len: 70 };
         let other = Dot::new(dot.actor, 301);
         let values = vec![(dot, Body::New(Value::default())), (other, Body::Kept(kept))];
         let entry = Entry::from_parts(values, DotSet::of(dot));
-        let scribe = Scribe::new(&mut out, &mut spots);
+        let scribe = RecordWriter::new(&mut out, &mut spots);
         let named = EntryDots { added: &[dot], deletes: &[dot], expiries: &[(dot, 1 << 40)] };
         scribe.entry(slot, (Token::of(&key), &key), named, &entry);
         let delta = Delta::put(dot, Body::New(Value::default()), DotSet::of(dot));
-        Scribe::new(&mut out, &mut spots).hint(HintId(900), 3, slot, &key, &delta);
-        Scribe::new(&mut out, &mut spots).clock(slot, &DotSet::of(dot));
-        Scribe::new(&mut out, &mut spots).hint_done(HintId(1));
-        Scribe::new(&mut out, &mut spots).mark(slot, &DotSet::of(dot));
-        Scribe::new(&mut out, &mut spots).recovering(true);
-        Scribe::new(&mut out, &mut spots).dead(1, &[dot.actor, Actor::new(4, 4)]);
-        Scribe::new(&mut out, &mut spots).refused(dot.actor);
-        Scribe::new(&mut out, &mut spots).start_over(slot);
+        RecordWriter::new(&mut out, &mut spots).hint(HintId(900), 3, slot, &key, &delta);
+        RecordWriter::new(&mut out, &mut spots).clock(slot, &DotSet::of(dot));
+        RecordWriter::new(&mut out, &mut spots).hint_done(HintId(1));
+        RecordWriter::new(&mut out, &mut spots).mark(slot, &DotSet::of(dot));
+        RecordWriter::new(&mut out, &mut spots).recovering(true);
+        RecordWriter::new(&mut out, &mut spots).dead(1, &[dot.actor, Actor::new(4, 4)]);
+        RecordWriter::new(&mut out, &mut spots).refused(dot.actor);
+        RecordWriter::new(&mut out, &mut spots).start_over(slot);
         let entry = Entry::from_parts(vec![(dot, Body::New(Value::default()))], DotSet::EMPTY);
         let named = EntryDots { deletes: &[], ..named };
-        Scribe::new(&mut out, &mut spots).entry(slot, (Token::of(&key), &key), named, &entry);
+        RecordWriter::new(&mut out, &mut spots).entry(slot, (Token::of(&key), &key), named, &entry);
         out
     }
 
@@ -260,9 +260,9 @@ mod tests {
             let (token, named) =
                 (Token::of(&key), EntryDots { added: &[dot], ..Default::default() });
             let entry = Entry::from_parts(vec![(dot, Body::Moved(vec![7; len]))], DotSet::EMPTY);
-            Scribe::new(&mut out, &mut Vec::new()).entry(slot, (token, &key), named, &entry);
+            RecordWriter::new(&mut out, &mut Vec::new()).entry(slot, (token, &key), named, &entry);
             assert_eq!(out.len() - len, besides);
-            let place = Place { segment: 2, offset: 100 + besides as u32, len: len as u32 };
+            let place = ValuePointer { segment: 2, offset: 100 + besides as u32, len: len as u32 };
             let entry = entry.map(|_, _| Stored::Here(place));
             let (dots, deletes, expiries) = (vec![dot], Vec::new(), Vec::new());
             let record = Record::Entry { slot, token, key, dots, deletes, expiries, entry };
@@ -286,9 +286,9 @@ mod tests {
             let (mut out, mut spots) = (Vec::new(), Vec::new());
             let key = Key::new("b", b"k").unwrap();
             let dot = Dot::new(Actor::new(1, 2), 3);
-            let values = vec![(dot, Body::Kept(Place { segment, offset, len: 70 }))];
+            let values = vec![(dot, Body::Kept(ValuePointer { segment, offset, len: 70 }))];
             let entry = Entry::from_parts(values, DotSet::EMPTY);
-            let scribe = Scribe::new(&mut out, &mut spots);
+            let scribe = RecordWriter::new(&mut out, &mut spots);
             let named = EntryDots::default();
             scribe.entry(Slot::new(1).unwrap(), (Token::of(&key), &key), named, &entry);
             assert!(records(&out)[0].is_err(), "{segment}:{offset}");

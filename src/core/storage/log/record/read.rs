@@ -13,7 +13,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::fields::{Malformed, Reader};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::{HintId, Place};
+use crate::storage::{HintId, ValuePointer};
 
 /// The kinds that change only the slot that they name first.
 const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, START_OVER];
@@ -86,7 +86,7 @@ impl<'a> Records<'a> {
     }
 
     /// The next record and its value's place, if it is of the usual kind. Otherwise nothing is read, and the iterator gives it.
-    pub(in crate::storage) fn next_usual(&mut self) -> Option<(SimpleRecord<'a>, Place)> {
+    pub(in crate::storage) fn next_usual(&mut self) -> Option<(SimpleRecord<'a>, ValuePointer)> {
         let before = self.reader.clone();
         let simple = if self.is_short() {
             SimpleRecord::read(&mut self.reader, self.source).ok()
@@ -186,7 +186,7 @@ struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// A usual record in the long form, as large values and earlier releases have it.
-    fn usual(mut self, kind: u8) -> Option<(SimpleRecord<'a>, Place)> {
+    fn usual(mut self, kind: u8) -> Option<(SimpleRecord<'a>, ValuePointer)> {
         if kind != ENTRY {
             return None;
         }
@@ -311,12 +311,15 @@ impl<'a> Fields<'a> {
                 let len = self.reader.u32_le()?;
                 let offset = self.offset();
                 self.reader.take(len as usize)?;
-                Ok(Stored::Here(Place { segment: self.segment, offset, len }))
+                Ok(Stored::Here(ValuePointer { segment: self.segment, offset, len }))
             }
             THERE => {
                 let segment = self.reader.u32_le()?;
-                let place =
-                    Place { segment, offset: self.reader.u32_le()?, len: self.reader.u32_le()? };
+                let place = ValuePointer {
+                    segment,
+                    offset: self.reader.u32_le()?,
+                    len: self.reader.u32_le()?,
+                };
                 let earlier = segment < self.segment
                     || segment == self.segment
                         && place.offset.checked_add(place.len).is_some_and(|end| end < self.end);

@@ -15,7 +15,7 @@ use crate::causality::{Actor, Dot};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::{DEFAULT_FRONT, KEY_BYTES_MAX, Key};
 use crate::ring::Slot;
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 
 const VALUE: u8 = 128;
 const ROW: u8 = 136;
@@ -109,7 +109,12 @@ impl<'a> SimpleRecord<'a> {
     }
 
     /// Appends the record for the key file of the value's segment, in which its actor has this number.
-    pub(in crate::storage) fn write_row(&self, out: &mut Vec<u8>, actor: usize, place: Place) {
+    pub(in crate::storage) fn write_row(
+        &self,
+        out: &mut Vec<u8>,
+        actor: usize,
+        place: ValuePointer,
+    ) {
         self.write_front(out, ROW);
         out.put_varint(actor as u64);
         out.put_varint(place.offset.into());
@@ -132,7 +137,7 @@ impl<'a> SimpleRecord<'a> {
     pub(super) fn read(
         reader: &mut Reader<'a>,
         Source { segment, end, actors }: Source<'_>,
-    ) -> Result<(Self, Place), Malformed> {
+    ) -> Result<(Self, ValuePointer), Malformed> {
         let kind = reader.byte()?;
         let slot = Slot::new(reader.u16_le()?).ok_or(Malformed("an invalid slot"))?;
         let key = ShortKey { in_default: kind & IN_DEFAULT != 0, rest: reader.run()? };
@@ -155,7 +160,10 @@ impl<'a> SimpleRecord<'a> {
             _ => return Err(Malformed("a record that belongs in another kind of file")),
         };
         let (dot, is_new) = (Dot::new(Actor::from_bits(actor), counter), kind & IS_NEW != 0);
-        Ok((SimpleRecord { slot, key, is_new, dot, expires }, Place { segment, offset, len }))
+        Ok((
+            SimpleRecord { slot, key, is_new, dot, expires },
+            ValuePointer { segment, offset, len },
+        ))
     }
 }
 

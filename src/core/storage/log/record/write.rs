@@ -11,7 +11,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
 use crate::fields::WriteFields;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::{Body, HintId, Place};
+use crate::storage::{Body, HintId, ValuePointer};
 
 /// The place of a value's stored bytes, counted from the first byte of their record.
 #[derive(Debug, Clone, Copy)]
@@ -32,18 +32,18 @@ pub(in crate::storage) struct EntryDots<'a> {
 }
 
 /// Writes one record at the end of a batch's bytes, and notes the places of its new values.
-pub(in crate::storage) struct Scribe<'a> {
+pub(in crate::storage) struct RecordWriter<'a> {
     out: &'a mut Vec<u8>,
     spots: &'a mut Vec<Spot>,
     start: usize,
 }
 
-impl<'a> Scribe<'a> {
+impl<'a> RecordWriter<'a> {
     /// Writes at the end of `out`. `spots` is emptied, then gets one spot for each new value, in order.
     pub(in crate::storage) fn new(out: &'a mut Vec<u8>, spots: &'a mut Vec<Spot>) -> Self {
         spots.clear();
         let start = out.len();
-        Scribe { out, spots, start }
+        RecordWriter { out, spots, start }
     }
 
     pub(in crate::storage) fn entry(
@@ -293,7 +293,7 @@ fn put_dots(out: &mut Vec<u8>, dots: &[Dot]) {
     dots.iter().for_each(|dot| put_dot(out, *dot));
 }
 
-fn put_place(out: &mut Vec<u8>, place: Place) {
+fn put_place(out: &mut Vec<u8>, place: ValuePointer) {
     out.put_byte(THERE);
     out.put_u32_le(place.segment);
     out.put_u32_le(place.offset);

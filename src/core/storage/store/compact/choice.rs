@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 
 use crate::storage::log::segment::SegmentFile;
-use crate::storage::{Disk, Going, Store};
+use crate::storage::{Disk, Store, VictimSegments};
 
 /// A segment costs little to empty if that frees at least so many thousandths of it.
 const COSTS_LITTLE: u64 = 750;
@@ -29,12 +29,14 @@ impl<D: Disk> Store<D> {
     }
 
     /// The segments for the next pass. One must be sealed.
-    pub(super) fn choose(&self) -> Going {
+    pub(super) fn choose(&self) -> VictimSegments {
         let (sealed, worth) = (self.sealed(), self.index.worth());
         let dead = |file: &SegmentFile| worth.unused_in(file.number).dead;
         let held: u64 = sealed.iter().map(|file| dead(file) - self.frees(file)).sum();
         if held * HELD_SHARE > sealed.iter().map(dead).sum() {
-            return Going(self.one_pass(sealed.iter().map(|file| (file, part(dead(file), file)))));
+            return VictimSegments(
+                self.one_pass(sealed.iter().map(|file| (file, part(dead(file), file)))),
+            );
         }
         let oldest = &sealed[0];
         // A full disk has room for as much as the oldest one holds.
@@ -54,7 +56,7 @@ impl<D: Disk> Store<D> {
         }
         going.sort_unstable();
         going.dedup();
-        Going(going)
+        VictimSegments(going)
     }
 
     /// The bytes that the log is shorter by if this segment goes alone.

@@ -28,8 +28,8 @@ use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::checkpoint::{Checkpoint, Counters};
-use crate::storage::log::record::Scribe;
-use crate::storage::{Disk, FileName, Going, HintId, Position, Store};
+use crate::storage::log::record::RecordWriter;
+use crate::storage::{Disk, FileName, HintId, Position, Store, VictimSegments};
 
 /// How far a compaction is.
 #[derive(Debug, Default)]
@@ -38,11 +38,11 @@ pub(in crate::storage) enum Compaction {
     #[default]
     Idle,
     /// The segments are read ahead, because values are moved on the shard's thread.
-    Reading(Going, Arc<Search>),
+    Reading(VictimSegments, Arc<Search>),
     /// They are being emptied.
-    Moving(Going, Cursor),
+    Moving(VictimSegments, Cursor),
     /// They are empty, and can go once everything up to the checkpoint is durable.
-    Moved { going: Going, checkpoint: Box<Checkpoint>, released: bool },
+    Moved { going: VictimSegments, checkpoint: Box<Checkpoint>, released: bool },
 }
 
 impl Compaction {
@@ -113,7 +113,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The segments that are empty and wait for [`Store::release`].
-    pub fn emptied(&self) -> Option<&Going> {
+    pub fn emptied(&self) -> Option<&VictimSegments> {
         match &self.compaction {
             Compaction::Moved { going, released: false, .. } => Some(going),
             Compaction::Idle
@@ -170,9 +170,10 @@ impl<D: Disk> Store<D> {
     }
 
     /// The checkpoint for a log without these segments, as of now.
-    fn checkpoint(&self, going: &Going, counters: Counters) -> Checkpoint {
+    fn checkpoint(&self, going: &VictimSegments, counters: Counters) -> Checkpoint {
         let (mut records, mut spots) = (Vec::new(), Vec::new());
-        let mut put = |write: &dyn Fn(Scribe<'_>)| write(Scribe::new(&mut records, &mut spots));
+        let mut put =
+            |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(&mut records, &mut spots));
         let index = &self.index;
         if !index.dead().is_empty() {
             put(&|scribe| scribe.dead(0, index.dead().actors()));

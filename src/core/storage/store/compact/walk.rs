@@ -14,7 +14,7 @@ use crate::rules::{Rule, holds};
 use crate::storage::files::names::file_name;
 use crate::storage::index::old::Found;
 use crate::storage::log::record;
-use crate::storage::{Body, Disk, Going, HintHead, HintId, Place, Store};
+use crate::storage::{Body, Disk, HintHead, HintId, Store, ValuePointer, VictimSegments};
 
 /// The work of looking at a key, in bytes.
 const LOOK: u64 = 64;
@@ -29,13 +29,13 @@ const TRIES: u32 = 10;
 /// The value that the disk did not return last, and how often it was tried.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Unreadable {
-    place: Option<Place>,
+    place: Option<ValuePointer>,
     tries: u32,
 }
 
 impl Unreadable {
     /// One more try failed. Returns whether that was the last.
-    fn failed(&mut self, place: Place) -> bool {
+    fn failed(&mut self, place: ValuePointer) -> bool {
         let before = if self.place == Some(place) { self.tries } else { 0 };
         *self = Unreadable { place: Some(place), tries: before + 1 };
         self.tries >= TRIES
@@ -46,7 +46,7 @@ impl<D: Disk> Store<D> {
     /// Goes on with the walk for as long as one step may take.
     pub(super) fn move_some(
         &mut self,
-        going: &Going,
+        going: &VictimSegments,
         cursor: &mut Cursor,
     ) -> Result<Compacted, Box<CannotMove>> {
         let mut left = self.next_work();
@@ -62,7 +62,11 @@ impl<D: Disk> Store<D> {
     }
 
     /// Looks for the next data in the segments that go, and moves them. Returns the work, or `None` at the end.
-    fn move_next(&mut self, going: &Going, cursor: &mut Cursor) -> Result<Option<u64>, Stop> {
+    fn move_next(
+        &mut self,
+        going: &VictimSegments,
+        cursor: &mut Cursor,
+    ) -> Result<Option<u64>, Stop> {
         match cursor {
             Cursor::Cancels(cancels) => {
                 let Some(next) = cancels.first_entry().filter(|_| holds(Rule::MoveCancels)) else {
@@ -117,7 +121,12 @@ impl<D: Disk> Store<D> {
     }
 
     /// Says again what a record in this segment has said, unless a later record does.
-    fn move_cancel(&mut self, cancel: &Cancel, segment: u32, going: &Going) -> Result<u64, Stop> {
+    fn move_cancel(
+        &mut self,
+        cancel: &Cancel,
+        segment: u32,
+        going: &VictimSegments,
+    ) -> Result<u64, Stop> {
         match cancel {
             Cancel::Key(slot, key) => {
                 let entry = self.entry(*slot, key).unwrap_or_default();
@@ -139,11 +148,11 @@ impl<D: Disk> Store<D> {
         &mut self,
         slot: Slot,
         key: &Key,
-        entry: Entry<Place>,
+        entry: Entry<ValuePointer>,
         deletes: &[Dot],
-        going: &Going,
+        going: &VictimSegments,
     ) -> Result<u64, Stop> {
-        let old: Vec<(Dot, Place)> =
+        let old: Vec<(Dot, ValuePointer)> =
             entry.values().iter().filter(|(_, place)| going.has(place.segment)).copied().collect();
         let bytes = MOVE + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
         if self.full(bytes + (LOOK * deletes.len() as u64)).is_some() {
@@ -171,14 +180,14 @@ impl<D: Disk> Store<D> {
         );
         if !older.is_empty() {
             let entry = self.entry(slot, key).expect("it was written just now");
-            let places: Vec<Place> =
+            let places: Vec<ValuePointer> =
                 older.iter().filter_map(|dot| entry.value(*dot)).copied().collect();
             self.moved.note(before, self.staging.end(), &places, older.len() == old.len());
         }
         Ok(bytes)
     }
 
-    fn move_deletes(&mut self, slot: Slot, going: &Going) -> Result<u64, Stop> {
+    fn move_deletes(&mut self, slot: Slot, going: &VictimSegments) -> Result<u64, Stop> {
         let mut work = 0;
         if !holds(Rule::MoveDeletes) {
             return Ok(work);
@@ -196,7 +205,7 @@ impl<D: Disk> Store<D> {
         if self.full(bytes).is_some() {
             return Err(Stop::NoRoom);
         }
-        let stored = |(_, place): &(Dot, Place)| self.stored(slot, &key, *place, Some(id));
+        let stored = |(_, place): &(Dot, ValuePointer)| self.stored(slot, &key, *place, Some(id));
         let stored: Vec<Vec<u8>> = delta.values.iter().map(stored).collect::<Result<_, Stop>>()?;
         let mut stored = stored.into_iter();
         let delta = delta.map(|_, _| Body::Moved(stored.next().expect("one for each value")));
@@ -209,7 +218,7 @@ impl<D: Disk> Store<D> {
         &mut self,
         slot: Slot,
         key: &Key,
-        place: Place,
+        place: ValuePointer,
         hint: Option<HintId>,
     ) -> Result<Vec<u8>, Stop> {
         let file = file_name(place.segment);

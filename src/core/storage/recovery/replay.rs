@@ -10,7 +10,7 @@ use crate::storage::files::names::key_file;
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{BadRecord, Record, Records, SimpleRecord};
-use crate::storage::{Batch, HintHead, Place, StoreError};
+use crate::storage::{Batch, HintHead, StoreError, ValuePointer};
 
 /// The number of records that are read before the first of them is applied.
 const AHEAD: usize = 32;
@@ -143,7 +143,7 @@ impl Replay {
     }
 
     /// Applies records, and empties the list. The processor fetches the memory for all of them together.
-    fn all_usual(&mut self, records: &mut Vec<(SimpleRecord<'_>, Place)>) {
+    fn all_usual(&mut self, records: &mut Vec<(SimpleRecord<'_>, ValuePointer)>) {
         let mut tokens = [Token(0); AHEAD];
         for (token, (simple, _)) in tokens.iter_mut().zip(records.iter()) {
             *token = Token::of_bytes(simple.key.whole(&mut self.key));
@@ -154,7 +154,7 @@ impl Replay {
         }
     }
 
-    fn usual(&mut self, token: Token, usual: &SimpleRecord<'_>, place: Place) {
+    fn usual(&mut self, token: Token, usual: &SimpleRecord<'_>, place: ValuePointer) {
         self.minted.dots(usual.slot, usual.new_dots().iter().copied());
         let key = usual.key.whole(&mut self.key);
         self.index.put_value(usual.slot, token, key, usual.new_dots(), (usual.dot, place));

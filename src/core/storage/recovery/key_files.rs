@@ -8,7 +8,7 @@ use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::batch::{self, HEADER_BYTES};
 use crate::storage::log::keys::{KeyFile, Stretch};
 use crate::storage::log::segment::SegmentFile;
-use crate::storage::{Disk, Notes};
+use crate::storage::{Disk, MetaFiles};
 
 /// The bytes of key files that are read together. More of them would cost more memory than they save time.
 const TOGETHER: usize = 64 << 20;
@@ -37,7 +37,7 @@ pub(super) fn read<'a, D: Disk>(
     }
     disk.fill_all(&mut wanted);
     let checked = |(wanted, file): (Wanted<'a>, &SegmentFile)| {
-        let document = Notes::unseal(wanted.bytes).ok().filter(|_| wanted.is_read)?;
+        let document = MetaFiles::unseal(wanted.bytes).ok().filter(|_| wanted.is_read)?;
         KeyFile::decode(document).ok().filter(|keys| belongs_to(disk, keys, file))
     };
     wanted.into_iter().zip(segments).map(checked).collect()

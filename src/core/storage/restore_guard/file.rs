@@ -82,12 +82,14 @@ impl Life {
     /// present ends of its logs, and `draw` returns 48 random bits.
     pub fn after(
         last: Option<u64>,
-        page: Option<&Written>,
+        restore_file: Option<&Written>,
         ends: &[LogEnd],
         draw: impl FnOnce() -> u64,
     ) -> Life {
         let whole = |actor_nonce: &u64| {
-            page.is_some_and(|page| page.actor_nonce == *actor_nonce && page.ends == ends)
+            restore_file.is_some_and(|restore_file| {
+                restore_file.actor_nonce == *actor_nonce && restore_file.ends == ends
+            })
         };
         match last {
             Some(actor_nonce) if whole(&actor_nonce) || !holds(Rule::NewActor) => {
@@ -116,7 +118,7 @@ impl Written {
 
 /// The reason why there is no file.
 #[derive(Debug)]
-pub enum PageError {
+pub enum RestoreFileError {
     /// Another process holds it.
     InUse(PathBuf),
     /// It cannot be kept here: the system has no such directory, or returned an error.
@@ -136,9 +138,9 @@ pub struct RestoreFile {
 
 impl RestoreFile {
     /// Opens and locks the file of a directory ID in the directory `pages`; makes it if it does not exist.
-    pub fn open(pages: &Path, directory: u128) -> Result<Self, PageError> {
+    pub fn open(pages: &Path, directory: u128) -> Result<Self, RestoreFileError> {
         let path = pages.join(format!("ringdove-{directory:032x}.page"));
-        let failed = |why| PageError::Io(path.clone(), why);
+        let failed = |why| RestoreFileError::Io(path.clone(), why);
         let boot = boot_id().map_err(failed)?;
         let mut options = OpenOptions::new();
         let options = options.truncate(false).read(true).write(true).mode(0o600);
@@ -150,7 +152,7 @@ impl RestoreFile {
         let file = file.map_err(failed)?;
         let file = match LockedFile::lock(file) {
             Ok(file) => file,
-            Err(TryLockError::WouldBlock) => return Err(PageError::InUse(path)),
+            Err(TryLockError::WouldBlock) => return Err(RestoreFileError::InUse(path)),
             Err(TryLockError::Error(why)) => return Err(failed(why)),
         };
         let header = [0; HEADER_BYTES];
@@ -336,91 +338,101 @@ mod tests {
     #[test]
     fn a_page_says_what_was_written_last_or_nothing() {
         let pages = tempfile::tempdir().unwrap();
-        let mut page = RestoreFile::open(pages.path(), 7).unwrap();
-        assert_eq!(page.written(2).unwrap(), None, "a new one");
-        page.begin(9, &[end(3, 5), end(0, 0)]).unwrap();
-        page.ended(1, Some(end(1, 8))).unwrap();
+        let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+        assert_eq!(restore_file.written(2).unwrap(), None, "a new one");
+        restore_file.begin(9, &[end(3, 5), end(0, 0)]).unwrap();
+        restore_file.ended(1, Some(end(1, 8))).unwrap();
         let other = RestoreFile::open(pages.path(), 8).unwrap();
         assert_eq!(other.written(2).unwrap(), None, "another directory's");
         let refused = RestoreFile::open(pages.path(), 7);
-        assert!(matches!(refused, Err(PageError::InUse(_))), "{refused:?}");
-        drop(page);
-        let page = RestoreFile::open(pages.path(), 7).unwrap();
+        assert!(matches!(refused, Err(RestoreFileError::InUse(_))), "{refused:?}");
+        drop(restore_file);
+        let restore_file = RestoreFile::open(pages.path(), 7).unwrap();
         let written = Written { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
-        assert_eq!(page.written(2).unwrap(), Some(written.clone()));
-        assert_eq!(page.written(4).unwrap(), None, "of another number of shards");
-        let mut later = page.clone();
+        assert_eq!(restore_file.written(2).unwrap(), Some(written.clone()));
+        assert_eq!(restore_file.written(4).unwrap(), None, "of another number of shards");
+        let mut later = restore_file.clone();
         later.boot[0] ^= 1;
         assert_eq!(later.written(2).unwrap(), None, "of another boot");
 
-        let whole = fs::read(page.path()).unwrap();
+        let whole = fs::read(restore_file.path()).unwrap();
         let used = [0..52, 64..80, 96..112].into_iter().flatten();
         for bit in used.flat_map(|byte| byte * 8..byte * 8 + 8) {
             let mut flipped = whole.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            page.file.write_all_at(&flipped, 0).unwrap();
-            assert_eq!(page.written(2).unwrap(), None, "bit {bit}");
+            restore_file.file.write_all_at(&flipped, 0).unwrap();
+            assert_eq!(restore_file.written(2).unwrap(), None, "bit {bit}");
         }
-        page.file.write_all_at(&whole, 0).unwrap();
-        assert_eq!(page.written(2).unwrap(), Some(written));
-        page.ended(0, None).unwrap();
-        assert_eq!(page.written(2).unwrap(), None, "in doubt");
+        restore_file.file.write_all_at(&whole, 0).unwrap();
+        assert_eq!(restore_file.written(2).unwrap(), Some(written));
+        restore_file.ended(0, None).unwrap();
+        assert_eq!(restore_file.written(2).unwrap(), None, "in doubt");
     }
 
     #[test]
     fn a_page_knows_the_control_state_or_says_nothing_of_it() {
         let pages = tempfile::tempdir().unwrap();
-        let mut page = RestoreFile::open(pages.path(), 7).unwrap();
-        assert_eq!(page.control(1).unwrap(), None, "a new one");
-        page.begin(9, &[end(3, 5)]).unwrap();
-        assert_eq!(page.control(1).unwrap(), None, "nothing was said");
-        page.controlled(4, 6).unwrap();
-        assert_eq!(page.control(1).unwrap(), Some([4, 6]));
-        assert_eq!(page.control(2).unwrap(), None, "of another number of shards");
-        assert!(page.written(1).unwrap().is_some());
-        let whole = fs::read(page.path()).unwrap();
+        let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+        assert_eq!(restore_file.control(1).unwrap(), None, "a new one");
+        restore_file.begin(9, &[end(3, 5)]).unwrap();
+        assert_eq!(restore_file.control(1).unwrap(), None, "nothing was said");
+        restore_file.controlled(4, 6).unwrap();
+        assert_eq!(restore_file.control(1).unwrap(), Some([4, 6]));
+        assert_eq!(restore_file.control(2).unwrap(), None, "of another number of shards");
+        assert!(restore_file.written(1).unwrap().is_some());
+        let whole = fs::read(restore_file.path()).unwrap();
         for bit in CONTROL_AT * 8..LINES_AT * 8 {
             let mut flipped = whole.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            page.file.write_all_at(&flipped, 0).unwrap();
-            assert_eq!(page.control(1).unwrap(), None, "bit {bit}");
+            restore_file.file.write_all_at(&flipped, 0).unwrap();
+            assert_eq!(restore_file.control(1).unwrap(), None, "bit {bit}");
         }
     }
 
     #[test]
     fn a_page_keeps_the_control_state_over_the_next_start() {
         let pages = tempfile::tempdir().unwrap();
-        let mut page = RestoreFile::open(pages.path(), 7).unwrap();
-        assert_eq!(page.state().unwrap(), None, "a new one");
-        page.begin(9, &[end(3, 5); 64]).unwrap();
-        assert_eq!(page.state().unwrap(), None, "no state yet");
-        page.keep_state(b"the longer state").unwrap();
-        page.keep_state(b"a state").unwrap();
-        page.begin(10, &[end(3, 5); 64]).unwrap();
-        assert_eq!(page.state().unwrap().as_deref(), Some(&b"a state"[..]));
-        assert!(page.written(64).unwrap().is_some(), "the lines are beside it");
-        page.file.write_all_at(b"x", STATE_AT + 9).unwrap();
-        assert_eq!(page.state().unwrap(), None, "a part of another one");
+        let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+        assert_eq!(restore_file.state().unwrap(), None, "a new one");
+        restore_file.begin(9, &[end(3, 5); 64]).unwrap();
+        assert_eq!(restore_file.state().unwrap(), None, "no state yet");
+        restore_file.keep_state(b"the longer state").unwrap();
+        restore_file.keep_state(b"a state").unwrap();
+        restore_file.begin(10, &[end(3, 5); 64]).unwrap();
+        assert_eq!(restore_file.state().unwrap().as_deref(), Some(&b"a state"[..]));
+        assert!(restore_file.written(64).unwrap().is_some(), "the lines are beside it");
+        restore_file.file.write_all_at(b"x", STATE_AT + 9).unwrap();
+        assert_eq!(restore_file.state().unwrap(), None, "a part of another one");
     }
 
     #[test]
     fn a_life_is_kept_only_by_who_ends_where_it_ended() {
         let ends = [end(3, 5), end(1, 8)];
-        let page = Written { actor_nonce: 9, ends: ends.to_vec() };
+        let restore_file = Written { actor_nonce: 9, ends: ends.to_vec() };
         let draw = || u64::MAX;
         let drawn = Life::Drawn((1 << 48) - 1);
-        assert_eq!(Life::after(Some(9), Some(&page), &ends, draw), Life::Kept(9));
-        assert_eq!(Life::after(None, Some(&page), &ends, draw), drawn, "the directory names none");
-        assert_eq!(Life::after(Some(8), Some(&page), &ends, draw), drawn, "... or another");
+        assert_eq!(Life::after(Some(9), Some(&restore_file), &ends, draw), Life::Kept(9));
+        assert_eq!(
+            Life::after(None, Some(&restore_file), &ends, draw),
+            drawn,
+            "the directory names none"
+        );
+        assert_eq!(Life::after(Some(8), Some(&restore_file), &ends, draw), drawn, "... or another");
         assert_eq!(Life::after(Some(9), None, &ends, draw), drawn, "no page: a reboot");
         for other in [end(2, 5), end(4, 5), end(3, 6)] {
             let ends = [other, ends[1]];
-            assert_eq!(Life::after(Some(9), Some(&page), &ends, draw), drawn, "an old copy");
+            assert_eq!(
+                Life::after(Some(9), Some(&restore_file), &ends, draw),
+                drawn,
+                "an old copy"
+            );
         }
         let old = [end(2, 4), ends[1]];
-        let broken = without(Rule::NewActor, || Life::after(Some(9), Some(&page), &old, draw));
+        let broken =
+            without(Rule::NewActor, || Life::after(Some(9), Some(&restore_file), &old, draw));
         assert_eq!(broken, Life::Kept(9));
-        let broken = without(Rule::FreshActor, || Life::after(Some(9), Some(&page), &old, draw));
+        let broken =
+            without(Rule::FreshActor, || Life::after(Some(9), Some(&restore_file), &old, draw));
         assert_eq!(broken, Life::Drawn(10));
     }
 }

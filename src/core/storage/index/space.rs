@@ -4,7 +4,7 @@
 //! compaction that meets no new writes comes to an end. The sizes are estimates, a few per cent off. Not here: what follows from them (`compact`).
 
 use crate::key::DEFAULT_FRONT;
-use crate::storage::Place;
+use crate::storage::ValuePointer;
 use crate::storage::log::removed::Removed;
 
 /// The bytes of a record with a key, besides the key and the values, ...
@@ -25,13 +25,13 @@ pub(in crate::storage) fn short_head(key: &[u8]) -> u64 {
 }
 
 /// About how many bytes a value takes in a record.
-pub(in crate::storage) fn value(place: Place) -> u64 {
+pub(in crate::storage) fn value(place: ValuePointer) -> u64 {
     VALUE + u64::from(place.len)
 }
 
 /// The bytes of a log.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct Worth {
+pub(in crate::storage) struct SpaceUsage {
     live: u64,
     /// Ascending by segment.
     unused: Vec<Unused>,
@@ -48,7 +48,7 @@ pub(in crate::storage) struct Unused {
     pub(in crate::storage) cancelling: u64,
 }
 
-impl Worth {
+impl SpaceUsage {
     /// The bytes that something refers to.
     pub(in crate::storage) fn live(&self) -> u64 {
         self.live

@@ -1,0 +1,171 @@
+//! The entry of a key as the index keeps it, and the bytes of the log that it keeps alive.
+//!
+//! Not here: the order of the keys (`ordered`), and the log's bytes in sum (`worth`).
+
+use super::space::{self, SpaceUsage};
+use crate::causality::{Dot, DotSet, Entry, Renewals};
+use crate::storage::{ValuePointer, VictimSegments};
+
+/// A key's entry in 32 bytes if it has one value, no renewal and no residual, as most have.
+pub(in crate::storage) enum IndexEntry {
+    One(Dot, ValuePointer),
+    Other(Box<Other>),
+}
+
+/// Any other entry.
+pub(in crate::storage) struct Other {
+    entry: Entry<ValuePointer>,
+    /// The segment of its record. (An entry with one value has its record in the value's segment or a later one.)
+    recorded: u32,
+}
+
+const _: () = assert!(size_of::<IndexEntry>() == 32);
+
+/// The memory of a renewed entry besides its renewals: its box, its list of values, and the allocator's headers.
+const RENEWED_BYTES: u64 = 192;
+
+impl Other {
+    /// Its value, if that and its renewals are all that it has.
+    #[cold]
+    pub(in crate::storage) fn renewed_value(&self) -> Option<(Dot, ValuePointer)> {
+        let is_plain = self.entry.residual().is_empty() && !self.entry.awaits_value();
+        match self.entry.values() {
+            [value] if is_plain => Some(*value),
+            _ => None,
+        }
+    }
+
+    pub(in crate::storage) fn renewals(&self) -> &Renewals {
+        self.entry.renewals()
+    }
+
+    /// The memory that it takes because of its renewals. Most keys of a session store have one, so this counts.
+    pub(in crate::storage) fn renewal_memory(&self) -> u64 {
+        if self.renewals().is_empty() { 0 } else { RENEWED_BYTES + self.renewals().memory() }
+    }
+}
+
+impl IndexEntry {
+    pub(in crate::storage) fn new(entry: Entry<ValuePointer>, recorded: u32) -> Self {
+        match entry.values() {
+            // The copy has no spare capacity, which would be several times the size of one renewal.
+            _ if !entry.renewals().is_empty() => {
+                IndexEntry::Other(Box::new(Other { entry: entry.clone(), recorded }))
+            }
+            [(dot, place)] if entry.residual().is_empty() => IndexEntry::One(*dot, *place),
+            _ => IndexEntry::Other(Box::new(Other { entry, recorded })),
+        }
+    }
+
+    pub(in crate::storage) fn entry(&self) -> Entry<ValuePointer> {
+        match self {
+            IndexEntry::One(dot, place) => Entry::from_parts(vec![(*dot, *place)], DotSet::EMPTY),
+            IndexEntry::Other(other) => other.entry.clone(),
+        }
+    }
+
+    pub(in crate::storage) fn has_values(&self) -> bool {
+        match self {
+            IndexEntry::One(..) => true,
+            IndexEntry::Other(other) => !other.entry.values().is_empty(),
+        }
+    }
+
+    /// Whether its record or a value of it lies in one of these segments.
+    pub(in crate::storage) fn needs(&self, going: &VictimSegments) -> bool {
+        match self {
+            IndexEntry::One(_, place) => going.has(place.segment),
+            IndexEntry::Other(other) => {
+                let old = |(_, place): &(Dot, ValuePointer)| going.has(place.segment);
+                going.has(other.recorded) || other.entry.values().iter().any(old)
+            }
+        }
+    }
+
+    /// The size of its values as stored.
+    #[inline]
+    pub(in crate::storage) fn bytes(&self) -> u64 {
+        match self {
+            IndexEntry::One(_, place) => place.len.into(),
+            IndexEntry::Other(other) => bytes_of(other.entry.values()),
+        }
+    }
+
+    /// The segment of its record, or an earlier one that its value lies in.
+    pub(in crate::storage) fn recorded(&self) -> u32 {
+        match self {
+            IndexEntry::One(_, place) => place.segment,
+            IndexEntry::Other(other) => other.recorded,
+        }
+    }
+
+    pub(in crate::storage) fn has_dot(&self, dot: Dot) -> bool {
+        match self {
+            IndexEntry::One(only, _) => *only == dot,
+            IndexEntry::Other(other) => other.entry.value(dot).is_some(),
+        }
+    }
+
+    pub(in crate::storage) fn each_dot(&self, visit: impl FnMut(Dot)) {
+        match self {
+            IndexEntry::One(dot, _) => std::iter::once(*dot).for_each(visit),
+            IndexEntry::Other(other) => other.entry.dots().for_each(visit),
+        }
+    }
+
+    pub(in crate::storage) fn has(&self, place: ValuePointer) -> bool {
+        match self {
+            IndexEntry::One(_, only) => *only == place,
+            IndexEntry::Other(other) => other.entry.values().iter().any(|(_, one)| *one == place),
+        }
+    }
+
+    pub(in crate::storage) fn each(&self, mut visit: impl FnMut(ValuePointer)) {
+        match self {
+            IndexEntry::One(_, place) => visit(*place),
+            IndexEntry::Other(other) => {
+                other.entry.values().iter().for_each(|(_, place)| visit(*place))
+            }
+        }
+    }
+}
+
+/// The entry of a key was replaced.
+pub(in crate::storage) fn weigh(
+    worth: &mut SpaceUsage,
+    key: &[u8],
+    before: Option<&IndexEntry>,
+    now: Option<&IndexEntry>,
+) {
+    let short = space::short_head(key);
+    // The usual overwrite needs only one search for a segment.
+    if let (Some(IndexEntry::One(_, before)), Some(IndexEntry::One(_, now))) = (before, now)
+        && before != now
+    {
+        worth.add(short + space::value(*now));
+        return worth.drop(before.segment, short + space::value(*before));
+    }
+    let kept =
+        |other: Option<&IndexEntry>, place: ValuePointer| other.is_some_and(|held| held.has(place));
+    let head = |held: &IndexEntry| match held {
+        IndexEntry::One(..) => short,
+        IndexEntry::Other(other) => space::head(key.len()) + other.renewals().bytes(),
+    };
+    if let Some(now) = now {
+        worth.add(head(now));
+        now.each(|place| worth.add(if kept(before, place) { 0 } else { space::value(place) }));
+    }
+    if let Some(before) = before {
+        worth.drop(before.recorded(), head(before));
+        before.each(|place| {
+            if !kept(now, place) {
+                worth.drop(place.segment, space::value(place));
+            }
+        });
+    }
+}
+
+/// The size of these values as stored.
+fn bytes_of(values: &[(Dot, ValuePointer)]) -> u64 {
+    values.iter().map(|(_, place)| u64::from(place.len)).sum()
+}
