@@ -11,7 +11,7 @@ use crate::client::Got;
 use crate::key::Key;
 use crate::ring::{Member, MemberNumber, View};
 use crate::rings::{member, ring_of};
-use crate::wire::{Explanation, Glimpse, Inspected};
+use crate::wire::{Explanation, Inspected, ValuePreview};
 
 /// One key on five nodes, a to e, of which the first three are its replicas.
 struct World {
@@ -85,7 +85,7 @@ impl World {
         let (ring, peers) = (Arc::new(ring), BTreeMap::new());
         let view = View { me: number(0), ring, rolled_back: false, peers };
         let answer = |(at, replica): (usize, &Replica)| {
-            let glimpse = |_, value: Value| Glimpse::of(&value);
+            let glimpse = |_, value: Value| ValuePreview::of(&value);
             let hint = |(owed_to, delta): &(usize, Delta<Value>)| {
                 (number(*owed_to), delta.clone().map(glimpse))
             };

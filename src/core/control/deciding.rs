@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::actor_gc::Retirements;
-use super::asking::Asking;
+use super::change_requests::Asking;
 use super::core::{Core, PULL, Phase, READY, change};
 use super::event::{Effect, Now};
 use super::leading::Leading;
@@ -24,7 +24,7 @@ use crate::ring::steps::{
 };
 use crate::ring::{MemberNumber, Ring};
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::Card;
+use crate::wire::datagram::FounderInfo;
 
 /// How many seconds an attempt may take before the next, at least and at most. Disks may be slow, so the time doubles
 /// with each attempt, up to `RETRY_DOUBLED` times.
@@ -262,7 +262,7 @@ fn more_may_come(core: &Core, ring: &Ring) -> bool {
 fn comes(
     core: &Core,
     ring: &Ring,
-    card: &Card,
+    card: &FounderInfo,
     up: impl Fn(MemberNumber) -> bool,
 ) -> Option<RingChange> {
     let new = newcomer(card);
@@ -273,7 +273,7 @@ fn comes(
     }
 }
 
-fn newcomer(card: &Card) -> Newcomer {
+fn newcomer(card: &FounderInfo) -> Newcomer {
     Newcomer {
         id: card.id,
         name: card.name.clone(),

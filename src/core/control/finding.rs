@@ -8,14 +8,14 @@ use std::time::Duration;
 use super::advice::called;
 use super::availability::Availability;
 use super::deciding::has_left;
-use super::elsewhere::loopback;
+use super::foreign_nodes::loopback;
 use super::leading::NoLeader;
 use super::membership::{Ignored, Membership};
 use super::problems::{Diagnosis, Found, Problem, Subject};
 use super::register::Fork;
 use super::{Control, Phase, Severity, clocks, secrecy, unreadable, upgrade};
 use crate::ring::{Member, MemberNumber};
-use crate::wire::datagram::Card;
+use crate::wire::datagram::FounderInfo;
 
 /// A disk that will be full earlier than this is a problem.
 const SOON: Duration = Duration::from_secs(24 * 3600);
@@ -106,7 +106,7 @@ impl Control {
                 || missed.contains(number)
                 || self.outdated.runs_at(known.addr);
             let problem = match self.waiting_successor(&diagnosis, *number) {
-                Some(Card { name, addr, .. }) => {
+                Some(FounderInfo { name, addr, .. }) => {
                     let (name, addr) = (name.clone(), *addr);
                     Some(Problem::AwaitsAdmission { name, addr }.of_member(*number))
                 }
@@ -250,7 +250,11 @@ impl Control {
     }
 
     /// The node that waits to be admitted in place of a member that is down.
-    fn waiting_successor(&self, diagnosis: &Diagnosis<'_>, number: MemberNumber) -> Option<&Card> {
+    fn waiting_successor(
+        &self,
+        diagnosis: &Diagnosis<'_>,
+        number: MemberNumber,
+    ) -> Option<&FounderInfo> {
         let ring = &diagnosis.members.ring;
         let mut waiting = self.core.ready().filter(|card| ring.member_by_id(card.id).is_none());
         let successor = waiting.find(|card| self.core.replaced_by(ring, card) == Some(number));

@@ -31,7 +31,7 @@ use super::proposal::{Proposal, seeds_hash};
 use super::state::ControlState;
 use crate::ring::{ClusterId, NodeId, Ring};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{Card, Datagram, Hello, Stage};
+use crate::wire::datagram::{Datagram, FounderInfo, Hello, Stage};
 
 /// How often all seeds are asked, with jitter of a quarter.
 const ROUND: Duration = Duration::from_millis(400);
@@ -344,7 +344,12 @@ impl Founding {
 
     /// The founders that have not confirmed this vote. A vote for the same cards that makes another ring of them does
     /// not count: two versions that disagree must not found a cluster.
-    fn votes_missing<'v>(&self, me: &Myself, vote: &'v Proposal, ballot: Ballot) -> Vec<&'v Card> {
+    fn votes_missing<'v>(
+        &self,
+        me: &Myself,
+        vote: &'v Proposal,
+        ballot: Ballot,
+    ) -> Vec<&'v FounderInfo> {
         let Ballot { proposal, ring } = ballot;
         let given = |id: NodeId| {
             id == me.state.id
@@ -531,7 +536,7 @@ impl Founding {
     }
 
     /// The nodes that answer at listed addresses, except this one.
-    pub(super) fn present(&self, now: Now) -> BTreeMap<NodeId, &Card> {
+    pub(super) fn present(&self, now: Now) -> BTreeMap<NodeId, &FounderInfo> {
         let answers = self.answers.values().filter(|answer| answer.asked >= fresh(now));
         answers.map(|answer| (answer.hello.card.id, &answer.hello.card)).collect()
     }

@@ -10,7 +10,7 @@ use super::event::Now;
 use super::register::{highest, quorum};
 use crate::ring::{Epoch, Member, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{Card, Hello, Past, Stage};
+use crate::wire::datagram::{FounderInfo, Hello, Past, Stage};
 
 /// How long a successor counts as present after it was heard.
 const FRESH: Duration = Duration::from_secs(3);
@@ -23,7 +23,7 @@ const HEARD: usize = 1024;
 /// A node of this cluster that was heard lately.
 #[derive(Debug)]
 pub(super) struct Heard {
-    pub(super) card: Card,
+    pub(super) card: FounderInfo,
     pub(super) past: Past,
     /// Whether it has a ring that names it.
     pub(super) member: bool,

@@ -31,15 +31,15 @@
 
 mod actor_gc;
 mod advice;
-mod asking;
 mod availability;
+mod change_requests;
 mod clocks;
 mod core;
 mod deciding;
 mod detach;
-mod elsewhere;
 mod event;
 mod finding;
+mod foreign_nodes;
 mod founding;
 mod heard;
 mod ignoring;
@@ -74,13 +74,13 @@ use std::time::Duration;
 
 use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::wire::Recovering;
-use crate::wire::gossip::{Claim, Rank};
+use crate::wire::gossip::{Claim, MemberState};
 
 use actor_gc::Retirements;
-use asking::Asking;
+use change_requests::Asking;
 use core::{Core, Happened, Phase};
 use deciding::Deciding;
-use elsewhere::Elsewhere;
+use foreign_nodes::Elsewhere;
 use leading::Leading;
 use outdated::Outdated;
 use succession::Succession;
@@ -284,7 +284,9 @@ impl Control {
             Phase::Founding(founding) => founding.silent(&self.core.me),
             Phase::Member(members) => {
                 let down = members.known.values().filter(|known| !known.up);
-                down.filter(|known| known.rank() != Some(Rank::Left)).map(|it| it.addr).collect()
+                down.filter(|known| known.rank() != Some(MemberState::Left))
+                    .map(|it| it.addr)
+                    .collect()
             }
             Phase::New | Phase::Booting | Phase::Left(_) => BTreeSet::new(),
         }

@@ -14,7 +14,7 @@ use super::state::{ControlConfig, ControlState};
 use crate::ring::Ring;
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;
-use crate::wire::datagram::{Card, Hello, MAX_SEEDS_SHOWN, Past, Stage};
+use crate::wire::datagram::{FounderInfo, Hello, MAX_SEEDS_SHOWN, Past, Stage};
 use crate::wire::gossip::Protocols;
 
 /// The node, as its control machine knows it.
@@ -41,9 +41,9 @@ const SEEDS_BESIDE_PAST: usize = 100;
 
 impl Myself {
     /// Its card: the one it has voted for; or, before that and in a cluster, what it was started with.
-    pub(super) fn card(&self) -> Card {
+    pub(super) fn card(&self) -> FounderInfo {
         let vote = self.state.vote.as_ref().filter(|_| self.state.ring.is_none());
-        vote.and_then(|vote| vote.card(self.state.id)).cloned().unwrap_or_else(|| Card {
+        vote.and_then(|vote| vote.card(self.state.id)).cloned().unwrap_or_else(|| FounderInfo {
             id: self.state.id,
             name: self.config.name.clone(),
             addr: self.config.advertise,

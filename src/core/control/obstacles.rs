@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::wire::datagram::{Card, Hello, Stage};
+use crate::wire::datagram::{FounderInfo, Hello, Stage};
 
 /// A node, as sentences name it.
-pub(super) fn shown(card: &Card) -> String {
+pub(super) fn shown(card: &FounderInfo) -> String {
     format!("{} ({})", card.name, card.addr)
 }
 
@@ -18,7 +18,7 @@ pub(super) fn several(seed: &str) -> String {
 }
 
 /// A founder whose version makes a different ring.
-pub(super) fn other_table(card: &Card) -> String {
+pub(super) fn other_table(card: &FounderInfo) -> String {
     format!(
         "{} makes a different ring of the same founders; run one version of ringdove on all of them",
         shown(card)
@@ -26,7 +26,7 @@ pub(super) fn other_table(card: &Card) -> String {
 }
 
 /// Why this node cannot found a cluster with that one, if it cannot.
-pub(super) fn objection(mine: &Card, seed: &str, hello: &Hello) -> Option<String> {
+pub(super) fn objection(mine: &FounderInfo, seed: &str, hello: &Hello) -> Option<String> {
     if let Stage::Founded { cluster, .. } | Stage::Ready { cluster } = hello.stage {
         return Some(format!(
             "{seed} already belongs to cluster {cluster}; this node cannot join it while other seeds belong to another cluster, or \
@@ -51,8 +51,8 @@ pub(super) fn objection(mine: &Card, seed: &str, hello: &Hello) -> Option<String
 }
 
 /// Two founders that say they are reached at one address.
-pub(super) fn shared_address(mine: &Card, others: &[&Hello]) -> Option<String> {
-    let mut by_addr: BTreeMap<SocketAddr, &Card> = BTreeMap::from([(mine.addr, mine)]);
+pub(super) fn shared_address(mine: &FounderInfo, others: &[&Hello]) -> Option<String> {
+    let mut by_addr: BTreeMap<SocketAddr, &FounderInfo> = BTreeMap::from([(mine.addr, mine)]);
     others.iter().find_map(|hello| {
         let before = by_addr.insert(hello.card.addr, &hello.card)?;
         Some(format!(

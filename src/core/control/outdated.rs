@@ -14,7 +14,7 @@ use super::core::{Core, Phase};
 use super::event::{Effect, Now};
 use super::problems::{Found, Problem, Subject};
 use crate::ring::NodeId;
-use crate::wire::datagram::{Card, Datagram, Hello, Stage};
+use crate::wire::datagram::{Datagram, FounderInfo, Hello, Stage};
 
 /// The most nodes that are remembered.
 const MAX_NODES: usize = 64;
@@ -134,7 +134,7 @@ pub(super) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
          node. Upgrade ringdove here, and start it again",
         core.protocol()
     );
-    let card = Card { seeds: !asked.card.seeds, ..hello.card };
+    let card = FounderInfo { seeds: !asked.card.seeds, ..hello.card };
     let refusal = Datagram::Hello(Hello { card, seeds, past: None, ..hello });
     core.effects.push(Effect::Datagram(from, refusal.encode()));
 }

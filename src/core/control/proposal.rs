@@ -12,12 +12,12 @@ use crate::causality::Secret;
 use crate::fields::Malformed;
 use crate::pack::{is_zero, pack};
 use crate::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
-use crate::wire::datagram::Card;
+use crate::wire::datagram::FounderInfo;
 
 /// The cards of all founders, by ascending ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    cards: Vec<Card>,
+    cards: Vec<FounderInfo>,
     /// The protocol of the founding ring: the newest that all founders offer. 0 if one of them offers none, and then
     /// left out of the bytes, so that earlier releases compute the same hash.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -29,7 +29,7 @@ impl Proposal {
     ///
     /// # Panics
     /// When there are none, two of one ID, or they differ in their seed list or copies: the caller checks.
-    pub(super) fn new(mut cards: Vec<Card>, protocol: u16) -> Self {
+    pub(super) fn new(mut cards: Vec<FounderInfo>, protocol: u16) -> Self {
         cards.sort_unstable_by_key(|card| card.id);
         let proposal = Proposal { cards, protocol };
         proposal.check().expect("whoever gathers cards checks them");
@@ -42,7 +42,7 @@ impl Proposal {
         if !self.cards.is_sorted_by(|a, b| a.id < b.id) {
             return Err(Malformed("founders are not in the order of distinct ids"));
         }
-        let agree = |card: &Card| card.seeds == first.seeds && card.copies == first.copies;
+        let agree = |card: &FounderInfo| card.seeds == first.seeds && card.copies == first.copies;
         if first.copies == 0 || !self.cards.iter().all(agree) {
             return Err(Malformed("founders do not agree on seeds and copies"));
         }
@@ -50,7 +50,7 @@ impl Proposal {
     }
 
     /// The founders.
-    pub fn cards(&self) -> &[Card] {
+    pub fn cards(&self) -> &[FounderInfo] {
         &self.cards
     }
 
@@ -60,7 +60,7 @@ impl Proposal {
     }
 
     /// The card of this founder.
-    pub(super) fn card(&self, id: NodeId) -> Option<&Card> {
+    pub(super) fn card(&self, id: NodeId) -> Option<&FounderInfo> {
         self.cards.iter().find(|card| card.id == id)
     }
 
@@ -94,7 +94,7 @@ impl Proposal {
 
     /// The founding ring: members numbered from 1 in the order of their IDs.
     pub fn ring(&self) -> Ring {
-        let member = |(index, card): (usize, &Card)| Member {
+        let member = |(index, card): (usize, &FounderInfo)| Member {
             number: MemberNumber(index as u16 + 1),
             id: card.id,
             name: card.name.clone(),

@@ -13,7 +13,7 @@ use super::event::Now;
 use super::state::{ControlState, Predecessor};
 use crate::causality::Secret;
 use crate::ring::{ClusterId, NodeId};
-use crate::wire::datagram::{Card, Datagram, Hello, Sighting, Sought, Stage};
+use crate::wire::datagram::{Datagram, FounderInfo, Hello, Sighting, Sought, Stage};
 
 /// How long an answer counts. Members that no question reaches still say hello to their seeds every five seconds.
 const FRESH: Duration = Duration::from_secs(12);
@@ -36,7 +36,7 @@ pub(super) struct Answer {
 /// Questions to the members of a cluster, and their answers.
 #[derive(Debug)]
 pub struct RollCall {
-    card: Card,
+    card: FounderInfo,
     cluster: ClusterId,
     /// The addresses of members that the asking node remembers.
     known: BTreeSet<SocketAddr>,
@@ -73,7 +73,7 @@ impl RollCall {
         let (name, zone) = Default::default();
         let id = NodeId(random.random());
         Some(RollCall {
-            card: Card { id, name, addr, zone, copies: 1, seeds: 0, share: Secret([0; 16]) },
+            card: FounderInfo { id, name, addr, zone, copies: 1, seeds: 0, share: Secret([0; 16]) },
             cluster,
             known: listed.chain(moved).chain(state.contacts.iter().copied()).collect(),
             began: now,
@@ -124,7 +124,7 @@ impl RollCall {
 
     /// Takes a hello that the node has received, whether it answers a question or not.
     pub(super) fn hear(&mut self, now: Now, hello: &Hello) {
-        let Card { id, addr, .. } = hello.card;
+        let FounderInfo { id, addr, .. } = hello.card;
         self.echoed |= id == self.card.id;
         if !matches!(hello.stage, Stage::Founded { cluster, .. } if cluster == self.cluster) {
             return;

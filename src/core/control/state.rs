@@ -18,7 +18,7 @@ use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{is_zero, pack, unpack};
 use crate::ring::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{Card, MAX_SHARDS};
+use crate::wire::datagram::{FounderInfo, MAX_SHARDS};
 
 /// The most nodes that found a cluster together.
 const MAX_SEEDS: usize = 256;
@@ -318,7 +318,8 @@ impl ControlState {
         }
         let Member { name, addr, zone, .. } = member.clone();
         let copies = base.settings.copies;
-        let card = Card { id: self.id, name, addr, zone, copies, seeds: 0, share: self.share };
+        let card =
+            FounderInfo { id: self.id, name, addr, zone, copies, seeds: 0, share: self.share };
         let places = BTreeMap::from([(member.id, card)]);
         let founders = Founders { places, earlier: BTreeMap::new(), retired };
         if let Ok(next) = refound(base, &founders) {

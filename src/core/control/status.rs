@@ -13,7 +13,7 @@ use super::shares::{is_staged, shares};
 use super::{Control, Phase, upgrade};
 use crate::ring::planner::ideal;
 use crate::ring::{Change, Member, MemberNumber, Partition, SLOTS};
-use crate::wire::datagram::Card;
+use crate::wire::datagram::FounderInfo;
 use crate::wire::{Finding, MemberLine, PartitionShown, RingMember, RingShown, Status};
 
 impl Control {
@@ -216,7 +216,7 @@ fn state(members: &Membership, member: &Member, up: bool) -> &'static str {
     }
 }
 
-fn joining(card: &Card, me: bool) -> MemberLine {
+fn joining(card: &FounderInfo, me: bool) -> MemberLine {
     MemberLine {
         name: card.name.clone(),
         id: card.id.to_string(),

@@ -33,7 +33,7 @@ use super::{Phase, advice};
 use crate::ring::{Epoch, Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
-use crate::wire::datagram::{Card, Hello, MAX_IDS, Past, Stage};
+use crate::wire::datagram::{FounderInfo, Hello, MAX_IDS, Past, Stage};
 
 /// How often a node looks whether there is something to do.
 const LOOK: Duration = Duration::from_millis(200);
@@ -55,7 +55,7 @@ pub(super) struct Succession {
     /// The members that are left, by an operator's word.
     word: Option<BTreeSet<NodeId>>,
     /// A member of another lineage, and when it was heard.
-    other: Option<(Card, Now)>,
+    other: Option<(FounderInfo, Now)>,
     /// The lineage that this node voted to found, if that is known to miss no decision of the one before.
     pub(super) complete: Option<u16>,
     next_look: Now,
@@ -437,7 +437,7 @@ impl Succession {
                 "{unnamed} answers; nothing was forced; name it among those left, or stop it"
             ));
         }
-        if let Some(Card { name, addr, .. }) = self.member_to_force(core, base) {
+        if let Some(FounderInfo { name, addr, .. }) = self.member_to_force(core, base) {
             return Err(format!(
                 "{name} is still a member; nothing was forced; run the same command with --endpoint {addr}"
             ));
@@ -450,7 +450,7 @@ impl Succession {
 
     /// The member that an operator has to ask for a forced epoch, if successors cannot make one. Members keep their IDs
     /// for as long as those that are down could give them a quorum again.
-    fn member_to_force(&self, core: &Core, base: &Ring) -> Option<&Card> {
+    fn member_to_force(&self, core: &Core, base: &Ring) -> Option<&FounderInfo> {
         let is_member = |it: &&Heard| it.member && base.member_by_id(it.card.id).is_some();
         let member = self.heard.nodes.values().find(is_member)?;
         quorum(base, |id| !self.heard.is_superseded(core, id)).then_some(&member.card)
@@ -475,7 +475,7 @@ impl Succession {
                 let next = "Start the other members.".to_owned();
                 return Some((format!("{begins}; no other member answers"), next));
             };
-            let Card { name, addr, .. } = &newest.card;
+            let FounderInfo { name, addr, .. } = &newest.card;
             let next = format!(
                 "Ask {name}, which remembers the newest ring: `ringdove doctor --endpoint {addr}`."
             );

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PROTOCOL_MAX;
 pub use super::bounds::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
-use super::gossip::{self, Beat, Digests, Errand, Gossip, Head, Protocols, Pull, Root};
+use super::gossip::{self, Beat, Digests, Gossip, Head, IndirectProbe, Protocols, Pull, Root};
 use crate::causality::Secret;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};
@@ -46,9 +46,9 @@ pub enum Datagram {
     /// I am here too.
     Ack(Beat),
     /// Is this member up? I do not hear it.
-    Ask(Errand),
+    Ask(IndirectProbe),
     /// It is, or I do not hear it either.
-    Told(Errand),
+    Told(IndirectProbe),
     /// Pass it on.
     Rumours(Gossip),
     /// Our knowledge differs; where?
@@ -63,7 +63,7 @@ pub enum Datagram {
 
 /// A founder's part in the founding of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Card {
+pub struct FounderInfo {
     /// Its node id.
     pub id: NodeId,
     /// Its name for people.
@@ -125,7 +125,7 @@ pub struct Hello {
     #[serde(rename = "life")]
     pub run_id: u64,
     /// Its card.
-    pub card: Card,
+    pub card: FounderInfo,
     /// Its stage.
     pub stage: Stage,
     /// The beginning of its seed list, for people to read.
@@ -149,7 +149,7 @@ pub struct Hello {
 
 impl Hello {
     /// A question to the node at this address, from a node that neither founds a cluster nor wants to join one.
-    pub fn anonymous(card: Card, at: SocketAddr) -> Self {
+    pub fn anonymous(card: FounderInfo, at: SocketAddr) -> Self {
         Hello {
             answer: false,
             round: 0,

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::question::serde_bytes_vec;
-use super::{Glimpse, Inspected};
+use super::{Inspected, ValuePreview};
 use crate::causality::{Delta, Dot, DotSet, Renewals};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
@@ -183,7 +183,7 @@ impl Writer<'_> {
         let covered = entry.covered(clock);
         let replaced = |dot: &Dot| covered.contains(*dot) && entry.value(*dot).is_none();
         let residual = Some(entry.residual()).filter(|residual| !residual.is_empty());
-        let hint = |(owed_to, delta): &(MemberNumber, Delta<Glimpse>)| HintShown {
+        let hint = |(owed_to, delta): &(MemberNumber, Delta<ValuePreview>)| HintShown {
             owed_to: self.view.name_of(*owed_to),
             dots: delta.dots().map(|dot| dot.to_string()).collect(),
             values: self.values(&delta.values, &Renewals::NONE),
@@ -201,8 +201,8 @@ impl Writer<'_> {
         }
     }
 
-    fn values(&self, values: &[(Dot, Glimpse)], renewals: &Renewals) -> Vec<ValueShown> {
-        let shown = |(dot, Glimpse { meta, head, len }): &(Dot, Glimpse)| ValueShown {
+    fn values(&self, values: &[(Dot, ValuePreview)], renewals: &Renewals) -> Vec<ValueShown> {
+        let shown = |(dot, ValuePreview { meta, head, len }): &(Dot, ValuePreview)| ValueShown {
             dot: dot.to_string(),
             via: self.view.name_of(MemberNumber(dot.actor.member())),
             written_by: meta.writer.clone(),

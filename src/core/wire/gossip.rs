@@ -34,7 +34,7 @@ pub const BODY_BYTES: usize = MAX_DATAGRAM - HEAD_BYTES - ENVELOPE_BYTES;
 /// The claimed state of a member. Later ones weigh more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
-pub enum Rank {
+pub enum MemberState {
     /// A member heard it.
     Alive,
     /// A member hears it no more, nor do those it asked.
@@ -45,17 +45,17 @@ pub enum Rank {
     Left,
 }
 
-impl From<Rank> for u8 {
-    fn from(rank: Rank) -> u8 {
+impl From<MemberState> for u8 {
+    fn from(rank: MemberState) -> u8 {
         rank as u8
     }
 }
 
-impl TryFrom<u8> for Rank {
+impl TryFrom<u8> for MemberState {
     type Error = &'static str;
 
     fn try_from(number: u8) -> Result<Self, Self::Error> {
-        let all = [Rank::Alive, Rank::Suspect, Rank::Down, Rank::Left];
+        let all = [MemberState::Alive, MemberState::Suspect, MemberState::Down, MemberState::Left];
         all.get(usize::from(number)).copied().ok_or("no rank of a claim")
     }
 }
@@ -64,29 +64,29 @@ impl TryFrom<u8> for Rank {
 /// own refutation (a higher incarnation) over claims about the incarnation before; and [`Rank::Left`] over all other
 /// claims about that process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(into = "(u64, u64, Rank)", from = "(u64, u64, Rank)")]
+#[serde(into = "(u64, u64, MemberState)", from = "(u64, u64, MemberState)")]
 pub struct Claim {
     /// The boot counter of the claim's process.
     pub boot: u64,
     /// The subject's refutations since that boot.
     pub incarnation: u64,
     /// The claimed state.
-    pub rank: Rank,
+    pub rank: MemberState,
 }
 
 impl Claim {
     /// Claims that it is up.
     pub fn alive(boot: u64, incarnation: u64) -> Self {
-        Claim { boot, incarnation, rank: Rank::Alive }
+        Claim { boot, incarnation, rank: MemberState::Alive }
     }
 
     /// With another rank.
-    pub fn ranked(self, rank: Rank) -> Self {
+    pub fn ranked(self, rank: MemberState) -> Self {
         Claim { rank, ..self }
     }
 
-    fn weight(&self) -> (u64, bool, u64, Rank) {
-        (self.boot, self.rank == Rank::Left, self.incarnation, self.rank)
+    fn weight(&self) -> (u64, bool, u64, MemberState) {
+        (self.boot, self.rank == MemberState::Left, self.incarnation, self.rank)
     }
 }
 
@@ -102,14 +102,14 @@ impl PartialOrd for Claim {
     }
 }
 
-impl From<Claim> for (u64, u64, Rank) {
+impl From<Claim> for (u64, u64, MemberState) {
     fn from(claim: Claim) -> Self {
         (claim.boot, claim.incarnation, claim.rank)
     }
 }
 
-impl From<(u64, u64, Rank)> for Claim {
-    fn from((boot, incarnation, rank): (u64, u64, Rank)) -> Self {
+impl From<(u64, u64, MemberState)> for Claim {
+    fn from((boot, incarnation, rank): (u64, u64, MemberState)) -> Self {
         Claim { boot, incarnation, rank }
     }
 }
@@ -446,7 +446,7 @@ pub struct Beat {
 
 /// One member probes another on a third one's behalf.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Errand {
+pub struct IndirectProbe {
     /// Sender, receiver.
     pub head: Head,
     /// The number of the probe that it is about, as the asker counts; the answer repeats it.

@@ -299,14 +299,14 @@ pub struct Inspected {
     /// The slot's clock there.
     pub clock: DotSet,
     /// The entry there.
-    pub entry: Entry<Glimpse>,
+    pub entry: Entry<ValuePreview>,
     /// Its hints, each with the replica it is for.
-    pub hints: Vec<(MemberNumber, Delta<Glimpse>)>,
+    pub hints: Vec<(MemberNumber, Delta<ValuePreview>)>,
 }
 
 /// The part of a value that people need: all but most of its bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Glimpse {
+pub struct ValuePreview {
     /// Metadata of the write.
     pub meta: Meta,
     /// Its first bytes, at most [`GLIMPSE_BYTES_MAX`].
@@ -315,11 +315,11 @@ pub struct Glimpse {
     pub len: u64,
 }
 
-impl Glimpse {
+impl ValuePreview {
     /// The glimpse of a value.
     pub fn of(value: &Value) -> Self {
         let head = value.bytes.slice(..value.bytes.len().min(GLIMPSE_BYTES_MAX));
-        Glimpse { meta: value.meta.clone(), head, len: value.bytes.len() as u64 }
+        ValuePreview { meta: value.meta.clone(), head, len: value.bytes.len() as u64 }
     }
 }
 

@@ -4,7 +4,8 @@
 //! node only passes on, and tokens, which are opened where they are used.
 
 use super::{
-    Ask, Clocks, Closing, Fetched, Glimpse, Inspected, ListedSlot, Message, PeerMessage, SyncPage,
+    Ask, Clocks, Closing, Fetched, Inspected, ListedSlot, Message, PeerMessage, SyncPage,
+    ValuePreview,
 };
 use crate::causality::{Resolve, RetiredActors, Unresolved};
 
@@ -90,7 +91,7 @@ impl Resolve for ListedSlot {
     }
 }
 
-impl Resolve for Glimpse {
+impl Resolve for ValuePreview {
     fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         self.meta.resolve(dead)
     }

@@ -15,19 +15,19 @@ use ringdove::causality::Secret;
 use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
 use ringdove::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 use ringdove::wire::datagram::{
-    Card, Datagram, Hello, MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS, Past,
-    Stage,
+    Datagram, FounderInfo, Hello, MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS,
+    Past, Stage,
 };
 use ringdove::wire::gossip::{
-    BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Errand, Essentials, Gossip, Head,
-    MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES, News, Protocols, Pull, Rank, Root, Stamp,
+    BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Essentials, Gossip, Head, IndirectProbe,
+    MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES, MemberState, News, Protocols, Pull, Root, Stamp,
     beat_bytes, fit,
 };
 
 use super::net::{Net, addr, seconds};
 
-fn card() -> Card {
-    Card {
+fn card() -> FounderInfo {
+    FounderInfo {
         id: NodeId(0x0123_4567_89ab_cdef_0011_2233_4455_6677),
         name: "anna".to_owned(),
         addr: addr(0),
@@ -103,7 +103,7 @@ fn news() -> Vec<News> {
     };
     let suspect = News {
         of: MemberNumber(300),
-        claim: Claim::alive(9, 0).ranked(Rank::Suspect),
+        claim: Claim::alive(9, 0).ranked(MemberState::Suspect),
         accusers: vec![MemberNumber(1), MemberNumber(2)],
         essentials: None,
         details: None,
@@ -119,7 +119,7 @@ fn digest() -> Digest {
 /// All that gossip says of members.
 fn gossip() -> Vec<(&'static str, Datagram)> {
     let (head, seq, target) = (head(), 300, MemberNumber(7));
-    let errand = |answered, news| Errand { head, seq, target, answered, news };
+    let errand = |answered, news| IndirectProbe { head, seq, target, answered, news };
     let unknown = Digest {
         of: MemberNumber(2),
         claim: None,
@@ -242,7 +242,7 @@ fn the_largest_datagrams_fit() {
     let long = "é".repeat(MAX_NAME / 2);
     let far = "[ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535".parse().expect("an address");
     let (big, id) = (u64::MAX, NodeId(u128::MAX));
-    let card = Card {
+    let card = FounderInfo {
         id,
         name: long.clone(),
         addr: far,
@@ -297,7 +297,7 @@ fn the_largest_datagrams_fit() {
         fingerprint: big,
     };
     let (of, stamp) = (MemberNumber(u16::MAX), Stamp { boot: big, version: big });
-    let claim = Claim { boot: big, incarnation: big, rank: Rank::Left };
+    let claim = Claim { boot: big, incarnation: big, rank: MemberState::Left };
     let news = News {
         of,
         claim,
@@ -334,7 +334,7 @@ fn the_largest_datagrams_fit() {
         notices,
         news: news(beside),
     });
-    let errand = Errand { head, seq: big, target: of, answered: true, news: news(40) };
+    let errand = IndirectProbe { head, seq: big, target: of, answered: true, news: news(40) };
     let digests = fit(&mut vec![digest; 100], 0, Digest::bytes);
     let want = vec![digest; 10];
     let beside = 10 + want.iter().map(Digest::bytes).sum::<usize>();
@@ -368,7 +368,7 @@ fn fields_beyond_their_limits_are_refused() {
     let buckets = |len| Datagram::Root(Root { head: head(), buckets: vec![0; len] });
     let copies = |copies| match hello(Stage::Gathering) {
         Datagram::Hello(hello) => {
-            let card = Card { copies, ..hello.card.clone() };
+            let card = FounderInfo { copies, ..hello.card.clone() };
             Datagram::Hello(Hello { card, ..hello })
         }
         other => other,
@@ -586,7 +586,7 @@ fn another_ring_of_the_same_founders_is_refused() {
             let event = match (asked.take(), &vote) {
                 (Some(Hello { round, at, card, seeds, protocols, .. }), vote) => {
                     let id = NodeId(u128::MAX);
-                    let card = Card { id, name: "n2".to_owned(), addr: at, ..card };
+                    let card = FounderInfo { id, name: "n2".to_owned(), addr: at, ..card };
                     let stage = match vote {
                         None => Stage::Gathering,
                         Some(proposal) if end == "voted" => {

@@ -1,7 +1,7 @@
 //! How soon members detect a failure, and how often wrongly.
 
 use rand::RngExt;
-use ringdove::wire::gossip::{Claim, Rank};
+use ringdove::wire::gossip::{Claim, MemberState};
 
 use super::gossip::{all_up, claims, missed, number, running_views, tell};
 use super::net::{Net, seconds};
@@ -47,7 +47,8 @@ fn all_agree_soon_that_a_dead_member_is_down() {
             net.kill(count - 1);
             let is_down = |net: &Net| {
                 let claim = |place: usize| net.machine(place).claim(number(count - 1));
-                (0..count - 1).all(|it| claim(it).is_some_and(|claim| claim.rank == Rank::Down))
+                (0..count - 1)
+                    .all(|it| claim(it).is_some_and(|claim| claim.rank == MemberState::Down))
             };
             assert!(net.run_slices(7.0, is_down), "{count} members, seed {seed}");
             println!("{count} members: down after {:.2} s", (net.now - start).as_secs_f64());
@@ -63,7 +64,7 @@ fn a_few_make_sure_of_a_suspicion() {
     assert!(net.run_slices(5.0, all_up));
     net.run(5.0);
     let boot = net.nodes[suspect].disk.boot;
-    let claim = Claim { boot, incarnation: 0, rank: Rank::Suspect };
+    let claim = Claim { boot, incarnation: 0, rank: MemberState::Suspect };
     // No refutation gets through.
     net.cut.extend((0..count).flat_map(|other| [(other, suspect), (suspect, other)]));
     net.watch.probed.clear();
@@ -120,7 +121,7 @@ fn who_has_troubles_takes_its_time() {
         }
         for incarnation in 0..if paused { 0 } else { 8 } {
             let boot = net.nodes[0].disk.boot;
-            let claim = Claim { boot, incarnation, rank: Rank::Suspect };
+            let claim = Claim { boot, incarnation, rank: MemberState::Suspect };
             tell(&mut net, 1, 0, vec![claims(0, claim)]);
         }
         let careful = probes(&mut net, 0, 4.0);
@@ -143,7 +144,12 @@ fn a_deaf_node_condemns_nobody() {
         net.run(0.1);
         for (place, of) in (1..count).flat_map(|place| (1..count).map(move |of| (place, of))) {
             let claim = net.machine(place).claim(number(of));
-            assert!(claim.is_none_or(|it| it.rank != Rank::Down), "n{} at {:?}", of + 1, net.now);
+            assert!(
+                claim.is_none_or(|it| it.rank != MemberState::Down),
+                "n{} at {:?}",
+                of + 1,
+                net.now
+            );
         }
     }
     net.cut.clear();

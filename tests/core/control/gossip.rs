@@ -8,8 +8,8 @@ use ringdove::control::Event;
 use ringdove::ring::{Epoch, MemberNumber};
 use ringdove::wire::datagram::Datagram;
 use ringdove::wire::gossip::{
-    BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Errand, Essentials, Gossip, Head, News,
-    Protocols, Pull, Rank, Root, Stamp, fit,
+    BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Essentials, Gossip, Head, IndirectProbe,
+    MemberState, News, Protocols, Pull, Root, Stamp, fit,
 };
 
 use super::net::{Net, addr, seconds};
@@ -107,7 +107,7 @@ fn mass_restart() {
         let (from, to) = (net.dice.0.random_range(0..count), net.dice.0.random_range(0..count));
         if from != to && net.machine(from).view().is_some() && net.nodes[to].machine.is_some() {
             let down = |of: usize| {
-                claims(of, Claim { boot: boots[of], incarnation: 100, rank: Rank::Down })
+                claims(of, Claim { boot: boots[of], incarnation: 100, rank: MemberState::Down })
             };
             let news = fit(
                 &mut (0..count)
@@ -192,9 +192,9 @@ fn quiesce() {
     for round in 0..10 {
         // Two nodes contradict each other about members, and mention one that never existed.
         for of in 3..8 {
-            let claim = Claim { boot: boot(&net, of), incarnation: round, rank: Rank::Down };
+            let claim = Claim { boot: boot(&net, of), incarnation: round, rank: MemberState::Down };
             tell(&mut net, 0, 1, vec![claims(of, claim), claims(999, claim)]);
-            let claim = claim.ranked(Rank::Alive);
+            let claim = claim.ranked(MemberState::Alive);
             tell(&mut net, 1, 0, vec![claims(of, claim)]);
         }
         net.run(0.1);
@@ -204,7 +204,8 @@ fn quiesce() {
     // Repeated old claims are not passed on.
     let (start, before) = (net.now, net.sent.0);
     while net.now < start + seconds(10.0) {
-        let old = |of: usize| claims(of, Claim { boot: 0, incarnation: 3, rank: Rank::Down });
+        let old =
+            |of: usize| claims(of, Claim { boot: 0, incarnation: 3, rank: MemberState::Down });
         tell(&mut net, 2, 9, (3..8).map(old).collect());
         net.run(0.1);
     }
@@ -314,7 +315,7 @@ fn loss_is_no_death() {
             net.run(0.2);
             for place in 0..count {
                 let claim = |of: usize| net.machine(place).claim(number(of));
-                let down = |of: &usize| claim(*of).is_some_and(|it| it.rank == Rank::Down);
+                let down = |of: &usize| claim(*of).is_some_and(|it| it.rank == MemberState::Down);
                 assert_eq!((0..count).find(down), None, "of {loss}");
             }
         }
@@ -349,7 +350,7 @@ pub fn three_of(seed: u64, count: usize) -> Net {
         News {
             essentials: Some(essentials),
             details: Some(details),
-            ..claims(of, Claim::alive(3, 2).ranked(Rank::Down))
+            ..claims(of, Claim::alive(3, 2).ranked(MemberState::Down))
         }
     };
     tell_facts(&mut net, 1, 0, (running..count).map(full).collect());
@@ -397,7 +398,12 @@ fn size_5000() {
 
 pub fn any_news() -> impl Strategy<Value = News> {
     let stamp = || (0u64..4, any::<u64>()).prop_map(|(boot, version)| Stamp { boot, version });
-    let rank = prop::sample::select(vec![Rank::Alive, Rank::Suspect, Rank::Down, Rank::Left]);
+    let rank = prop::sample::select(vec![
+        MemberState::Alive,
+        MemberState::Suspect,
+        MemberState::Down,
+        MemberState::Left,
+    ]);
     let number = || (0u16..8).prop_map(MemberNumber);
     let high = prop::sample::select(vec![0, 1, u64::MAX - 1, u64::MAX]);
     let claim = (0u64..3, high, rank).prop_map(|(boot, incarnation, rank)| Claim {
@@ -453,7 +459,7 @@ proptest! {
                 details: Stamp { boot: seq, version: seq },
             })
             .collect();
-        let errand = Errand { head, seq, target, answered: seq.is_multiple_of(2), news: news.clone() };
+        let errand = IndirectProbe { head, seq, target, answered: seq.is_multiple_of(2), news: news.clone() };
         let beat = Beat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, protocols: Protocols::from([seq as u16 | 7; 4]), time_ms: seq, notices: vec![(seq as u8, "a".to_owned())], news: news.clone() };
         let buckets = vec![seq as u32; BUCKETS];
         let datagram = match kind {

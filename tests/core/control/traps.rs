@@ -12,7 +12,7 @@ use ringdove::ring::MemberNumber;
 use ringdove::wire::Proposed;
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::datagram::Datagram;
-use ringdove::wire::gossip::{Claim, News, Rank};
+use ringdove::wire::gossip::{Claim, MemberState, News};
 
 use super::changes::{leave, ring, settle};
 use super::gossip::{
@@ -74,7 +74,7 @@ fn ghosts() {
         }
         for of in dead {
             let boot = net.nodes[of].disk.boot;
-            let rank = if round % 2 == 0 { Rank::Alive } else { Rank::Down };
+            let rank = if round % 2 == 0 { MemberState::Alive } else { MemberState::Down };
             let claim = Claim { boot, incarnation: round, rank };
             let to = others[net.dice.0.random_range(0..others.len())];
             let from = others[net.dice.0.random_range(0..others.len())];
@@ -141,14 +141,14 @@ fn a_suspicion_does_not_ripen_in_a_pause() {
     let links = (1..count).flat_map(|other| [(0, other), (other, 0)]);
     net.cut.extend(links);
     let boot = net.nodes[suspect].disk.boot;
-    let claim = Claim { boot, incarnation: 9, rank: Rank::Suspect };
+    let claim = Claim { boot, incarnation: 9, rank: MemberState::Suspect };
     tell(&mut net, 1, 0, vec![claims(suspect, claim)]);
     net.nodes[0].paused = net.now + seconds(100.0);
     net.run(99.999);
     for _ in 0..300 {
         net.run(0.01);
         let claim = net.machine(0).claim(number(suspect));
-        assert!(claim.is_none_or(|claim| claim.rank != Rank::Down), "condemned unheard");
+        assert!(claim.is_none_or(|claim| claim.rank != MemberState::Down), "condemned unheard");
     }
     net.cut.clear();
     assert!(net.run_slices(3.0, all_up), "{:?}", missed(&net));
@@ -164,12 +164,12 @@ fn nobody_is_condemned_right_after_a_pause() {
         assert!(net.run_slices(5.0, all_up));
         net.cut.extend((1..count).flat_map(|other| [(0, other), (other, 0)]));
         let boot = net.nodes[suspect].disk.boot;
-        let claim = Claim { boot, incarnation: 9, rank: Rank::Suspect };
+        let claim = Claim { boot, incarnation: 9, rank: MemberState::Suspect };
         tell(&mut net, 1, 0, vec![claims(suspect, claim)]);
         net
     };
     let is_down = |net: &Net| {
-        net.machine(0).claim(number(suspect)).is_some_and(|claim| claim.rank == Rank::Down)
+        net.machine(0).claim(number(suspect)).is_some_and(|claim| claim.rank == MemberState::Down)
     };
     let mut net = begin();
     assert!(net.run_until(seconds(300.0), is_down), "who is not refuted is down");
@@ -314,7 +314,9 @@ fn who_stops_in_order_is_missed_at_once() {
             let last = count - 1;
             net.stop(last);
             let left = |net: &Net, place: usize| {
-                net.machine(place).claim(number(last)).is_some_and(|it| it.rank == Rank::Left)
+                net.machine(place)
+                    .claim(number(last))
+                    .is_some_and(|it| it.rank == MemberState::Left)
             };
             let within = if loss > 0.0 { within + 3.0 } else { within };
             assert!(
@@ -356,7 +358,7 @@ proptest! {
         // Of running nodes only refutable news: they alone announce their address, and that they leave.
         let refutable = |news: &News| {
             let News { of, claim, .. } = news;
-            of.0 > 3 || claim.boot == 0 || (claim.boot == 1 && claim.rank != Rank::Left && claim.incarnation < u64::MAX)
+            of.0 > 3 || claim.boot == 0 || (claim.boot == 1 && claim.rank != MemberState::Left && claim.incarnation < u64::MAX)
         };
         let strip = |news: News| match news.of.0 {
             ..=3 => News { essentials: None, details: None, ..news },

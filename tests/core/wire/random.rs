@@ -57,10 +57,10 @@ fn value() -> impl Strategy<Value = Value> {
     (meta(), bytes(200)).prop_map(|(meta, bytes)| Value { meta, bytes })
 }
 
-fn glimpse() -> impl Strategy<Value = Glimpse> {
+fn glimpse() -> impl Strategy<Value = ValuePreview> {
     (meta(), bytes(GLIMPSE_BYTES_MAX + 1), any::<u32>()).prop_map(|(meta, head, more)| {
         let len = head.len() as u64 + u64::from(more);
-        Glimpse { meta, head, len }
+        ValuePreview { meta, head, len }
     })
 }
 

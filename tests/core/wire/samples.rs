@@ -42,9 +42,9 @@ fn value(bytes: &'static [u8]) -> Value {
     Value { meta, bytes: Bytes::from_static(bytes) }
 }
 
-fn glimpse() -> Glimpse {
+fn glimpse() -> ValuePreview {
     let Value { meta, bytes } = value(b"tea");
-    Glimpse { meta, head: bytes, len: 70_000 }
+    ValuePreview { meta, head: bytes, len: 70_000 }
 }
 
 fn delta() -> Delta<Value> {

@@ -11,7 +11,7 @@ use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event};
 use ringdove::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, found,
 };
-use ringdove::wire::gossip::Rank;
+use ringdove::wire::gossip::MemberState;
 
 use crate::contestant::{Contestant, Parcel, Seen};
 
@@ -138,9 +138,9 @@ impl Contestant for Ringdove {
             None => (Seen::Alive, 0),
             Some(claim) => {
                 let seen = match claim.rank {
-                    Rank::Alive => Seen::Alive,
-                    Rank::Suspect => Seen::Suspect,
-                    Rank::Down | Rank::Left => Seen::Down,
+                    MemberState::Alive => Seen::Alive,
+                    MemberState::Suspect => Seen::Suspect,
+                    MemberState::Down | MemberState::Left => Seen::Down,
                 };
                 (seen, claim.boot)
             }

@@ -3,7 +3,7 @@
 //! Invariant: nothing here calls a part. What the parts must do about a ring is in a list ([`Happened`]), and the machine
 //! gives it to them.
 
-mod keeping;
+mod persist;
 mod phases;
 mod telling;
 
@@ -27,10 +27,10 @@ use super::state::{ControlConfig, ControlState};
 use crate::ring::{Member, MemberNumber, NodeId, Ring};
 use crate::wire::Recovering;
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::Card;
+use crate::wire::datagram::FounderInfo;
 use crate::wire::gossip::Disks;
 
-use keeping::Keeping;
+use persist::Keeping;
 
 pub(super) use phases::change;
 
@@ -46,7 +46,7 @@ pub(super) const CALL: Duration = Duration::from_secs(5);
 /// A node that is ready to join.
 #[derive(Debug)]
 pub(super) struct Joiner {
-    pub(super) card: Card,
+    pub(super) card: FounderInfo,
     /// Since when it has been ready.
     pub(super) since: Now,
     pub(super) said: Now,
@@ -209,7 +209,7 @@ impl Core {
     }
 
     /// Nodes that are ready to join.
-    pub(in crate::control) fn ready(&self) -> impl Iterator<Item = &Card> {
+    pub(in crate::control) fn ready(&self) -> impl Iterator<Item = &FounderInfo> {
         let lately = |joiner: &&Joiner| self.me.now.saturating_sub(joiner.said) <= READY;
         // An old node may have become ready just before the switch.
         let speaks = |joiner: &&Joiner| joiner.speaks >= self.protocol();
@@ -218,7 +218,11 @@ impl Core {
 
     /// The member that a ready node replaces: the one whose directory it runs on, or the one whose name and address it
     /// has, with a directory that was wiped or is an old copy. That may be one that was removed while it was down.
-    pub(in crate::control) fn replaced_by(&self, ring: &Ring, card: &Card) -> Option<MemberNumber> {
+    pub(in crate::control) fn replaced_by(
+        &self,
+        ring: &Ring,
+        card: &FounderInfo,
+    ) -> Option<MemberNumber> {
         let original = self.joiners.get(&card.id).and_then(|joiner| joiner.original);
         let Phase::Member(members) = &self.phase else { return None };
         let place = (&card.name, card.addr);

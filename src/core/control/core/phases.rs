@@ -9,7 +9,7 @@ use rand::RngExt;
 use super::{CALL, Core, PULL, Phase};
 use crate::control::event::Effect;
 use crate::control::founding::{Founding, Pending};
-use crate::control::membership::{Membership, Voice};
+use crate::control::membership::{LocalMember, Membership};
 use crate::control::notice::codes;
 use crate::control::proposal::Proposal;
 use crate::ring::{Ring, View};
@@ -112,7 +112,7 @@ impl Core {
         self.effects.push(Effect::Log(log::Level::Info, sentence));
         let elsewhere = self.me.stands_elsewhere(ring);
         self.effects.extend(elsewhere.map(|sentence| Effect::Log(log::Level::Warn, sentence)));
-        let voice = Voice {
+        let voice = LocalMember {
             id: self.me.state.id,
             boot: self.me.state.boot,
             run_id: self.me.run_id,

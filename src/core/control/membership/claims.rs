@@ -6,10 +6,10 @@
 //! members (`detector`).
 
 use super::super::{Effect, Now};
-use super::prints::print;
+use super::fingerprints::print;
 use super::{Membership, detector};
 use crate::ring::MemberNumber;
-use crate::wire::gossip::{Claim, Details, Digest, Essentials, MAX_ACCUSERS, News, Rank};
+use crate::wire::gossip::{Claim, Details, Digest, Essentials, MAX_ACCUSERS, MemberState, News};
 
 /// How news came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,13 +55,13 @@ impl Membership {
         let before = known.claim;
         let larger = before.is_none_or(|before| before < claim);
         let accused = before == Some(claim)
-            && claim.rank == Rank::Suspect
+            && claim.rank == MemberState::Suspect
             && add_accusers(&mut known.accusers, &accusers);
         if larger {
             known.claim = Some(claim);
             known.lived(claim.boot, now);
             known.accusers.clear();
-            if claim.rank == Rank::Suspect {
+            if claim.rank == MemberState::Suspect {
                 add_accusers(&mut known.accusers, &accusers);
             }
         }
@@ -90,7 +90,7 @@ impl Membership {
     ) {
         self.detector.suspicions.remove(&of);
         match claim.rank {
-            Rank::Alive => {
+            MemberState::Alive => {
                 let another_run_id = before.is_none_or(|before| before.boot < claim.boot);
                 if let Some(known) = self.known.get_mut(&of)
                     && another_run_id
@@ -99,13 +99,13 @@ impl Membership {
                 }
                 self.sign(of);
             }
-            Rank::Suspect => {
+            MemberState::Suspect => {
                 self.detector.suspicions.insert(of, now);
                 if self.confirms(of) {
                     self.inquire(now, of, effects);
                 }
             }
-            Rank::Down | Rank::Left => {
+            MemberState::Down | MemberState::Left => {
                 self.detector.inquiries.remove(&of);
                 if let Some(known) = self.known.get_mut(&of) {
                     known.doubted = false;
@@ -124,7 +124,7 @@ impl Membership {
             // The state that a later start saved is not on this disk.
             (self.rolled_back, self.changed) = (true, true);
         }
-        if claim.boot > mine.boot || claim.rank == Rank::Left {
+        if claim.boot > mine.boot || claim.rank == MemberState::Left {
             if !self.outlived {
                 self.outlived = true;
                 effects.push(Effect::Log(log::Level::Error, outlived(claim, mine.boot)));
@@ -146,20 +146,20 @@ impl Membership {
     /// This node itself found a member silent.
     pub(super) fn accuse(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(claim) = self.known.get(&of).and_then(|known| known.claim) else { return };
-        if !matches!(claim.rank, Rank::Alive | Rank::Suspect) {
+        if !matches!(claim.rank, MemberState::Alive | MemberState::Suspect) {
             return;
         }
-        let (claim, accusers) = (claim.ranked(Rank::Suspect), vec![self.me]);
+        let (claim, accusers) = (claim.ranked(MemberState::Suspect), vec![self.me]);
         let news = News { of, claim, accusers, essentials: None, details: None };
         self.merge(now, news, Source::Spreads, effects);
         // The accused is told first, because it may well be alive.
-        self.say_rumours(of, effects);
+        self.send_rumours(of, effects);
     }
 
     /// A suspicion was not refuted in time.
     pub(super) fn condemn(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(claim) = self.known.get(&of).and_then(|known| known.claim) else { return };
-        let claim = claim.ranked(Rank::Down);
+        let claim = claim.ranked(MemberState::Down);
         let news = News { of, claim, accusers: Vec::new(), essentials: None, details: None };
         self.merge(now, news, Source::Spreads, effects);
     }
@@ -213,7 +213,7 @@ impl Membership {
     fn confirms(&self, suspect: MemberNumber) -> bool {
         let accused = self.known.get(&suspect).is_some_and(|it| it.accusers.contains(&self.me));
         let mine = detector::rendezvous(suspect, self.me);
-        let alive = self.known.iter().filter(|(_, known)| known.rank() == Some(Rank::Alive));
+        let alive = self.known.iter().filter(|(_, known)| known.rank() == Some(MemberState::Alive));
         let before = alive.filter(|(other, _)| detector::rendezvous(suspect, **other) < mine);
         !accused && before.take(detector::COMMITTEE).count() < detector::COMMITTEE
     }
@@ -254,7 +254,12 @@ mod tests {
     use proptest::prelude::*;
 
     fn claim() -> impl Strategy<Value = Claim> {
-        let rank = prop::sample::select(vec![Rank::Alive, Rank::Suspect, Rank::Down, Rank::Left]);
+        let rank = prop::sample::select(vec![
+            MemberState::Alive,
+            MemberState::Suspect,
+            MemberState::Down,
+            MemberState::Left,
+        ]);
         (0u64..3, 0u64..3, rank).prop_map(Claim::from)
     }
 
@@ -270,10 +275,10 @@ mod tests {
         #[test]
         fn run_ids_and_refutations_win(a in claim(), b in claim()) {
             prop_assert!(a < Claim::alive(a.boot + 1, 0), "a restart beats whatever was said before");
-            if a.rank != Rank::Left {
+            if a.rank != MemberState::Left {
                 prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same life refutes");
             }
-            if a.rank == Rank::Left && b.rank != Rank::Left && b.boot == a.boot {
+            if a.rank == MemberState::Left && b.rank != MemberState::Left && b.boot == a.boot {
                 prop_assert!(b < a, "who left has left, for this life");
             }
         }

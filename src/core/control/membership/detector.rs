@@ -23,10 +23,10 @@ use siphasher::sip::SipHasher24;
 use super::super::{Effect, Now};
 use super::inquiry::{FIRST_ROUND, Inquiry, Sent};
 use super::known::ClockOffset;
-use super::voice::About;
+use super::local_member::About;
 use super::{Ignored, Membership};
 use crate::ring::MemberNumber;
-use crate::wire::gossip::{Beat, MAX_ACCUSERS, Rank};
+use crate::wire::gossip::{Beat, MAX_ACCUSERS, MemberState};
 
 /// How often a member is probed: when the first round about the one before is over.
 const PERIOD: Duration = FIRST_ROUND;
@@ -224,7 +224,7 @@ impl Membership {
         if self.detector.open.len() > OPEN_MAX {
             self.detector.open.pop_first();
         }
-        self.say_probe(to, seq, effects);
+        self.send_probe(to, seq, effects);
         seq
     }
 
@@ -297,7 +297,7 @@ impl Membership {
         let late = self.detector.errands.iter().filter(|(_, sent)| sent.until <= now);
         for seq in Vec::from_iter(late.map(|(seq, _)| *seq)) {
             if let Some(sent) = self.detector.errands.remove(&seq) {
-                self.say_told(sent.by, About { answered: false, ..sent.about }, effects);
+                self.send_told(sent.by, About { answered: false, ..sent.about }, effects);
             }
         }
     }
@@ -314,11 +314,15 @@ impl Membership {
             let rank = self.known.get(&of).and_then(|known| known.rank());
             let being = self.detector.inquiries.contains_key(&of);
             match rank {
-                Some(Rank::Alive | Rank::Suspect) if being => {}
-                Some(Rank::Alive | Rank::Suspect) => return self.inquire(now, of, effects),
+                Some(MemberState::Alive | MemberState::Suspect) if being => {}
+                Some(MemberState::Alive | MemberState::Suspect) => {
+                    return self.inquire(now, of, effects);
+                }
                 None => return self.call(now, of, effects),
-                Some(Rank::Down | Rank::Left) if small => return self.call(now, of, effects),
-                Some(Rank::Down | Rank::Left) => {}
+                Some(MemberState::Down | MemberState::Left) if small => {
+                    return self.call(now, of, effects);
+                }
+                Some(MemberState::Down | MemberState::Left) => {}
             }
         }
     }
@@ -327,7 +331,7 @@ impl Membership {
     fn call_somebody_down(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let is_down = |of: &&MemberNumber| {
             let rank = self.known.get(of).and_then(|known| known.rank());
-            matches!(rank, Some(Rank::Down | Rank::Left))
+            matches!(rank, Some(MemberState::Down | MemberState::Left))
         };
         let down = Vec::from_iter(self.detector.order.iter().filter(is_down).copied());
         let alive = self.detector.order.len() - down.len();
@@ -364,7 +368,7 @@ impl Membership {
         self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
         // It sends, whether or not it receives.
         self.sign(from);
-        self.say_ack(from, at, beat.seq, effects);
+        self.send_ack(from, at, beat.seq, effects);
         Ok(())
     }
 
@@ -392,7 +396,7 @@ impl Membership {
         self.changed |= beat.rolled_back && !self.rolled_back;
         self.rolled_back |= beat.rolled_back;
         if let Some(sent) = self.detector.errands.remove(&beat.seq) {
-            self.say_told(sent.by, About { answered: true, ..sent.about }, effects);
+            self.send_told(sent.by, About { answered: true, ..sent.about }, effects);
         }
         if let Some(inquiry) = self.detector.inquiries.remove(&from)
             && inquiry.needed_nobody()

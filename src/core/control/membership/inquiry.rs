@@ -19,10 +19,10 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::super::{Effect, Now};
-use super::voice::About;
+use super::local_member::About;
 use super::{Known, Membership};
 use crate::ring::MemberNumber;
-use crate::wire::gossip::Errand;
+use crate::wire::gossip::IndirectProbe;
 
 /// The shortest and the longest wait for an answer before others are asked.
 const HASTE: Duration = Duration::from_millis(50);
@@ -204,7 +204,7 @@ impl Membership {
         (inquiry.asked, inquiry.of_this_round) = (true, relays.len());
         inquiry.relays.extend(&relays);
         let about = About { seq: inquiry.seq, target, answered: false };
-        relays.into_iter().for_each(|relay| self.say_ask(relay, about, effects));
+        relays.into_iter().for_each(|relay| self.send_ask(relay, about, effects));
     }
 
     /// Picks members that answer this node, preferably ones not asked yet, and in other zones.
@@ -234,7 +234,7 @@ impl Membership {
         &mut self,
         now: Now,
         by: MemberNumber,
-        errand: &Errand,
+        errand: &IndirectProbe,
         effects: &mut Vec<Effect>,
     ) {
         let Some(known) = self.known.get(&errand.target) else { return };
@@ -248,7 +248,7 @@ impl Membership {
     }
 
     /// A relay says whether the target answered.
-    pub(super) fn told_by_relay(&mut self, by: MemberNumber, errand: &Errand) {
+    pub(super) fn told_by_relay(&mut self, by: MemberNumber, errand: &IndirectProbe) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&errand.target) else { return };
         if !inquiry.relays.contains(&by) {
             return;

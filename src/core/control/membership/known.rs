@@ -10,7 +10,7 @@ use super::super::{Moved, Now};
 use super::Ignored;
 use crate::ring::{Epoch, Member, MemberNumber, NodeId};
 use crate::wire::gossip::{
-    Beat, Claim, Details, Digest, Essentials, Head, NoticeCode, Protocols, Rank, Stamp,
+    Beat, Claim, Details, Digest, Essentials, Head, MemberState, NoticeCode, Protocols, Stamp,
 };
 
 /// For how long datagrams from before a member's restart may still arrive after it.
@@ -125,13 +125,13 @@ impl Known {
         }
     }
 
-    pub fn rank(&self) -> Option<Rank> {
+    pub fn rank(&self) -> Option<MemberState> {
         self.claim.map(|claim| claim.rank)
     }
 
     /// Whether it answers, as far as this node knows.
     pub fn answers(&self) -> bool {
-        let alive = self.rank() == Some(Rank::Alive) && self.essentials.is_some();
+        let alive = self.rank() == Some(MemberState::Alive) && self.essentials.is_some();
         alive && !self.doubted && !self.unreachable
     }
 
@@ -255,7 +255,7 @@ impl Known {
     /// address is from an earlier boot or from before this node started, or if the member is down there. Others may have
     /// told of the new boot, but not of its address. Returns whether the address is new.
     pub fn seen_at(&mut self, boot: u64, addr: SocketAddr) -> bool {
-        let unconfirmed = matches!(self.rank(), None | Some(Rank::Down));
+        let unconfirmed = matches!(self.rank(), None | Some(MemberState::Down));
         let later = self.boot <= boot && (self.addr_boot < boot || unconfirmed);
         let elsewhere = later && self.addr != addr;
         if elsewhere {
@@ -340,7 +340,7 @@ mod tests {
             |boot| Essentials { stamp: Stamp { boot, version: 1 }, addr: addr(1), shards: 1 };
         known.lived(1, Now::ZERO);
         known.learn(Some(told(1)), None);
-        known.claim = Some(Claim { boot: 2, incarnation: 0, rank: Rank::Alive });
+        known.claim = Some(Claim { boot: 2, incarnation: 0, rank: MemberState::Alive });
         known.lived(2, Now::ZERO);
         assert!(known.seen_at(2, addr(2)));
         assert_eq!(known.addr, addr(2));

@@ -19,16 +19,16 @@
 
 mod claims;
 mod detector;
+mod fingerprints;
 mod inquiry;
 mod known;
-mod prints;
+mod local_member;
 mod rumours;
 mod sighting;
 mod sync;
 #[cfg(test)]
 mod tests;
 mod view;
-mod voice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -45,13 +45,13 @@ use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{Claim, Head, News};
 use claims::Source;
 use detector::Detector;
+use fingerprints::Fingerprints;
 pub(super) use known::Known;
-use prints::Prints;
+pub(super) use local_member::LocalMember;
 use rumours::Rumours;
 use sync::Sync;
 use view::Shown;
 pub(super) use view::two_rings;
-pub(super) use voice::Voice;
 
 /// How often an outdated process of a member is told of the later one.
 const CORRECTION: Duration = Duration::from_secs(1);
@@ -97,13 +97,13 @@ pub(super) struct Membership {
     /// changed.
     to_compare: BTreeSet<MemberNumber>,
     numbers: BTreeMap<NodeId, MemberNumber>,
-    pub voice: Voice,
+    pub voice: LocalMember,
     detector: Detector,
     rumours: Rumours,
     next_rumours: Now,
     sync: Sync,
     /// Hashes of all that is known, and this node's own part.
-    prints: Prints,
+    prints: Fingerprints,
     my_print: u64,
     random: ChaCha8Rng,
     /// Whether members remember more of this node than its disk: longer logs, or a later start.
@@ -127,7 +127,7 @@ impl Membership {
     pub fn new(
         ring: Ring,
         moved: &[Moved],
-        voice: Voice,
+        voice: LocalMember,
         seed: u64,
         now: Now,
         effects: &mut Vec<Effect>,
@@ -146,7 +146,7 @@ impl Membership {
             rumours: Rumours::default(),
             next_rumours: now,
             sync: Sync::new(now),
-            prints: Prints::new(),
+            prints: Fingerprints::new(),
             my_print: 0,
             random: ChaCha8Rng::seed_from_u64(seed),
             rolled_back: false,
@@ -210,7 +210,7 @@ impl Membership {
         members.sort_by_key(|member| (member.since, member.number));
         self.by_age = members.into_iter().map(|member| member.number).collect();
         self.to_compare = self.known.keys().copied().collect();
-        self.prints = Prints::new();
+        self.prints = Fingerprints::new();
         self.prints.replace(self.me, 0, self.my_print);
         self.known.iter().for_each(|(of, known)| self.prints.replace(*of, 0, known.print));
         self.reorder();
@@ -229,7 +229,7 @@ impl Membership {
             Ok(from) => from,
             Err(why) => {
                 if let (Ignored::Doubled, Datagram::Probe(beat)) = (why, &datagram) {
-                    self.say_outlived(beat, at, effects);
+                    self.send_outlived(beat, at, effects);
                 }
                 return Err(why);
             }
@@ -283,7 +283,7 @@ impl Membership {
         }
         let Some(from) = self.numbers.get(&head.from).copied() else {
             if head.to == self.voice.id && head.epoch < self.ring.epoch {
-                self.say_removed(head.from, at, effects);
+                self.send_removed(head.from, at, effects);
             }
             return Err(Ignored::Stranger);
         };
@@ -298,7 +298,7 @@ impl Membership {
         if let Err(why) = known.admits(head, now) {
             if head.boot < known.boot && known.corrected <= now {
                 known.corrected = now + CORRECTION;
-                self.say_claim(from, at, effects);
+                self.send_claim(from, at, effects);
             }
             return Err(why);
         }

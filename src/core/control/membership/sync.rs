@@ -15,11 +15,11 @@ use rand::RngExt;
 
 use super::super::{Effect, Now};
 use super::claims::Source;
-use super::prints::bucket;
+use super::fingerprints::bucket;
 use super::{Membership, rumours};
 use crate::ring::{MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
-use crate::wire::gossip::{self, Digest, Digests, Gossip, Head, News, Pull, Rank, Root};
+use crate::wire::gossip::{self, Digest, Digests, Gossip, Head, MemberState, News, Pull, Root};
 
 /// How often a comparison is asked for while fingerprints differ.
 const EVERY: Duration = Duration::from_secs(1);
@@ -81,7 +81,8 @@ impl Membership {
         head: &Head,
         effects: &mut Vec<Effect>,
     ) {
-        let fit = self.known.get(&with).is_some_and(|known| known.rank() == Some(Rank::Alive));
+        let fit =
+            self.known.get(&with).is_some_and(|known| known.rank() == Some(MemberState::Alive));
         if head.fingerprint == self.prints.all() || now < self.sync.next || !fit {
             return;
         }
@@ -101,7 +102,7 @@ impl Membership {
         // It may have left since the last comparison.
         let Some(id) = self.known.get(&with).map(|known| known.id) else { return };
         let root = Root { head: self.head(id), buckets: self.prints.told() };
-        self.say(with, Datagram::Root(root), effects);
+        self.send(with, Datagram::Root(root), effects);
     }
 
     /// Compares again with the same member, if the last comparison brought something.
@@ -144,7 +145,7 @@ impl Membership {
             let digests = gossip::fit(&mut digests, 0, Digest::bytes);
             if !digests.is_empty() {
                 let digests = Digests { head: self.head(root.head.from), digests };
-                self.say(from, Datagram::Digests(digests), effects);
+                self.send(from, Datagram::Digests(digests), effects);
             }
         }
     }
@@ -174,7 +175,7 @@ impl Membership {
         let news = gossip::fit(&mut first, 10 + WANT_MAX - room, News::bytes);
         if !want.is_empty() || !news.is_empty() {
             let pull = Pull { head: self.head(digests.head.from), want, news };
-            self.say(from, Datagram::Pull(pull), effects);
+            self.send(from, Datagram::Pull(pull), effects);
         }
     }
 
@@ -200,7 +201,7 @@ impl Membership {
             let news = gossip::fit(&mut first, 0, News::bytes);
             if !news.is_empty() {
                 let facts = Gossip { head: self.head(pull.head.from), news };
-                self.say(from, Datagram::Facts(facts), effects);
+                self.send(from, Datagram::Facts(facts), effects);
             }
         }
     }
@@ -259,16 +260,17 @@ impl Membership {
 
     /// Tells a few members the current rumours.
     pub(super) fn tell_rumours(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.say_new_details(now);
+        self.send_new_details(now);
         if self.rumours_due().is_none_or(|due| now < due) {
             return;
         }
         self.next_rumours = now + rumours::EVERY;
-        let of_rank = |there: fn(Option<Rank>) -> bool| {
+        let of_rank = |there: fn(Option<MemberState>) -> bool| {
             let those = self.known.iter().filter(|(_, known)| there(known.rank()));
             Vec::from_iter(those.map(|(of, _)| *of))
         };
-        let mut order = of_rank(|rank| matches!(rank, Some(Rank::Alive | Rank::Suspect)));
+        let mut order =
+            of_rank(|rank| matches!(rank, Some(MemberState::Alive | MemberState::Suspect)));
         if order.is_empty() {
             // No member was heard yet: any will do.
             order = of_rank(|rank| rank.is_none());
@@ -285,7 +287,7 @@ impl Membership {
             told.push(at);
         }
         for at in told {
-            self.say_rumours(order[at], effects);
+            self.send_rumours(order[at], effects);
         }
     }
 
@@ -304,7 +306,7 @@ impl Membership {
     }
 
     /// These details are sent at long intervals: they change all members' fingerprints.
-    fn say_new_details(&mut self, now: Now) {
+    fn send_new_details(&mut self, now: Now) {
         if self.details_due().is_some_and(|due| due <= now) {
             self.sync.details = now + DETAILS;
             self.voice.told = self.to_tell();

@@ -9,7 +9,7 @@ mod world;
 use super::*;
 use crate::causality::Secret;
 use crate::ring::{ClusterId, Epoch, Member, Settings, found};
-use crate::wire::gossip::{Beat, Disks, Gossip, Rank};
+use crate::wire::gossip::{Beat, Disks, Gossip, MemberState};
 
 /// A ring whose members are derived from their numbers.
 fn ring(epoch: u32, numbers: impl IntoIterator<Item = u16>) -> Ring {
@@ -29,9 +29,9 @@ fn ring(epoch: u32, numbers: impl IntoIterator<Item = u16>) -> Ring {
 }
 
 /// What the first member of a ring says of itself.
-fn voice(ring: &Ring) -> Voice {
+fn voice(ring: &Ring) -> LocalMember {
     let me = &ring.members[0];
-    Voice {
+    LocalMember {
         id: me.id,
         boot: 1,
         run_id: 1,
@@ -125,19 +125,23 @@ fn ghosts() {
     let mut effects = Vec::new();
     let mut members = membership(&mut effects);
     say(&mut members, 2, 2, vec![alive(3), alive(4)], &mut effects);
-    let known = |members: &Membership| -> Vec<(u16, Option<Rank>)> {
+    let known = |members: &Membership| -> Vec<(u16, Option<MemberState>)> {
         members.known.iter().map(|(number, known)| (number.0, known.rank())).collect()
     };
-    assert_eq!(known(&members), [(2, Some(Rank::Alive)), (3, Some(Rank::Alive))], "4 is no member");
+    assert_eq!(
+        known(&members),
+        [(2, Some(MemberState::Alive)), (3, Some(MemberState::Alive))],
+        "4 is no member"
+    );
     let before = members.prints.all();
     members.adopt(Arc::new(ring(2, [1, 2, 4])), Duration::ZERO);
-    assert_eq!(known(&members), [(2, Some(Rank::Alive)), (4, None)]);
+    assert_eq!(known(&members), [(2, Some(MemberState::Alive)), (4, None)]);
     assert_ne!(members.prints.all(), before);
     for _ in 0..3 {
         say(&mut members, 2, 2, vec![alive(3), alive(4)], &mut effects);
         members.tick(Duration::from_secs(1), &mut effects);
     }
-    assert_eq!(known(&members), [(2, Some(Rank::Alive)), (4, Some(Rank::Alive))]);
+    assert_eq!(known(&members), [(2, Some(MemberState::Alive)), (4, Some(MemberState::Alive))]);
     members.publish(Duration::ZERO, &mut effects);
     assert_eq!(members.view().ring.epoch, Epoch(2));
 }
@@ -148,7 +152,7 @@ fn a_newer_ring_is_noticed() {
     let mut effects = Vec::new();
     let mut members = membership(&mut effects);
     assert_eq!(members.newer_ring(), None);
-    let down = News { claim: Claim::alive(3, 0).ranked(Rank::Down), ..alive(2) };
+    let down = News { claim: Claim::alive(3, 0).ranked(MemberState::Down), ..alive(2) };
     say(&mut members, 2, 2, vec![down], &mut effects);
     assert_eq!(members.newer_ring(), Some(MemberNumber(2)));
     members.adopt(Arc::new(ring(2, [1, 2, 4])), Duration::ZERO);
@@ -200,8 +204,8 @@ fn rings_are_compared_when_something_has_changed() {
     say(&mut members, 2, 2, vec![hearsay], &mut Vec::new());
     assert_eq!(told(&mut members), [(3, 2, 7)], "others say what it said");
     let down = |rank, boot| News { claim: Claim { boot, incarnation: 0, rank }, ..alive(3) };
-    say(&mut members, 2, 2, vec![down(Rank::Down, 3)], &mut Vec::new());
+    say(&mut members, 2, 2, vec![down(MemberState::Down, 3)], &mut Vec::new());
     assert_eq!(told(&mut members), [], "it is down");
-    say(&mut members, 2, 2, vec![down(Rank::Alive, 4)], &mut Vec::new());
+    say(&mut members, 2, 2, vec![down(MemberState::Alive, 4)], &mut Vec::new());
     assert_eq!(told(&mut members), [(3, 2, 7)], "it is up again");
 }

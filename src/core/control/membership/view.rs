@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::super::{Effect, Moved, Now, Route};
 use super::{Known, Membership};
 use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
-use crate::wire::gossip::{Disks, Rank};
+use crate::wire::gossip::{Disks, MemberState};
 
 /// How often at most the rest of the node is told of news from others, because a view is as long as the ring. Events at
 /// this node itself are told at once.
@@ -170,7 +170,7 @@ impl Membership {
     pub fn leader(&self) -> MemberNumber {
         let live = |number: MemberNumber| {
             let rank = self.known.get(&number).and_then(|known| known.rank());
-            number == self.me || rank.is_some_and(|rank| rank <= Rank::Suspect)
+            number == self.me || rank.is_some_and(|rank| rank <= MemberState::Suspect)
         };
         let able = |number: MemberNumber| match self.known.get(&number) {
             Some(known) => !known.unable && !known.rolled_back,
@@ -204,11 +204,13 @@ fn turn(known: &Known, now: Now) -> Effect {
     let heard = known.heard.map(|heard| now.saturating_sub(heard).as_millis());
     let ago = heard.map_or(String::new(), |ago| format!(", last heard {ago} ms ago"));
     let why = match known.rank() {
-        Some(Rank::Left) => "it was stopped",
-        Some(Rank::Alive) if known.unreachable => {
+        Some(MemberState::Left) => "it was stopped",
+        Some(MemberState::Alive) if known.unreachable => {
             "it is unreachable from this node, but not from others"
         }
-        Some(Rank::Alive | Rank::Suspect | Rank::Down) | None => "it does not answer",
+        Some(MemberState::Alive | MemberState::Suspect | MemberState::Down) | None => {
+            "it does not answer"
+        }
     };
     Effect::Log(log::Level::Warn, format!("{name} ({addr}) is down: {why}{ago}"))
 }

@@ -16,7 +16,7 @@ use crate::control::shares::{has_little, is_staged, shares};
 use crate::ring::planner::ideal;
 use crate::ring::preview::shares_zone;
 use crate::ring::{Member, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::gossip::Rank;
+use crate::wire::gossip::MemberState;
 
 /// The facts to examine.
 pub(in crate::control) struct Diagnosis<'a> {
@@ -116,8 +116,8 @@ impl Diagnosis<'_> {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if self.locked_out.contains(&addr) => Problem::OtherSecret { name, addr },
             _ if leaves => Problem::LeavingDown { name },
-            Some(Rank::Alive) if known.unreachable => Problem::LinkDown { name, addr },
-            Some(Rank::Left) => Problem::Stopped { name, addr, back },
+            Some(MemberState::Alive) if known.unreachable => Problem::LinkDown { name, addr },
+            Some(MemberState::Left) => Problem::Stopped { name, addr, back },
             _ => Problem::Down { name, addr, back },
         };
         Some(problem.of_member(number).since(known.since))

@@ -20,13 +20,13 @@ use super::{ForceError, highest};
 use crate::causality::{RetiredActors, Secret};
 use crate::ring::steps::set_goals;
 use crate::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::datagram::Card;
+use crate::wire::datagram::FounderInfo;
 
 /// The nodes that found the ring after another.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Founders {
     /// The members whose places they take, with the founders' cards.
-    pub places: BTreeMap<NodeId, Card>,
+    pub places: BTreeMap<NodeId, FounderInfo>,
     /// Earlier members that a founder was, with the place that it has now.
     pub earlier: BTreeMap<NodeId, NodeId>,
     /// How many retired actor IDs their data know of, at most.

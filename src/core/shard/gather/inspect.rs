@@ -16,7 +16,7 @@ use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::hints::Hints;
 use crate::storage::{Disk, ValuePointer};
-use crate::wire::{Count, Counted, Glimpse, Inspect, Inspected, PeerMessage, UnreadableKey};
+use crate::wire::{Count, Counted, Inspect, Inspected, PeerMessage, UnreadableKey, ValuePreview};
 
 /// A member asks for everything that this node has of a key.
 pub(in crate::shard) fn on_inspect<D: Disk>(
@@ -138,10 +138,10 @@ impl Gathers {
     ) {
         let Looked { viewer, clock, entry, hints } = looked;
         let glimpse = |dot: Dot, place: ValuePointer| match values.get(&dot) {
-            Some(value) => Glimpse::of(value),
+            Some(value) => ValuePreview::of(value),
             None => {
                 let (meta, head) = (Meta::default(), bytes::Bytes::new());
-                Glimpse { meta, head, len: place.len.into() }
+                ValuePreview { meta, head, len: place.len.into() }
             }
         };
         let entry = entry.map(glimpse);

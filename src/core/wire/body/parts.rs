@@ -22,7 +22,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::fields::{Malformed, WriteFields};
 use crate::key::Key;
 use crate::ring::Slot;
-use crate::wire::{GLIMPSE_BYTES_MAX, Glimpse, Level};
+use crate::wire::{GLIMPSE_BYTES_MAX, Level, ValuePreview};
 
 /// The least bytes that a dot takes.
 const DOT_BYTES: usize = 16;
@@ -85,7 +85,7 @@ impl Held for Option<Value> {
     }
 }
 
-impl Held for Glimpse {
+impl Held for ValuePreview {
     const LEAST: usize = Value::LEAST + 8;
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -99,7 +99,7 @@ impl Held for Glimpse {
         if head.len() > GLIMPSE_BYTES_MAX || head.len() as u64 > len {
             return Err(Malformed("a glimpse that shows too much"));
         }
-        Ok(Glimpse { meta, head, len })
+        Ok(ValuePreview { meta, head, len })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::*;
-use crate::wire::gossip::Errand;
+use crate::wire::gossip::IndirectProbe;
 
 /// Outside of heartbeats a member's new address is believed only with a new boot counter, because any node that knows
 /// its ID could claim it.
@@ -29,7 +29,7 @@ fn errands_are_bounded() {
     world.silent.insert(target);
     for seq in 0..500 {
         let (head, news) = (world.head(by), Vec::new());
-        world.hear(by, Datagram::Ask(Errand { head, seq, target, answered: false, news }));
+        world.hear(by, Datagram::Ask(IndirectProbe { head, seq, target, answered: false, news }));
     }
     let probes = world.said.iter().filter(|(to, _)| *to == target).count();
     assert_eq!(probes, 64);

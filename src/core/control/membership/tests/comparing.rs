@@ -15,7 +15,7 @@ fn facts_that_came_unasked_leave_nothing_due() {
     let mut effects = Vec::new();
     let mut members = membership(&mut effects);
     // Nothing is compared with a suspect: this node has asked no member for anything.
-    let news = vec![News { claim: Claim::alive(3, 0).ranked(Rank::Suspect), ..alive(2) }];
+    let news = vec![News { claim: Claim::alive(3, 0).ranked(MemberState::Suspect), ..alive(2) }];
     let (at, head) = speaker(&members, 2, 1);
     let facts = Datagram::Facts(Gossip { head, news });
     members.hear(Duration::ZERO, at, facts, &mut effects).expect("a member speaks");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::world::World;
 use super::*;
-use crate::wire::gossip::{Errand, Rank};
+use crate::wire::gossip::{IndirectProbe, MemberState};
 
 const ELEVEN: [&str; 11] = ["a", "a", "a", "a", "a", "a", "b", "b", "b", "a", "a"];
 
@@ -48,7 +48,7 @@ fn only_who_was_asked_can_vouch() {
             world.run(0.05, |_| false);
         }
         assert!(told > 3, "somebody vouched");
-        let accused = world.rank(target) != Some(Rank::Alive);
+        let accused = world.rank(target) != Some(MemberState::Alive);
         assert_eq!(accused, !vouched, "vouched by who was asked: {vouched}");
     }
 }
@@ -161,7 +161,7 @@ fn what_was_asked_before_a_pause_may_be_answered_after_it() {
     world.silent.extend([target, other]);
     world.said.clear();
     world.run(60.0, |world| probed(world, target).is_some());
-    let asked = Errand {
+    let asked = IndirectProbe {
         head: world.head(MemberNumber(2)),
         seq: 77,
         target: other,
@@ -191,7 +191,7 @@ fn a_relay_says_no_in_time() {
     let target = MemberNumber(4);
     let mut world = World::new(9, &ELEVEN);
     world.silent.insert(target);
-    let asked = Errand {
+    let asked = IndirectProbe {
         head: world.head(MemberNumber(2)),
         seq: 77,
         target,
@@ -210,7 +210,7 @@ fn doubts_are_private_and_end_with_a_sign() {
     let mut world = World::new(10, &ELEVEN);
     world.silent.insert(target);
     world.run(60.0, |world| !world.members.known[&target].answers());
-    assert_eq!(world.rank(target), Some(Rank::Alive), "nobody is told");
+    assert_eq!(world.rank(target), Some(MemberState::Alive), "nobody is told");
     let (relay, seq) = *world.asked(target).last().expect("relays are asked");
     world.tell(relay, target, seq, true);
     assert!(world.members.known[&target].answers());
@@ -223,12 +223,12 @@ fn stands(accusers: u16, prepare: impl Fn(&mut World)) -> Duration {
     world.run(5.0, |_| false);
     world.silent.insert(target);
     prepare(&mut world);
-    let claim = Claim::alive(1, 0).ranked(Rank::Suspect);
+    let claim = Claim::alive(1, 0).ranked(MemberState::Suspect);
     let accusers = (2..2 + accusers).map(MemberNumber).collect();
     let news = News { of: target, claim, accusers, essentials: None, details: None };
     world.tells(MemberNumber(2), vec![news], false);
     let since = world.now;
-    world.run(600.0, |world| world.rank(target) == Some(Rank::Down));
+    world.run(600.0, |world| world.rank(target) == Some(MemberState::Down));
     world.now - since
 }
 
@@ -259,7 +259,7 @@ fn who_speaks_is_alive_though_it_does_not_answer() {
         let beat = super::beat(head, seq);
         world.hear(target, Datagram::Probe(beat));
         world.run(0.1, |_| false);
-        assert_eq!(world.rank(target), Some(Rank::Alive));
+        assert_eq!(world.rank(target), Some(MemberState::Alive));
     }
     assert!(!world.members.known[&target].answers(), "no data go there");
     world.silent.clear();

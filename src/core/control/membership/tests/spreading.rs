@@ -35,11 +35,11 @@ fn who_is_accused_hears_it_first_and_again() {
     let target = MemberNumber(11);
     let mut world = World::new(11, &["a"; 11]);
     world.silent.insert(target);
-    world.run(60.0, |world| world.rank(target) == Some(Rank::Suspect));
-    let accuses = |news: &News| news.of == target && news.claim.rank != Rank::Alive;
+    world.run(60.0, |world| world.rank(target) == Some(MemberState::Suspect));
+    let accuses = |news: &News| news.of == target && news.claim.rank != MemberState::Alive;
     let hear = world.said.iter().filter(|(_, said)| news(said).iter().any(accuses));
     assert_eq!(hear.map(|(to, _)| *to).next(), Some(target));
-    world.run(60.0, |world| world.rank(target) == Some(Rank::Down));
+    world.run(60.0, |world| world.rank(target) == Some(MemberState::Down));
     world.said.clear();
     world.run(600.0, |world| world.said.iter().any(|(to, _)| *to == target));
     let (_, said) = world.said.iter().find(|(to, _)| *to == target).expect("it is called for ever");

@@ -1,7 +1,7 @@
 //! One node among members that are played by hand.
 
 use super::*;
-use crate::wire::gossip::{Errand, Essentials, Gossip, Rank, Stamp};
+use crate::wire::gossip::{Essentials, Gossip, IndirectProbe, MemberState, Stamp};
 
 /// The node under test, number 1 in zone "a", and members that answer unless a test says otherwise.
 pub struct World {
@@ -105,7 +105,7 @@ impl World {
     /// A member says whether another answered.
     pub fn tell(&mut self, by: MemberNumber, target: MemberNumber, seq: u64, answered: bool) {
         let head = self.head(by);
-        let errand = Errand { head, seq, target, answered, news: Vec::new() };
+        let errand = IndirectProbe { head, seq, target, answered, news: Vec::new() };
         self.hear(by, Datagram::Told(errand));
     }
 
@@ -131,7 +131,7 @@ impl World {
         asked.collect()
     }
 
-    pub fn rank(&self, of: MemberNumber) -> Option<Rank> {
+    pub fn rank(&self, of: MemberNumber) -> Option<MemberState> {
         self.members.known[&of].rank()
     }
 }

@@ -17,13 +17,13 @@ use super::{Membership, rumours};
 use crate::ring::{Epoch, MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{
-    BODY_BYTES, Beat, Claim, Details, Digest, Disks, Errand, Essentials, Gossip, Head, News,
-    NoticeCode, Protocols, Rank, Stamp, beat_bytes,
+    BODY_BYTES, Beat, Claim, Details, Digest, Disks, Essentials, Gossip, Head, IndirectProbe,
+    MemberState, News, NoticeCode, Protocols, Stamp, beat_bytes,
 };
 
 /// What this node says of itself.
 #[derive(Debug)]
-pub(in crate::control) struct Voice {
+pub(in crate::control) struct LocalMember {
     pub id: NodeId,
     pub boot: u64,
     pub run_id: u64,
@@ -58,10 +58,10 @@ pub(in crate::control) struct Voice {
     pub addr_version: u64,
 }
 
-impl Voice {
+impl LocalMember {
     pub fn claim(&self) -> Claim {
         let claim = Claim::alive(self.boot, self.incarnation);
-        if self.left { claim.ranked(Rank::Left) } else { claim }
+        if self.left { claim.ranked(MemberState::Left) } else { claim }
     }
 
     pub fn essentials(&self) -> Essentials {
@@ -116,7 +116,7 @@ impl Membership {
         }
         let known = self.known.get(&of)?;
         let claim = known.claim?;
-        let there = claim.rank == Rank::Alive;
+        let there = claim.rank == MemberState::Alive;
         let essentials = known.essentials.filter(|it| there && it.stamp.boot == claim.boot);
         Some(News { of, claim, accusers: known.accusers.clone(), essentials, details: None })
     }
@@ -124,7 +124,8 @@ impl Membership {
     /// Rumours for a member, after any accusation of itself, beside this many other bytes.
     fn news_for(&mut self, to: MemberNumber, beside: usize) -> Vec<News> {
         let mut room = BODY_BYTES - beside;
-        let accused = self.known.get(&to).and_then(|known| known.rank()) != Some(Rank::Alive);
+        let accused =
+            self.known.get(&to).and_then(|known| known.rank()) != Some(MemberState::Alive);
         let mut news = Vec::from_iter(self.rumour(to).filter(|_| accused));
         room -= news.iter().map(News::bytes).sum::<usize>();
         let mut rumours = std::mem::take(&mut self.rumours);
@@ -156,13 +157,13 @@ impl Membership {
         }
     }
 
-    pub(super) fn say_probe(&mut self, to: MemberNumber, seq: u64, effects: &mut Vec<Effect>) {
+    pub(super) fn send_probe(&mut self, to: MemberNumber, seq: u64, effects: &mut Vec<Effect>) {
         let Some(beat) = self.beat(to, seq) else { return };
-        self.say(to, Datagram::Probe(beat), effects);
+        self.send(to, Datagram::Probe(beat), effects);
     }
 
     /// An answer goes where the question came from.
-    pub(super) fn say_ack(
+    pub(super) fn send_ack(
         &mut self,
         to: MemberNumber,
         at: SocketAddr,
@@ -174,34 +175,34 @@ impl Membership {
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
-    fn errand(&mut self, to: MemberNumber, about: About) -> Option<Errand> {
+    fn errand(&mut self, to: MemberNumber, about: About) -> Option<IndirectProbe> {
         let id = self.known.get(&to)?.id;
         let news = self.news_for(to, 40);
         let About { seq, target, answered } = about;
-        Some(Errand { head: self.head(id), seq, target, answered, news })
+        Some(IndirectProbe { head: self.head(id), seq, target, answered, news })
     }
 
-    pub(super) fn say_ask(&mut self, to: MemberNumber, about: About, effects: &mut Vec<Effect>) {
+    pub(super) fn send_ask(&mut self, to: MemberNumber, about: About, effects: &mut Vec<Effect>) {
         let Some(errand) = self.errand(to, about) else { return };
-        self.say(to, Datagram::Ask(errand), effects);
+        self.send(to, Datagram::Ask(errand), effects);
     }
 
-    pub(super) fn say_told(&mut self, to: MemberNumber, about: About, effects: &mut Vec<Effect>) {
+    pub(super) fn send_told(&mut self, to: MemberNumber, about: About, effects: &mut Vec<Effect>) {
         let Some(errand) = self.errand(to, about) else { return };
-        self.say(to, Datagram::Told(errand), effects);
+        self.send(to, Datagram::Told(errand), effects);
     }
 
-    pub(super) fn say_rumours(&mut self, to: MemberNumber, effects: &mut Vec<Effect>) {
+    pub(super) fn send_rumours(&mut self, to: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(id) = self.known.get(&to).map(|known| known.id) else { return };
         let news = self.news_for(to, 0);
         if !news.is_empty() {
             let gossip = Gossip { head: self.head(id), news };
-            self.say(to, Datagram::Rumours(gossip), effects);
+            self.send(to, Datagram::Rumours(gossip), effects);
         }
     }
 
     /// Tells a member, at this address, the claim about it.
-    pub(super) fn say_claim(&self, to: MemberNumber, at: SocketAddr, effects: &mut Vec<Effect>) {
+    pub(super) fn send_claim(&self, to: MemberNumber, at: SocketAddr, effects: &mut Vec<Effect>) {
         let Some(id) = self.known.get(&to).map(|known| known.id) else { return };
         let news = Vec::from_iter(self.rumour(to));
         let gossip = Gossip { head: self.head(id), news };
@@ -212,7 +213,7 @@ impl Membership {
     /// copy. No node can say which, but the first may have made promises that the second does not know. So the second
     /// is told that its disk was rolled back, unless it has written more: then only this node heard the other one
     /// first.
-    pub(super) fn say_outlived(&self, probe: &Beat, at: SocketAddr, effects: &mut Vec<Effect>) {
+    pub(super) fn send_outlived(&self, probe: &Beat, at: SocketAddr, effects: &mut Vec<Effect>) {
         let known = self.numbers.get(&probe.head.from).and_then(|from| self.known.get(from));
         if known.is_none_or(|known| known.is_behind(&probe.log)) {
             return;
@@ -224,7 +225,7 @@ impl Membership {
     /// Tells a node at this address that speaks as a member, but was removed while it was away, that there is a later
     /// ring. It finds out the rest itself. The answer is as short as can be, because the sender may never have been a
     /// member.
-    pub(super) fn say_removed(&self, to: NodeId, at: SocketAddr, effects: &mut Vec<Effect>) {
+    pub(super) fn send_removed(&self, to: NodeId, at: SocketAddr, effects: &mut Vec<Effect>) {
         let gossip = Gossip { head: self.head(to), news: Vec::new() };
         effects.push(Effect::Datagram(at, Datagram::Facts(gossip).encode()));
     }
@@ -242,17 +243,17 @@ impl Membership {
         self.voice.left = true;
         let (claim, accusers) = (self.voice.claim(), Vec::new());
         let news = News { of: self.me, claim, accusers, essentials: None, details: None };
-        let there = self.known.iter().filter(|(_, known)| known.rank() == Some(Rank::Alive));
+        let there = self.known.iter().filter(|(_, known)| known.rank() == Some(MemberState::Alive));
         let mut told = Vec::from_iter(there.map(|(of, known)| (*of, known.id)));
         told.shuffle(&mut self.random);
         told.truncate(rumours::TOLD * rumours::limit(self.ring.members.len()) as usize);
         for (to, id) in told {
             let gossip = Gossip { head: self.head(id), news: vec![news.clone()] };
-            self.say(to, Datagram::Rumours(gossip), effects);
+            self.send(to, Datagram::Rumours(gossip), effects);
         }
     }
 
-    pub(super) fn say(&self, to: MemberNumber, datagram: Datagram, effects: &mut Vec<Effect>) {
+    pub(super) fn send(&self, to: MemberNumber, datagram: Datagram, effects: &mut Vec<Effect>) {
         if let Some(known) = self.known.get(&to) {
             effects.push(Effect::Datagram(known.addr, datagram.encode()));
         }

@@ -8,12 +8,12 @@ use crate::wire::gossip::{BUCKETS, Digest, Stamp};
 
 /// One hash for each bucket of members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Prints([u64; BUCKETS]);
+pub(super) struct Fingerprints([u64; BUCKETS]);
 
-impl Prints {
+impl Fingerprints {
     /// Nothing is known of any member.
     pub fn new() -> Self {
-        Prints([0; BUCKETS])
+        Fingerprints([0; BUCKETS])
     }
 
     /// Replaces the hash of what is known of a member; 0 stands for nothing.
@@ -65,7 +65,7 @@ fn mix(word: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::gossip::{Claim, Rank};
+    use crate::wire::gossip::{Claim, MemberState};
 
     /// Whatever differs in what is known of a member is seen in its hash, and in that of its bucket.
     #[test]
@@ -75,7 +75,7 @@ mod tests {
         let digest = Digest { of, claim, essentials, details };
         let later = [Stamp { boot: 3, ..stamp }, Stamp { version: 4, ..stamp }];
         let claims =
-            [Claim::alive(3, 0), Claim::alive(2, 1), Claim::alive(2, 0).ranked(Rank::Left)];
+            [Claim::alive(3, 0), Claim::alive(2, 1), Claim::alive(2, 0).ranked(MemberState::Left)];
         let others = claims.map(|claim| Digest { claim: Some(claim), ..digest }).into_iter();
         let others = others
             .chain(later.map(|essentials| Digest { essentials, ..digest }))
@@ -87,10 +87,10 @@ mod tests {
             assert!(!seen.contains(&print), "{other:?}");
             seen.push(print);
         }
-        let mut prints = Prints::new();
+        let mut prints = Fingerprints::new();
         prints.replace(of, 0, seen[0]);
         assert_eq!(prints.told().iter().filter(|print| **print != 0).count(), 1);
         prints.replace(of, seen[0], 0);
-        assert_eq!(prints, Prints::new());
+        assert_eq!(prints, Fingerprints::new());
     }
 }
