@@ -12,19 +12,17 @@
 //! Invariant: only its own thread touches a machine; threads exchange events through bounded queues, with room reserved
 //! for completions. Not here: the decisions of the machines (`shard`, `control`).
 
-mod callers;
-mod channels;
 mod cluster;
 mod data;
 mod drivers;
-mod measures;
+mod listener;
+mod metrics;
 mod network;
 mod node;
+mod shared;
 
 #[cfg(feature = "cli")]
 pub(crate) use crate::control::SECURE;
-#[cfg(feature = "cli")]
-pub(crate) use channels::access::AUDIT;
 pub use data::alone::ran_alone;
 pub use data::backup::{
     Coverage, back_up, is_backup, restore, restore_detached, verify, verify_backup,
@@ -35,10 +33,12 @@ pub use data::options::NodeOptions;
 pub use data::revoked::revoked_tokens;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "fuzzing")]
-pub(crate) use measures::cgroup::memory_limit as cgroup_memory_limit;
+pub(crate) use metrics::cgroup::memory_limit as cgroup_memory_limit;
 #[cfg(feature = "cli")]
-pub(crate) use measures::descriptors::raise_limit as raise_open_files_limit;
-pub use measures::metrics::Metrics;
+pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;
+pub use metrics::metrics::Metrics;
 pub use network::fronts::Fronts;
 pub use network::links::Links;
 pub use node::Node;
+#[cfg(feature = "cli")]
+pub(crate) use shared::access::AUDIT;

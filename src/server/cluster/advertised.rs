@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::control::{Notice, Severity};
 use crate::rt;
-use crate::server::channels::context::NodeContext;
+use crate::server::shared::context::NodeContext;
 
 /// The pause between two look-ups.
 const PAUSE: Duration = Duration::from_secs(3);

@@ -12,20 +12,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_lite::FutureExt;
 
+use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
 use super::handshakes::Handshakes;
-use super::lines::Lines;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::ring::{MemberNumber, View};
 use crate::rt;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::control_box::{ControlInbox, News, PendingQuestion, Said};
-use crate::server::channels::inbox::{Completion, Mailbox, frame_of};
-use crate::server::channels::surroundings::Clock;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::Growth;
 use crate::server::network::lanes::lane_count;
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::control_box::{ControlInbox, News, PendingQuestion, Said};
+use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
+use crate::server::shared::surroundings::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{Answer, Failure, FailureCode, Frame, LogStats, Message, Question};
@@ -53,7 +53,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) clock: Clock,
     pub(in crate::server) dialler: Dialler,
     /// Its connections to other control machines.
-    pub(in crate::server) lines: Lines,
+    pub(in crate::server) lines: ControlLinks,
     /// The synced end of each shard's log.
     pub(in crate::server) positions: Vec<Arc<AtomicU64>>,
     /// The lanes to each member.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use crate::control::Secrecy;
 use crate::rt::UdpSocket;
 use crate::security::{Envelope, Opened, Protection};
-use crate::server::channels::secrets::NodeSecrets;
-use crate::server::channels::strangers::Strangers;
+use crate::server::shared::auth_failures::AuthFailureLog;
+use crate::server::shared::secrets::NodeSecrets;
 
 /// Larger than any datagram of ours; one that is cut off at this length is invalid.
 const DATAGRAM_BYTES: usize = 2048;
@@ -71,7 +71,7 @@ impl Datagrams {
     pub(in crate::server) async fn open(
         &mut self,
         packet: Packet,
-        strangers: &Strangers,
+        strangers: &AuthFailureLog,
     ) -> Option<Vec<u8>> {
         match self.envelope.open(packet.from, &packet.bytes) {
             Opened::Datagram(bytes) => return Some(bytes),

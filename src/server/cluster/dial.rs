@@ -19,10 +19,10 @@ use crate::control::Route;
 use crate::ring::MemberNumber;
 use crate::rt;
 use crate::security::{SecretId, Stream};
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::inbox::{Completion, NewLane};
 use crate::server::network::greet;
 use crate::server::network::lanes::{lane_count, shards_of_lane};
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::inbox::{Completion, NewLane};
 use crate::wire::{Greeting, Purpose, Welcome};
 
 const CONNECT: Duration = Duration::from_secs(3);

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::server::channels::inbox::Completion;
-use crate::server::channels::surroundings::Surroundings;
-use crate::server::data::maker::Maker;
+use crate::server::data::segment_worker::SegmentWorker;
 use crate::server::data::syncer::{SyncMode, Syncer};
+use crate::server::shared::inbox::Completion;
+use crate::server::shared::surroundings::DriverContext;
 use crate::shard::Shard;
 use crate::shard::event::Event;
 use crate::storage::{Batch, Disk, LogEnd, SegmentMade};
@@ -28,9 +28,9 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The driver's work on its shard's log.
 pub(in crate::server) struct Appending<D: Disk> {
-    around: Surroundings,
+    context: DriverContext,
     syncer: Syncer<D::Sync>,
-    maker: Maker<D::Make>,
+    maker: SegmentWorker<D::Make>,
     /// The end of the log as the restore-detection file has it.
     told_end: Option<LogEnd>,
     /// The time of the next try to append staged data for which there was no room.
@@ -45,10 +45,10 @@ pub(in crate::server) struct Appending<D: Disk> {
 
 impl<D: Disk> Appending<D> {
     /// Starts the syncer and the maker of segments for a log that ends here.
-    pub(in crate::server) fn start(around: Surroundings, end: LogEnd) -> io::Result<Self> {
-        let number = around.number;
-        let mailbox = around.drivers[usize::from(number)].clone();
-        let position = Arc::clone(&around.position);
+    pub(in crate::server) fn start(context: DriverContext, end: LogEnd) -> io::Result<Self> {
+        let number = context.number;
+        let mailbox = context.drivers[usize::from(number)].clone();
+        let position = Arc::clone(&context.position);
         let done = move |synced: Result<Batch, String>| match synced {
             Ok(upto) => {
                 position.store(upto.0, Ordering::Release);
@@ -62,14 +62,14 @@ impl<D: Disk> Appending<D> {
                 mailbox.complete(Completion::SyncFailed(why));
             }
         };
-        let counters = Arc::clone(&around.counters);
-        let syncer = Syncer::start(format!("sync-{number}"), around.sync, counters, done)?;
-        let mailbox = around.drivers[usize::from(number)].clone();
+        let counters = Arc::clone(&context.counters);
+        let syncer = Syncer::start(format!("sync-{number}"), context.sync, counters, done)?;
+        let mailbox = context.drivers[usize::from(number)].clone();
         let done = move |made| mailbox.complete(Completion::Segment(made));
-        let maker = Maker::start(format!("segments-{number}"), done)?;
+        let maker = SegmentWorker::start(format!("segments-{number}"), done)?;
         let (told_end, told_disk) = (Some(end), Disks::Fine);
         let (again, next_keys, keyed_end) = (None, Duration::ZERO, None);
-        Ok(Appending { around, syncer, maker, told_end, again, told_disk, next_keys, keyed_end })
+        Ok(Appending { context, syncer, maker, told_end, again, told_disk, next_keys, keyed_end })
     }
 
     /// Ends both threads; with `sync`, after everything appended is synced.
@@ -97,13 +97,13 @@ impl<D: Disk> Appending<D> {
         match shard.flush() {
             Ok(None) => None,
             Ok(Some(job)) => {
-                self.around.counters.appends.one();
+                self.context.counters.appends.one();
                 let upto = job.upto;
                 self.syncer.hand(job);
-                (self.around.sync != SyncMode::Always).then_some(Event::Appended(upto))
+                (self.context.sync != SyncMode::Always).then_some(Event::Appended(upto))
             }
             Err(error) => {
-                log::error!("shard {}: {error}; it is read-only now", self.around.number);
+                log::error!("shard {}: {error}; it is read-only now", self.context.number);
                 Some(Event::SyncFailed(error.to_string()))
             }
         }
@@ -111,7 +111,7 @@ impl<D: Disk> Appending<D> {
 
     /// Logs when an append finds no room in an existing segment, and when writing works again.
     pub(in crate::server) fn note_room(&mut self, shard: &Shard<D>, now: Duration) {
-        let number = self.around.number;
+        let number = self.context.number;
         let stuck = shard.store().stuck();
         match (stuck, self.again) {
             (Some(why), None) => log::error!(
@@ -128,7 +128,7 @@ impl<D: Disk> Appending<D> {
     /// Has the data synced at once on which something other than an acknowledgement waits. The sync interval is meant for
     /// acknowledgements.
     pub(in crate::server) fn hurry(&mut self, shard: &Shard<D>) {
-        if self.around.sync != SyncMode::Always && shard.waits_for_disk() {
+        if self.context.sync != SyncMode::Always && shard.waits_for_disk() {
             self.syncer.hurry();
         }
     }
@@ -140,12 +140,12 @@ impl<D: Disk> Appending<D> {
         let store = shard.store();
         let whole = !store.unwritten() && store.poisoned().is_none();
         let end = whole.then(|| store.end());
-        if let Some(restore_file) = &self.around.restore_file
+        if let Some(restore_file) = &self.context.restore_file
             && end != self.told_end
         {
             let failed =
                 |error| io::Error::other(format!("{}: {error}", restore_file.path().display()));
-            restore_file.ended(self.around.number, end).map_err(failed)?;
+            restore_file.ended(self.context.number, end).map_err(failed)?;
             self.told_end = end;
         }
         Ok(())
@@ -165,7 +165,7 @@ impl<D: Disk> Appending<D> {
         };
         if disk != self.told_disk {
             self.told_disk = disk;
-            self.around.control.disk(self.around.number, disk);
+            self.context.control.disk(self.context.number, disk);
         }
     }
 
@@ -201,7 +201,7 @@ impl<D: Disk> Appending<D> {
             Ok(()) if made.looks_for_room() => self.maker.succeeded(),
             Ok(()) => self.maker.try_now(),
             Err(error) if made.removes() => {
-                let (number, again) = (self.around.number, self.maker.failed(now));
+                let (number, again) = (self.context.number, self.maker.failed(now));
                 log::error!(
                     "shard {number}: cannot remove old segments of the log: {error}; they take up space; next try in {again:?}"
                 );
@@ -211,15 +211,15 @@ impl<D: Disk> Appending<D> {
                     log::error!(
                         "shard {}: the disk is nearly full: {error}; this node takes deletes and no new values until \
                          there is space",
-                        self.around.number
+                        self.context.number
                     );
                 }
             }
             Err(error) if !made.makes() => {
-                log::warn!("shard {}: cannot {}: {error}", self.around.number, made.purpose());
+                log::warn!("shard {}: cannot {}: {error}", self.context.number, made.purpose());
             }
             Err(error) => {
-                let (number, again) = (self.around.number, self.maker.failed(now));
+                let (number, again) = (self.context.number, self.maker.failed(now));
                 log::error!(
                     "shard {number}: cannot make the log's next segment: {error}; once the last one is full, this \
                      node refuses writes; next try in {again:?}"

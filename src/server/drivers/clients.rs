@@ -8,13 +8,13 @@ use bytes::BytesMut;
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use super::under_way::Begun;
-use crate::server::channels::access::audit;
-use crate::server::channels::desk::DESK;
-use crate::server::channels::gathers::GATHER;
-use crate::server::channels::inbox::{Completion, Quiet, frame_of};
-use crate::server::channels::requests::{Unfit, Way, checked};
-use crate::server::measures::timings::{End, Kind};
+use super::in_flight::InFlight;
+use crate::server::metrics::timings::{End, Kind};
+use crate::server::shared::access::audit;
+use crate::server::shared::gathers::GATHER;
+use crate::server::shared::inbox::{Completion, Quiet, frame_of};
+use crate::server::shared::local_client::DESK;
+use crate::server::shared::requests::{Destination, InvalidRequest, checked};
 use crate::shard::event::{Event, Origin};
 use crate::storage::Disk;
 use crate::wire::{self, Answer, Failure, FailureCode, Frame, Message, WireError};
@@ -22,7 +22,7 @@ use crate::wire::{self, Answer, Failure, FailureCode, Frame, Message, WireError}
 impl<D: Disk> Driver<D> {
     /// A whole frame came in from a client.
     pub(in crate::server) fn client_frame(&mut self, at: usize, mut bytes: BytesMut) {
-        self.around.counters.client_frames.raise(1);
+        self.context.counters.client_frames.raise(1);
         let len = bytes.len();
         // If only the body is invalid, the header can be read, and the client can be told which request failed.
         let request = wire::peek(&bytes).ok().flatten().map_or(0, |header| header.request);
@@ -41,12 +41,12 @@ impl<D: Disk> Driver<D> {
             return;
         };
         let allowed = access.check(&frame.message, self.now.wall_ms);
-        let begun = Begun { bytes: len, kind: Kind::of(&frame.message), at: self.now.elapsed };
+        let begun = InFlight { bytes: len, kind: Kind::of(&frame.message), at: self.now.elapsed };
         if !waiting.begin(request, begun) {
             let why = format!("request {request} is under way on this connection already");
             return self.malformed(at, request, &why);
         }
-        let origin = Origin { driver: self.around.number, connection: id, request };
+        let origin = Origin { driver: self.context.number, connection: id, request };
         if self.stopping {
             let failure = Failure::new(FailureCode::NotReady, "the node is stopping; ask another");
             return self.fail(origin, failure);
@@ -59,37 +59,39 @@ impl<D: Disk> Driver<D> {
         }
         match checked(frame) {
             // It was not usual.
-            Ok((frame, Way::Key(_))) if frame.slot.shard(self.shards) == self.around.number => {
+            Ok((frame, Destination::Key(_)))
+                if frame.slot.shard(self.shards) == self.context.number =>
+            {
                 self.step(Event::Client(origin, frame));
             }
-            Ok((frame, way)) => self.lead(origin, frame, way),
-            Err(Unfit::Key(error)) => {
+            Ok((frame, way)) => self.dispatch(origin, frame, way),
+            Err(InvalidRequest::Key(error)) => {
                 self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
             }
-            Err(Unfit::Message(kind)) => {
+            Err(InvalidRequest::Message(kind)) => {
                 let error = WireError::OutOfPlace { kind };
                 self.malformed(at, request, &error.to_string());
             }
         }
     }
 
-    pub(in crate::server) fn lead(&mut self, origin: Origin, frame: Frame, way: Way) {
+    pub(in crate::server) fn dispatch(&mut self, origin: Origin, frame: Frame, way: Destination) {
         match way {
-            Way::Key(_) => {
+            Destination::Key(_) => {
                 let shard = frame.slot.shard(self.shards);
-                if shard == self.around.number {
+                if shard == self.context.number {
                     return self.step_request(origin, frame);
                 }
-                self.around.counters.handoffs.one();
-                let other = &self.around.drivers[usize::from(shard)];
+                self.context.counters.handoffs.one();
+                let other = &self.context.drivers[usize::from(shard)];
                 if !other.request(origin, frame) {
                     let words = "this key's shard is overloaded; nothing was done; try again later";
                     self.fail(origin, Failure::new(FailureCode::Overloaded, words));
                 }
             }
-            Way::Shards(parts) => self.gather(origin, frame, parts),
-            Way::Control => {
-                if !self.around.control.ask(origin, frame) {
+            Destination::Shards(parts) => self.gather(origin, frame, parts),
+            Destination::Control => {
+                if !self.context.control.ask(origin, frame) {
                     let words = "too many questions are waiting; nothing was done; try again later";
                     self.fail(origin, Failure::new(FailureCode::Overloaded, words));
                 }
@@ -106,8 +108,8 @@ impl<D: Disk> Driver<D> {
         if origin.connection == DESK {
             return self.answers.push((origin.request, frame.message));
         }
-        if origin.driver != self.around.number {
-            self.around.counters.handoffs.one();
+        if origin.driver != self.context.number {
+            self.context.counters.handoffs.one();
             return self.outbox.push((origin.driver, Completion::Reply(origin, Box::new(frame))));
         }
         if origin.connection == GATHER {
@@ -126,7 +128,7 @@ impl<D: Disk> Driver<D> {
         } else {
             frame
         };
-        let timings = self.around.drivers[usize::from(self.around.number)].timings();
+        let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let took = self.now.elapsed.saturating_sub(begun.at);
         timings.count(begun.kind, End::of(&frame.message), took);
         if let Err(error) = connection.queue(&Frame { request: origin.request, ..frame }) {
@@ -140,8 +142,8 @@ impl<D: Disk> Driver<D> {
 
     /// An answer to a client's request is in its buffer.
     pub(in crate::server) fn answered(&mut self, at: usize) {
-        self.sockets.weigh(at);
-        self.around.counters.frames_out.raise(1);
+        self.sockets.account_memory(at);
+        self.context.counters.frames_out.raise(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
         self.report_quiet();
@@ -153,7 +155,7 @@ impl<D: Disk> Driver<D> {
         if matches!(connection.role, Role::Lane(_)) {
             return self.close(at, why);
         }
-        self.around.counters.clients_refused.one();
+        self.context.counters.clients_refused.one();
         let words = format!("{why}; this request had no effect, and the connection closes");
         let failure = Failure::new(FailureCode::Refused, words);
         let queued = connection.queue(&frame_of(request, Message::Failure(failure)));

@@ -8,15 +8,15 @@ use std::io::{self, ErrorKind};
 
 use mio::net::TcpStream;
 
+use super::in_flight::{Pressure, Waiting};
 use super::redis_client::Redis;
-use super::under_way::{Pressure, Waiting};
 use crate::resp::{Session, Settings};
 use crate::ring::MemberNumber;
 use crate::security::{Link, Received, SecretId, Tls, receive, send};
-use crate::server::channels::access::Access;
-use crate::server::channels::inbox::{Alive, NewClient, NewLane};
-use crate::server::channels::secrets::NodeSecrets;
-use crate::server::measures::metrics::Counters;
+use crate::server::metrics::metrics::Counters;
+use crate::server::shared::access::Access;
+use crate::server::shared::inbox::{Alive, NewClient, NewLane};
+use crate::server::shared::secrets::NodeSecrets;
 use crate::wire::{self, Frame, WireError};
 
 /// The size of the buffer for reading; frames up to this size are parsed in place.

@@ -23,12 +23,12 @@ use super::connection::{BUFFER_BYTES, Connection};
 use super::sockets::Sockets;
 use crate::causality::Actor;
 use crate::resp::Request;
-use crate::server::channels::gathers::Gathers;
-use crate::server::channels::inbox::{Books, Completion, Inbox, Letter, Quiet};
-use crate::server::channels::surroundings::Surroundings;
 #[cfg(feature = "http")]
-use crate::server::measures::figures::Figures;
+use crate::server::metrics::figures::Figures;
 use crate::server::network::lanes::Lanes;
+use crate::server::shared::gathers::Gathers;
+use crate::server::shared::inbox::{Books, Completion, Inbox, InboxItem, Quiet};
+use crate::server::shared::surroundings::DriverContext;
 use crate::shard::event::{Effect, Event, Now};
 use crate::shard::{Shard, ShardConfig};
 use crate::storage::{Disk, Store};
@@ -49,7 +49,7 @@ pub(in crate::server) fn poll() -> io::Result<(Poll, Waker)> {
 
 /// One shard, and everything that drives it.
 pub(in crate::server) struct Driver<D: Disk> {
-    pub(in crate::server) around: Surroundings,
+    pub(in crate::server) context: DriverContext,
     pub(in crate::server) shard: Shard<D>,
     pub(in crate::server) shards: u16,
     pub(in crate::server) sockets: Sockets,
@@ -85,21 +85,21 @@ enum End {
 impl<D: Disk> Driver<D> {
     /// A driver over an open store. Starts its syncer and its maker of segments.
     pub(in crate::server) fn new(
-        around: Surroundings,
+        context: DriverContext,
         (poll, inbox): (Poll, Inbox),
         mut store: Store<D>,
         config: ShardConfig,
     ) -> io::Result<Self> {
         let shards = config.shards;
         store.keep_tail(TAIL_BYTES);
-        let log = Appending::start(around.clone(), store.end())?;
+        let log = Appending::start(context.clone(), store.end())?;
         Ok(Driver {
             shard: Shard::new(store, config),
             shards,
-            sockets: Sockets::new(poll, around.client_bytes, Arc::clone(&around.counters)),
-            lanes: Lanes::new(around.number, shards),
+            sockets: Sockets::new(poll, context.client_bytes, Arc::clone(&context.counters)),
+            lanes: Lanes::new(context.number, shards),
             gathers: Gathers::default(),
-            now: around.clock.now(),
+            now: context.clock.now(),
             stopping: false,
             quiet: None,
             inbox,
@@ -111,7 +111,7 @@ impl<D: Disk> Driver<D> {
             answers: Vec::new(),
             lanes_expire: None,
             end: None,
-            around,
+            context,
         })
     }
 
@@ -151,11 +151,11 @@ impl<D: Disk> Driver<D> {
 
     fn wait(&mut self, events: &mut Events) -> io::Result<()> {
         let until = if self.sockets.busy() { Some(Duration::ZERO) } else { self.next_deadline() };
-        let elapsed = self.around.clock.now().elapsed;
+        let elapsed = self.context.clock.now().elapsed;
         let left = std::mem::take(&mut self.sockets.left);
         self.shard.worked(elapsed.saturating_sub(self.now.elapsed), left);
         let timeout = until.map(|until| until.saturating_sub(elapsed));
-        self.around.counters.rounds.one();
+        self.context.counters.rounds.one();
         match self.sockets.poll.poll(events, timeout) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
             polled => polled,
@@ -173,7 +173,7 @@ impl<D: Disk> Driver<D> {
     }
 
     fn round(&mut self, events: &Events) -> io::Result<()> {
-        self.now = self.around.clock.now();
+        self.now = self.context.clock.now();
         self.sockets.overloaded = self.shard.is_overloaded();
         for at in self.sockets.take_again(self.now.elapsed) {
             self.readable(at, true);
@@ -193,7 +193,7 @@ impl<D: Disk> Driver<D> {
         self.drain_inbox();
         self.fire_timers();
         self.ask_for_redis();
-        self.relieve();
+        self.evict_largest_clients();
         self.close_doomed();
         self.append();
         self.log.make_ahead(&mut self.shard, self.now.elapsed);
@@ -201,10 +201,10 @@ impl<D: Disk> Driver<D> {
         self.log.tell_disk(&self.shard);
         self.tell_books();
         for (driver, completion) in self.outbox.drain(..) {
-            self.around.drivers[usize::from(driver)].complete(completion);
+            self.context.drivers[usize::from(driver)].complete(completion);
         }
         for (request, message) in self.answers.drain(..) {
-            self.around.desk.answer(request, message);
+            self.context.desk.answer(request, message);
         }
         self.sockets.write_dirty();
         Ok(())
@@ -235,8 +235,8 @@ impl<D: Disk> Driver<D> {
 
     /// Tells the node's other shards that this one retired its actor ID.
     pub(in crate::server) fn tell_retired(&mut self, old: Actor, new: Actor) {
-        let drivers = 0..self.around.drivers.len() as u16;
-        let others = drivers.filter(|driver| *driver != self.around.number);
+        let drivers = 0..self.context.drivers.len() as u16;
+        let others = drivers.filter(|driver| *driver != self.context.number);
         self.outbox.extend(others.map(|driver| (driver, Completion::Retire(old, new))));
     }
 
@@ -244,14 +244,14 @@ impl<D: Disk> Driver<D> {
         self.inbox.rearm();
         for _ in 0..LETTERS_A_ROUND {
             match self.inbox.next() {
-                Some(Letter::View(view)) => self.on_view(view),
-                Some(Letter::Completion(completion)) => self.complete(completion),
-                Some(Letter::Request(origin, frame)) => self.step_request(origin, frame),
+                Some(InboxItem::View(view)) => self.on_view(view),
+                Some(InboxItem::Completion(completion)) => self.complete(completion),
+                Some(InboxItem::Request(origin, frame)) => self.step_request(origin, frame),
                 None => return,
             }
         }
         // Sockets get their turn before the remaining letters.
-        self.around.drivers[usize::from(self.around.number)].wake();
+        self.context.drivers[usize::from(self.context.number)].wake();
     }
 
     fn complete(&mut self, completion: Completion) {

@@ -31,7 +31,7 @@ impl<D: Disk> Driver<D> {
                 self.sockets.read_again(at);
                 break;
             }
-            match connection.fill(&mut buffer, &self.around.counters) {
+            match connection.fill(&mut buffer, &self.context.counters) {
                 Ok(Filled::Bytes { len, more }) => {
                     self.frames(at, &buffer[..len]);
                     self.send_posts();
@@ -56,7 +56,7 @@ impl<D: Disk> Driver<D> {
             }
         }
         self.buffer = buffer;
-        self.sockets.weigh(at);
+        self.sockets.account_memory(at);
     }
 
     /// Takes the frames that are complete, as many as may be under way, and keeps the rest.
@@ -106,9 +106,9 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Disconnects the clients that hold most memory until the total is within its limit.
-    pub(in crate::server) fn relieve(&mut self) {
+    pub(in crate::server) fn evict_largest_clients(&mut self) {
         while let Some(at) = self.sockets.heaviest() {
-            self.around.counters.clients_refused.one();
+            self.context.counters.clients_refused.one();
             self.close(at, "it held too much");
         }
     }

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use crate::server::channels::gathers::{GATHER, NodeSums, Parts, Then};
-use crate::server::channels::inbox::{Completion, Mailbox, frame_of};
+use crate::server::shared::gathers::{GATHER, NodeSums, Parts, Then};
+use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
 use crate::wire::{Failure, FailureCode, Frame, LogStats, Message, PeerMessage};
@@ -20,10 +20,10 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn gather(&mut self, reply_to: Origin, frame: Frame, parts: Parts) {
         let (due, missing) = (self.now.elapsed + PATIENCE, usize::from(self.shards));
         let id = self.gathers.begin(reply_to, due, missing, parts, &frame.message);
-        let origin = Origin { driver: self.around.number, connection: GATHER, request: id };
+        let origin = Origin { driver: self.context.number, connection: GATHER, request: id };
         let part = |message| Frame { message, ..frame_of(id, Message::Peer(PeerMessage::Stored)) };
-        let others = (0..).zip(self.around.drivers.iter());
-        let others = others.filter(|(number, _)| *number != self.around.number);
+        let others = (0..).zip(self.context.drivers.iter());
+        let others = others.filter(|(number, _)| *number != self.context.number);
         let busy = others
             .filter(|(_, driver)| !driver.request(origin, part(frame.message.clone())))
             .count();
@@ -41,8 +41,8 @@ impl<D: Disk> Driver<D> {
 
     /// A shard's part of a status.
     pub(in crate::server) fn gathered(&mut self, origin: Origin, part: Gathered) {
-        if origin.driver != self.around.number {
-            let other = &self.around.drivers[usize::from(origin.driver)];
+        if origin.driver != self.context.number {
+            let other = &self.context.drivers[usize::from(origin.driver)];
             return other.complete(Completion::Gathered(origin, part));
         }
         let then = self.gathers.count(origin.request, part);
@@ -54,8 +54,9 @@ impl<D: Disk> Driver<D> {
             Then::Wait => {}
             Then::Finish(failure) => self.close_gather(id, failure),
             Then::Ask(question, recovering) => {
-                let origin = Origin { driver: self.around.number, connection: GATHER, request: id };
-                if !self.around.control.ask_knowing(origin, frame_of(id, *question), recovering) {
+                let origin =
+                    Origin { driver: self.context.number, connection: GATHER, request: id };
+                if !self.context.control.ask_knowing(origin, frame_of(id, *question), recovering) {
                     self.close_gather(id, Some(too_busy()));
                 }
             }
@@ -76,10 +77,10 @@ impl<D: Disk> Driver<D> {
         let answered = match failure {
             Some(failure) => Err(failure),
             None => {
-                let books = || self.around.drivers.iter().map(Mailbox::books);
+                let books = || self.context.drivers.iter().map(Mailbox::books);
                 let hints = books().map(|books| books.hints).sum();
                 let copied = books().map(|books| books.copied).sum();
-                let free = free_bytes(&self.around.data).unwrap_or(0);
+                let free = free_bytes(&self.context.data).unwrap_or(0);
                 let log = LogStats { free, ..books().map(|books| books.log).sum() };
                 let ring = self.lanes.view().map(|view| &*view.ring);
                 parts.finish(NodeSums { hints, copied, log, ring })

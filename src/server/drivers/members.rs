@@ -10,8 +10,8 @@ use bytes::BytesMut;
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
 use crate::ring::{MemberNumber, Slot, View};
-use crate::server::channels::inbox::NewLane;
 use crate::server::network::lanes::{Way, lane_count};
+use crate::server::shared::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::storage::Disk;
 use crate::wire::{self, Frame, Message};
@@ -43,7 +43,7 @@ impl<D: Disk> Driver<D> {
         let (member, number) = (lane.member, lane.number);
         let count = lane_count(self.shards, lane.shards);
         let known = self.lanes.count(member).unwrap_or(count);
-        if number % self.shards != self.around.number || number >= count || known != count {
+        if number % self.shards != self.context.number || number >= count || known != count {
             // A directory never changes its number of shards, so a node ID always has the same number.
             log::warn!(
                 "member {member} offers an invalid lane, {number} of {count}; the connection is dropped"
@@ -56,7 +56,7 @@ impl<D: Disk> Driver<D> {
         let shards = lane.shards;
         let Some(at) = self.let_in(Connection::lane(lane)) else { return };
         self.lanes.opened(member, number, count, at);
-        self.around.control.lane_opened(member, number, shards);
+        self.context.control.lane_opened(member, number, shards);
         log::debug!("lane {number} to member {member} is open");
         self.tell_view();
     }
@@ -89,9 +89,9 @@ impl<D: Disk> Driver<D> {
         if !self.lanes.gone(at, member, lane) {
             return;
         }
-        self.around.counters.lanes_lost.one();
+        self.context.counters.lanes_lost.one();
         log::info!("lane {lane} to member {member} broke: {why}");
-        self.around.control.lane_lost(member, lane);
+        self.context.control.lane_lost(member, lane);
         self.step(Event::LaneLost(member));
         self.tell_view();
     }
@@ -115,7 +115,7 @@ impl<D: Disk> Driver<D> {
             }
             _ => {}
         }
-        self.around.counters.frames_lost.one();
+        self.context.counters.frames_lost.one();
         None
     }
 
@@ -125,14 +125,14 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         match connection.queue(&frame) {
             Ok(bytes) => {
-                self.around.counters.frames_out.raise(1);
+                self.context.counters.frames_out.raise(1);
                 if frame.message.is_sync() {
-                    self.around.counters.sync_bytes_out.add(bytes);
+                    self.context.counters.sync_bytes_out.add(bytes);
                 }
                 self.sockets.mark_dirty(at);
             }
             Err(error) => {
-                self.around.counters.frames_lost.one();
+                self.context.counters.frames_lost.one();
                 log::error!("a frame for member {member} is lost: {error}");
             }
         }
@@ -145,16 +145,16 @@ impl<D: Disk> Driver<D> {
         member: MemberNumber,
         mut frame: BytesMut,
     ) {
-        self.around.counters.lane_frames.raise(1);
+        self.context.counters.lane_frames.raise(1);
         if !self.passes(at, member, Way::From) {
-            return self.around.counters.frames_lost.one();
+            return self.context.counters.frames_lost.one();
         }
         let frame = match wire::split(&mut frame) {
             Ok(Some(frame)) => frame,
             Ok(None) => return self.close(at, "a frame is shorter than its header says"),
             Err(error) => return self.close(at, &error.to_string()),
         };
-        if frame.slot.shard(self.shards) != self.around.number {
+        if frame.slot.shard(self.shards) != self.context.number {
             return self.close(at, "a frame is about a slot of another lane");
         }
         if matches!(frame.message, Message::Question(_) | Message::Answer(_)) {
@@ -166,7 +166,7 @@ impl<D: Disk> Driver<D> {
     /// Whether the links let a frame through. A lost frame marks its lane as lossy, and the lane is closed once the
     /// link is open again. Until then neither side notices the cut.
     pub(in crate::server) fn passes(&mut self, at: usize, member: MemberNumber, way: Way) -> bool {
-        let hears = self.lanes.hears(&self.around.links, member, way);
+        let hears = self.lanes.hears(&self.context.links, member, way);
         let Some(Connection { role: Role::Lane(lane), .. }) = self.sockets.connections.get_mut(at)
         else {
             return false;

@@ -17,11 +17,11 @@ const PATIENCE: Duration = Duration::from_secs(10);
 impl<D: Disk> Driver<D> {
     /// Adds a connection, unless it has become outdated on its way here.
     pub(in crate::server) fn let_in(&mut self, connection: Connection) -> Option<usize> {
-        if !connection.is_valid(&self.around.secrets) {
+        if !connection.is_valid(&self.context.secrets) {
             return None;
         }
         if !matches!(connection.role, Role::Lane(_)) {
-            self.around.counters.clients_let_in.one();
+            self.context.counters.clients_let_in.one();
         }
         self.sockets.add(connection)
     }
@@ -29,7 +29,7 @@ impl<D: Disk> Driver<D> {
     /// Closes the connections that are outdated: those of clients now, and lanes once their time is over.
     pub(in crate::server) fn close_outdated(&mut self) {
         let all = self.sockets.connections.iter();
-        let outdated = all.filter(|(_, connection)| !connection.is_valid(&self.around.secrets));
+        let outdated = all.filter(|(_, connection)| !connection.is_valid(&self.context.secrets));
         let outdated =
             outdated.map(|(at, connection)| (at, matches!(connection.role, Role::Lane(_))));
         let (lanes, clients): (Vec<_>, Vec<_>) = outdated.partition(|(_, is_lane)| *is_lane);

@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use super::under_way::Begun;
+use super::in_flight::InFlight;
 use crate::ring::MemberNumber;
 use crate::security;
-use crate::server::channels::desk::DESK;
-use crate::server::channels::gathers::GATHER;
-use crate::server::measures::timings::{End, Kind};
+use crate::server::metrics::timings::{End, Kind};
 use crate::server::network::lanes::Way;
+use crate::server::shared::gathers::GATHER;
+use crate::server::shared::local_client::DESK;
 use crate::shard::event::{Effect, Event, Origin};
 use crate::shard::{Sender, To};
 use crate::storage::Disk;
@@ -43,15 +43,15 @@ impl<D: Disk> Driver<D> {
                     return false;
                 }
                 let kind = if reads { Kind::Get } else { Kind::Put };
-                let begun = Begun { bytes: frame.len(), kind, at: self.now.elapsed };
+                let begun = InFlight { bytes: frame.len(), kind, at: self.now.elapsed };
                 let request = header.request;
                 if self.stopping || !waiting.begin(request, begun) {
                     return false;
                 }
-                let origin = Origin { driver: self.around.number, connection: id, request };
+                let origin = Origin { driver: self.context.number, connection: id, request };
                 let taken = self.take(Sender::Client(origin), header, frame);
                 if taken {
-                    self.around.counters.client_frames.raise(1);
+                    self.context.counters.client_frames.raise(1);
                 } else if let Some(Connection { role: Role::Client(waiting), .. }) =
                     self.sockets.connections.get_mut(at)
                 {
@@ -64,7 +64,7 @@ impl<D: Disk> Driver<D> {
                 let taken = self.passes(at, member, Way::From)
                     && self.take(Sender::Member(member), header, frame);
                 if taken {
-                    self.around.counters.lane_frames.raise(1);
+                    self.context.counters.lane_frames.raise(1);
                 }
                 taken
             }
@@ -99,7 +99,7 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         if connection.takes_bytes() {
             connection.push(frame);
-            self.around.counters.frames_out.raise(1);
+            self.context.counters.frames_out.raise(1);
             self.sockets.mark_dirty(at);
         } else {
             self.send(member, as_message(frame));
@@ -108,7 +108,7 @@ impl<D: Disk> Driver<D> {
 
     fn post_reply(&mut self, origin: Origin, frame: &[u8]) {
         let here =
-            origin.driver == self.around.number && ![DESK, GATHER].contains(&origin.connection);
+            origin.driver == self.context.number && ![DESK, GATHER].contains(&origin.connection);
         // A client that has closed meanwhile gets no reply.
         let at = self.sockets.connections.at(origin.connection).filter(|_| here);
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
@@ -126,7 +126,7 @@ impl<D: Disk> Driver<D> {
         let begun = waiting.end(origin.request).expect("a request has one reply");
         let took = self.now.elapsed.saturating_sub(begun.at);
         connection.push(frame);
-        let timings = self.around.drivers[usize::from(self.around.number)].timings();
+        let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let end = if wire::is_failure(frame) { End::Refused } else { End::Ok };
         timings.count_alone(begun.kind, end, took);
         self.answered(at);
@@ -168,9 +168,9 @@ impl<D: Disk> Driver<D> {
             Effect::Send(member, frame) => self.send(member, frame),
             Effect::Reply(origin, frame) => self.reply(origin, frame),
             Effect::Gathered(origin, gathered) => self.gathered(origin, gathered),
-            Effect::Report(report) => self.around.control.reported(self.around.number, report),
-            Effect::Seen(actors) => self.around.control.seen(self.around.number, actors),
-            Effect::Refused(said) => self.around.control.refused(self.around.number, said),
+            Effect::Report(report) => self.context.control.reported(self.context.number, report),
+            Effect::Seen(actors) => self.context.control.seen(self.context.number, actors),
+            Effect::Refused(said) => self.context.control.refused(self.context.number, said),
             Effect::Retired(old, new) => self.tell_retired(old, new),
         }
     }

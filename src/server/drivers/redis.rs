@@ -11,18 +11,18 @@ use std::time::Duration;
 use super::connection::Connection;
 use super::driver::Driver;
 use super::frames::READS_A_ROUND;
+use super::in_flight::InFlight;
 use super::redis_client::ReadAhead;
-use super::under_way::Begun;
 use crate::resp::{Arguments, Change, Figures, Login, Parsed, ProtocolError, Settings};
 use crate::ring::Token;
 use crate::security::TokenError;
-use crate::server::channels::access::Access;
-use crate::server::channels::inbox::{NewClient, frame_of};
-use crate::server::channels::requests::{Unfit, checked};
-use crate::server::channels::surroundings::Surroundings;
-use crate::server::measures::memory;
-use crate::server::measures::metrics::Counters;
-use crate::server::measures::timings::{End, Kind};
+use crate::server::metrics::memory;
+use crate::server::metrics::metrics::Counters;
+use crate::server::metrics::timings::{End, Kind};
+use crate::server::shared::access::Access;
+use crate::server::shared::inbox::{NewClient, frame_of};
+use crate::server::shared::requests::{InvalidRequest, checked};
+use crate::server::shared::surroundings::DriverContext;
 use crate::shard::event::Origin;
 use crate::storage::Disk;
 use crate::wire::{Failure, FailureCode, Message};
@@ -33,14 +33,14 @@ const COMMANDS_AHEAD: usize = 16;
 const STRANGER_BYTES: usize = 4 * 1024;
 
 /// What the node tells of itself.
-fn figures(around: &Surroundings, uptime: Duration) -> Figures {
+fn figures(context: &DriverContext, uptime: Duration) -> Figures {
     let sum = |count: fn(&Counters) -> u64| -> u64 {
-        around.drivers.iter().map(|driver| count(driver.counters())).sum()
+        context.drivers.iter().map(|driver| count(driver.counters())).sum()
     };
     Figures {
         uptime,
         memory: memory::of_process(),
-        clients: around.clients.load(Ordering::Relaxed) as u64,
+        clients: context.clients.load(Ordering::Relaxed) as u64,
         connections: sum(|counters| counters.clients_let_in.get()),
         commands: sum(|counters| counters.client_frames.get()),
     }
@@ -62,7 +62,7 @@ impl<D: Disk> Driver<D> {
     /// Changes what a client may do, if this command asks for that.
     fn change_login(&mut self, at: usize, arguments: &Arguments) {
         let Some(change) = Change::of(arguments) else { return };
-        let secrets = &self.around.secrets;
+        let secrets = &self.context.secrets;
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let is_refused = connection.as_redis().is_some_and(|(it, _)| it.session.refuses(arguments));
         if is_refused || matches!(connection.access, Access::Free) {
@@ -98,12 +98,12 @@ impl<D: Disk> Driver<D> {
                 break;
             }
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            match connection.receive_commands(&mut self.buffer, dry, &self.around.counters) {
+            match connection.receive_commands(&mut self.buffer, dry, &self.context.counters) {
                 Ok(has_more) => more = has_more,
                 Err(error) => return self.close(at, &error.to_string()),
             }
         }
-        self.sockets.weigh(at);
+        self.sockets.account_memory(at);
     }
 
     /// Whether to read from the socket, now that all commands that can run have begun. Ends the
@@ -184,7 +184,7 @@ impl<D: Disk> Driver<D> {
                 Ok(Parsed::Needs(_)) => return,
                 Err(error) => {
                     redis.session.end(&error, out);
-                    self.around.counters.clients_refused.one();
+                    self.context.counters.clients_refused.one();
                     return self.replied(at);
                 }
             }
@@ -197,12 +197,12 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
         if Figures::are_asked_for(&arguments) {
-            redis.session.set_figures(figures(&self.around, self.now.elapsed));
+            redis.session.set_figures(figures(&self.context, self.now.elapsed));
         }
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
-        self.around.counters.client_frames.raise(1);
+        self.context.counters.client_frames.raise(1);
         self.asked.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
         self.ask_for_redis();
@@ -216,9 +216,9 @@ impl<D: Disk> Driver<D> {
             let allowed = it.access.check(&message, self.now.wall_ms);
             let Some((redis, _)) = it.as_redis() else { continue };
             let (bytes, kind) = (message_bytes(&message), Kind::of(&message));
-            let begun = Begun { bytes, kind, at: self.now.elapsed };
+            let begun = InFlight { bytes, kind, at: self.now.elapsed };
             assert!(redis.waiting.begin(request, begun), "a session numbers its requests");
-            let origin = Origin { driver: self.around.number, connection, request };
+            let origin = Origin { driver: self.context.number, connection, request };
             if self.stopping {
                 let words = "the node is stopping; ask another";
                 self.fail(origin, Failure::new(FailureCode::NotReady, words));
@@ -229,11 +229,11 @@ impl<D: Disk> Driver<D> {
                 continue;
             }
             match checked(frame_of(request, message)) {
-                Ok((frame, way)) => self.lead(origin, frame, way),
-                Err(Unfit::Key(error)) => {
+                Ok((frame, way)) => self.dispatch(origin, frame, way),
+                Err(InvalidRequest::Key(error)) => {
                     self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
                 }
-                Err(Unfit::Message(kind)) => unreachable!("no command sends {kind}"),
+                Err(InvalidRequest::Message(kind)) => unreachable!("no command sends {kind}"),
             }
         }
     }
@@ -245,7 +245,7 @@ impl<D: Disk> Driver<D> {
         let Some((redis, out)) = connection.as_redis() else { return };
         let begun = redis.waiting.end(request).expect("a request has one answer");
         let took = self.now.elapsed.saturating_sub(begun.at);
-        let timings = self.around.drivers[usize::from(self.around.number)].redis_timings();
+        let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
         timings.count(begun.kind, End::of(&answer), took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
@@ -256,9 +256,9 @@ impl<D: Disk> Driver<D> {
 
     /// Has replies written, and the connection read again if it has room now.
     pub(in crate::server) fn replied(&mut self, at: usize) {
-        self.sockets.weigh(at);
+        self.sockets.account_memory(at);
         self.sockets.weigh_expected(at);
-        self.around.counters.frames_out.raise(1);
+        self.context.counters.frames_out.raise(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
     }

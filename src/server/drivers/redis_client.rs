@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::under_way::{Pressure, Waiting};
+use super::in_flight::{Pressure, Waiting};
 use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Session};
 
 /// The node reads ahead once a client has taken no reply for this long. A client that reads while

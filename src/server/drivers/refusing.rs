@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::connection::Role;
 use super::driver::Driver;
-use crate::server::measures::timings::{End, Kind};
+use crate::server::metrics::timings::{End, Kind};
 use crate::storage::Disk;
 use crate::wire;
 
@@ -20,7 +20,7 @@ impl<D: Disk> Driver<D> {
         if !(is_read && is_client && (self.shard.is_full(self.now) || connection.has_many())) {
             return all;
         }
-        let timings = self.around.drivers[usize::from(self.around.number)].timings();
+        let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let (mut bytes, mut reply) = (all, Vec::new());
         while let Ok(Some(header)) = wire::peek(bytes)
             && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
@@ -33,8 +33,8 @@ impl<D: Disk> Driver<D> {
             connection.push(&reply);
             let kind = if header.kind == wire::Kind::Get { Kind::Get } else { Kind::Put };
             timings.count_alone(kind, End::Refused, Duration::ZERO);
-            self.around.counters.client_frames.raise(1);
-            self.around.counters.frames_out.raise(1);
+            self.context.counters.client_frames.raise(1);
+            self.context.counters.frames_out.raise(1);
             bytes = rest;
         }
         self.sockets.mark_dirty(at);

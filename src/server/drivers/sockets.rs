@@ -13,9 +13,9 @@ use std::time::Duration;
 use mio::{Interest, Poll, Token};
 
 use super::connection::Connection;
+use super::in_flight::Pressure;
 use super::slab::Slab;
-use super::under_way::Pressure;
-use crate::server::measures::metrics::Counters;
+use crate::server::metrics::metrics::Counters;
 
 /// The time that the other end of a closing connection has to read the reason.
 const LINGER: Duration = Duration::from_secs(5);
@@ -230,7 +230,7 @@ impl Sockets {
                 self.doom(at, "it could not be written to");
                 continue;
             }
-            self.weigh(at);
+            self.account_memory(at);
             let Some(connection) = self.connections.get_mut(at) else { continue };
             if connection.closing && connection.unsent() == 0 && !connection.lingers {
                 connection.say_goodbye();
@@ -252,7 +252,7 @@ impl Sockets {
     }
 
     /// Updates the count of the memory that a client's buffers use.
-    pub(in crate::server) fn weigh(&mut self, at: usize) {
+    pub(in crate::server) fn account_memory(&mut self, at: usize) {
         let Some(connection) = self.connections.get_mut(at) else { return };
         let held = connection.held();
         self.held -= std::mem::replace(&mut connection.counted, held);

@@ -20,27 +20,27 @@ use std::time::{Duration, Instant};
 use futures_lite::FutureExt;
 use rand::RngExt;
 
-use super::callers::accept;
-use super::channels::access::AUDIT;
-use super::channels::context::{Identity, NodeContext, StartupGate};
-use super::channels::control_box::control_box;
-use super::channels::inbox::Completion;
-use super::channels::notices::Notices;
-use super::channels::secrets::NodeSecrets;
-use super::channels::surroundings::Clock;
 use super::cluster::advertised;
 use super::cluster::control::{ControlLoop, Waiting};
+use super::cluster::control_links::ControlLinks;
 use super::cluster::datagrams::Datagrams;
 use super::cluster::dial::Dialler;
 use super::cluster::handshakes::Handshakes;
-use super::cluster::lines::Lines;
 use super::data::config::{NodeConfig, StartError};
 use super::data::data_directory::{Begins, DataDirectory};
 use super::data::growth::Growth;
 use super::data::options::NodeOptions;
-use super::measures::metrics::{Counters, Metrics};
+use super::listener::accept;
+use super::metrics::metrics::{Counters, Metrics};
 use super::network::listen::listen;
 use super::network::open::Open;
+use super::shared::access::AUDIT;
+use super::shared::context::{Identity, NodeContext, StartupGate};
+use super::shared::control_box::control_box;
+use super::shared::inbox::Completion;
+use super::shared::notices::Notices;
+use super::shared::secrets::NodeSecrets;
+use super::shared::surroundings::Clock;
 use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
@@ -171,7 +171,7 @@ impl Node {
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
-            http: super::channels::http_state::HttpState::of(&config),
+            http: super::shared::http_state::HttpState::of(&config),
             open: Open::new(),
             control: control_box,
             clients: Arc::new(AtomicUsize::new(0)),
@@ -195,7 +195,7 @@ impl Node {
             context: Arc::clone(&context),
             clock,
             dialler: Dialler::default(),
-            lines: Lines::new(said),
+            lines: ControlLinks::new(said),
             positions: positions.clone(),
             lanes: BTreeMap::new(),
             waiting: Waiting::default(),

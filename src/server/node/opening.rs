@@ -11,14 +11,14 @@ use rand::rngs::SysRng;
 use super::peers::Peers;
 use super::salvaging::{Decided, REPLICA_WAIT, await_replicas, salvage_shard};
 use crate::control::{ControlState, Predecessor, RollCall};
-use crate::server::channels::inbox::{Inbox, Mailbox, inbox};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::data::data_directory::{DataDirectory, LastState};
 use crate::server::data::options::NodeOptions;
 use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
-use crate::server::measures::descriptors::{log_files, raise_limit};
-use crate::server::measures::metrics::Counters;
+use crate::server::metrics::descriptors::{log_files, raise_limit};
+use crate::server::metrics::metrics::Counters;
+use crate::server::shared::inbox::{Inbox, Mailbox, inbox};
 use crate::storage::{DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError};
 
 /// A driver and its shard, before its thread runs.

@@ -12,9 +12,9 @@ use std::time::Duration;
 use super::peers::Peers;
 use crate::control::{ControlState, Notice, OtherReplicas, Severity};
 use crate::rt;
-use crate::server::channels::notices::Notices;
 use crate::server::data::config::StartError;
 use crate::server::data::data_directory::DataDirectory;
+use crate::server::shared::notices::Notices;
 use crate::shell;
 use crate::storage::{Options, RealDisk, Salvaged, StoreError, lacks_room, salvage};
 

@@ -6,11 +6,11 @@ use std::thread::JoinHandle;
 use rand::RngExt;
 
 use super::opening::Prepared;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::surroundings::{Clock, Surroundings};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
-use crate::server::measures::memory;
+use crate::server::metrics::memory;
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::surroundings::{Clock, DriverContext};
 use crate::shard::ShardConfig;
 use crate::storage::RestoreFile;
 
@@ -53,7 +53,7 @@ pub(super) fn drive(
     let key_memory = config.key_memory.or_else(share).unwrap_or(u64::MAX);
     let start = |(number, one): (usize, Prepared)| {
         let number = number as u16;
-        let around = Surroundings {
+        let around = DriverContext {
             number,
             drivers: Arc::clone(&context.drivers),
             control: context.control.clone(),

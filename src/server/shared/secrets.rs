@@ -13,12 +13,12 @@ use std::time::Duration;
 use async_channel::{Receiver, Sender};
 
 use super::access::{AUDIT, Access};
+use super::auth_failures::AuthFailureLog;
 #[cfg(feature = "http")]
 use super::credential_files::FileGauges;
 use super::credential_files::{CODES, CredentialFiles};
 use super::notices::Notices;
 use super::revocations::{Revocations, UNDONE, Update};
-use super::strangers::Strangers;
 use crate::control::Notice;
 use crate::ring::Ring;
 use crate::rt;
@@ -49,7 +49,7 @@ pub(in crate::server) struct NodeSecrets {
     /// The notices about the files that the log has already.
     logged: Mutex<Vec<Notice>>,
     /// Callers that have none of the secrets.
-    pub(in crate::server) strangers: Strangers,
+    pub(in crate::server) strangers: AuthFailureLog,
 }
 
 /// A node without a secret.
@@ -65,7 +65,7 @@ impl Default for NodeSecrets {
             reloads: async_channel::bounded(1),
             notices: Notices::default(),
             logged: Mutex::default(),
-            strangers: Strangers::default(),
+            strangers: AuthFailureLog::default(),
         }
     }
 }

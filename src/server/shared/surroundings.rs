@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Instant, SystemTime};
 
 use super::control_box::ControlBox;
-use super::desk::Desk;
 use super::inbox::Mailbox;
+use super::local_client::LocalClient;
 use super::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
-use crate::server::measures::metrics::Counters;
+use crate::server::metrics::metrics::Counters;
 use crate::server::network::links::Links;
 use crate::shard::event::Now;
 use crate::storage::RestoreFile;
@@ -39,7 +39,7 @@ impl Clock {
 
 /// The driver's connections to the node around it.
 #[derive(Debug, Clone)]
-pub(in crate::server) struct Surroundings {
+pub(in crate::server) struct DriverContext {
     /// The driver's number; its shard has the same one.
     pub(in crate::server) number: u16,
     /// The inboxes of all drivers of the node, including this one.
@@ -47,7 +47,7 @@ pub(in crate::server) struct Surroundings {
     /// The inbox of the control machine.
     pub(in crate::server) control: ControlBox,
     /// The requests from inside the node.
-    pub(in crate::server) desk: Arc<Desk>,
+    pub(in crate::server) desk: Arc<LocalClient>,
     /// The node's secrets.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// Which nodes can hear which.

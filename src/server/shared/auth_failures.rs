@@ -18,7 +18,7 @@ const MOST: usize = 64;
 
 /// The callers since the last line of the log.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Strangers(Mutex<Heard>);
+pub(in crate::server) struct AuthFailureLog(Mutex<Heard>);
 
 #[derive(Debug, Default)]
 struct Heard {
@@ -26,7 +26,7 @@ struct Heard {
     logged: Option<Instant>,
 }
 
-impl Strangers {
+impl AuthFailureLog {
     /// One more packet or connection came from there.
     pub(in crate::server) fn note(&self, from: SocketAddr) {
         let sentence =

@@ -17,7 +17,7 @@ use crate::http::Whole;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
 use crate::rt;
-use crate::server::channels::http_state::{Held, Room};
+use crate::server::shared::http_state::{Held, Room};
 
 /// How long the body of one request may take.
 const BODY_TIME: Duration = Duration::from_secs(120);

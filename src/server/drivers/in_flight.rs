@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::server::channels::inbox::Permit;
-use crate::server::measures::timings::Kind;
+use crate::server::metrics::timings::Kind;
+use crate::server::shared::inbox::Permit;
 
 /// Requests of one client that may be under way; with more, the node stops reading from it.
 const CLIENT_REQUESTS: usize = 256;
@@ -17,7 +17,7 @@ const CLIENT_BYTES: usize = 16 << 20;
 #[derive(Debug)]
 pub(in crate::server) struct Waiting {
     /// By ID.
-    requests: HashMap<u64, Begun>,
+    requests: HashMap<u64, InFlight>,
     bytes: usize,
     /// Its place among the node's clients.
     _permit: Permit,
@@ -25,7 +25,7 @@ pub(in crate::server) struct Waiting {
 
 /// A request under way.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::server) struct Begun {
+pub(in crate::server) struct InFlight {
     /// Its size.
     pub(in crate::server) bytes: usize,
     /// Its kind.
@@ -40,7 +40,7 @@ impl Waiting {
     }
 
     /// Counts a request. `false` when a request with this ID is already under way.
-    pub(in crate::server) fn begin(&mut self, request: u64, begun: Begun) -> bool {
+    pub(in crate::server) fn begin(&mut self, request: u64, begun: InFlight) -> bool {
         let Entry::Vacant(place) = self.requests.entry(request) else { return false };
         place.insert(begun);
         self.bytes += begun.bytes;
@@ -48,7 +48,7 @@ impl Waiting {
     }
 
     /// Discounts a request. `None` when it is not under way.
-    pub(in crate::server) fn end(&mut self, request: u64) -> Option<Begun> {
+    pub(in crate::server) fn end(&mut self, request: u64) -> Option<InFlight> {
         let begun = self.requests.remove(&request)?;
         self.bytes -= begun.bytes;
         Some(begun)
@@ -101,7 +101,7 @@ mod tests {
     fn requests_beyond_the_limit_are_read_only_to_be_refused() {
         let permit = Permit::take(&Arc::default(), 1).expect("a place");
         let mut waiting = Waiting::new(permit);
-        let begun = |bytes| Begun { bytes, kind: Kind::Get, at: Duration::ZERO };
+        let begun = |bytes| InFlight { bytes, kind: Kind::Get, at: Duration::ZERO };
         let with = |no_time| Pressure { no_memory: false, no_time };
         for request in 0..CLIENT_REQUESTS as u64 {
             assert!(!waiting.is_full(with(false)));

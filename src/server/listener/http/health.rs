@@ -13,10 +13,10 @@ use crate::http::query::Query;
 use crate::http::route::Health;
 use crate::http::{Whole, respond, text};
 use crate::rt;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::desk::Desk;
-use crate::server::channels::inbox::Completion;
-use crate::server::measures::figures::Figures;
+use crate::server::metrics::figures::Figures;
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::inbox::Completion;
+use crate::server::shared::local_client::LocalClient;
 use crate::show::paint::Paint;
 use crate::show::status_text;
 use crate::wire::gossip::Disks;
@@ -104,7 +104,7 @@ async fn live(context: &NodeContext) -> Vec<Check> {
         0 => Ok(()),
         some => Err(format!("{some} of {} did not answer within {PATIENCE:?}", context.shards)),
     };
-    let control = rt::timeout(PATIENCE, Desk::look(context, Question::Members)).await;
+    let control = rt::timeout(PATIENCE, LocalClient::look(context, Question::Members)).await;
     let control = control.map(drop).map_err(|_| format!("no answer within {PATIENCE:?}"));
     vec![("shards", shards), ("control", control)]
 }

@@ -18,9 +18,9 @@ use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
 use crate::ring::NodeId;
 use crate::rt;
 use crate::security::Stream;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::control_box::Said;
 use crate::server::network::greet;
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::control_box::Said;
 use crate::wire::control::ControlMessage;
 use crate::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 
@@ -35,7 +35,7 @@ const AT_ONCE: Duration = Duration::from_secs(5);
 
 /// The control connections of a node.
 #[derive(Debug)]
-pub(in crate::server) struct Lines {
+pub(in crate::server) struct ControlLinks {
     open: BTreeMap<NodeId, Line>,
     said: async_channel::Sender<Said>,
 }
@@ -53,10 +53,10 @@ struct Outgoing {
     protocol: u16,
 }
 
-impl Lines {
+impl ControlLinks {
     /// No lines yet. Messages that arrive on them go to `said`.
     pub(in crate::server) fn new(said: async_channel::Sender<Said>) -> Self {
-        Lines { open: BTreeMap::new(), said }
+        ControlLinks { open: BTreeMap::new(), said }
     }
 
     /// Closes all lines. Those that are needed are dialled again, under the secrets that are in force by then.

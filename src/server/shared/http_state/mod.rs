@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use crate::server::data::config::NodeConfig;
-use crate::server::measures::timings::Timings;
+use crate::server::metrics::timings::Timings;
 
 pub(in crate::server) use room::{Held, Room};
 

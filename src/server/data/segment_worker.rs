@@ -21,14 +21,14 @@ const RETRY_MAX: Duration = Duration::from_secs(16);
 
 /// The driver's end of a maker.
 #[derive(Debug)]
-pub(in crate::server) struct Maker<M> {
+pub(in crate::server) struct SegmentWorker<M> {
     jobs: Sender<SegmentJob<M>>,
     thread: JoinHandle<()>,
     retry_at: Option<Duration>,
     failures: u32,
 }
 
-impl<M: MakeHandle> Maker<M> {
+impl<M: MakeHandle> SegmentWorker<M> {
     /// Starts a maker that passes the outcome for each segment to `done`.
     pub(in crate::server) fn start(
         name: String,
@@ -37,7 +37,7 @@ impl<M: MakeHandle> Maker<M> {
         let (jobs, jobs_in) = bounded::<SegmentJob<M>>(1);
         let work = move || jobs_in.into_iter().map(SegmentJob::run).for_each(done);
         let thread = std::thread::Builder::new().name(name).spawn(work)?;
-        Ok(Maker { jobs, thread, retry_at: None, failures: 0 })
+        Ok(SegmentWorker { jobs, thread, retry_at: None, failures: 0 })
     }
 
     /// Whether a segment may be requested now.

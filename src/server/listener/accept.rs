@@ -13,11 +13,11 @@ use futures_lite::FutureExt;
 use super::admit::Caller;
 use crate::rt::{self, TcpListener, TcpStream};
 use crate::security::is_foreign;
-use crate::server::channels::access::Access;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::inbox::Permit;
-use crate::server::measures::descriptors::{Places, raise_limit};
+use crate::server::metrics::descriptors::{Places, raise_limit};
 use crate::server::network::fronts::{self, Front};
+use crate::server::shared::access::Access;
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::inbox::Permit;
 
 /// How long a handshake may take.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -28,11 +28,11 @@ use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
-use crate::server::channels::access::Denied;
-use crate::server::channels::desk::{Desk, Pending, Stopped};
-use crate::server::channels::http_state::Held;
-use crate::server::channels::surroundings::wall_ms;
-use crate::server::measures::timings::{End, Kind};
+use crate::server::metrics::timings::{End, Kind};
+use crate::server::shared::access::Denied;
+use crate::server::shared::http_state::Held;
+use crate::server::shared::local_client::{LocalClient, Pending, Stopped};
+use crate::server::shared::surroundings::wall_ms;
 use crate::wire::Message;
 
 /// The content types of lines of JSON.
@@ -248,7 +248,7 @@ impl Batch {
             return self.under_way.push_back(Turn::Wrong(Problem::forbidden(why)));
         }
         let (kind, began, deadline) = (Kind::of(&message), Instant::now(), Deadline::of(&message));
-        match Desk::start(&self.context, message) {
+        match LocalClient::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
                 let turn = Turn::Asked { key, asked, kind, began, bytes, pending, deadline };

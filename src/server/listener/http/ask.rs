@@ -10,11 +10,11 @@ use crate::http::problem::Problem;
 use crate::http::writes::Written;
 use crate::rt;
 use crate::security::TokenError;
-use crate::server::channels::access::{Access, Denied, NEEDS_TLS, audit};
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::desk::Desk;
-use crate::server::channels::surroundings::wall_ms;
-use crate::server::measures::timings::{End, Kind};
+use crate::server::metrics::timings::{End, Kind};
+use crate::server::shared::access::{Access, Denied, NEEDS_TLS, audit};
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::local_client::LocalClient;
+use crate::server::shared::surroundings::wall_ms;
 use crate::wire::{Answer, Message, Question};
 
 /// How long after a request's own timeout the front stops waiting for the shard.
@@ -108,7 +108,7 @@ pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Op
         .map_err(|Denied(why)| Some(Problem::forbidden(why)))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (Kind::of(&message), Instant::now());
-    let reply = Deadline::of(&message).wait(Desk::ask(context, message)).await;
+    let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
     let end = if let Ok(Ok(reply)) = &reply { End::of(reply) } else { End::Unknown };
     context.http.timings.count(kind, end, began.elapsed());
     match reply? {

@@ -20,9 +20,9 @@ use crate::causality::Actor;
 use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::security::{Link, Stream};
 #[cfg(feature = "http")]
-use crate::server::measures::figures::Figures;
-use crate::server::measures::metrics::Counters;
-use crate::server::measures::timings::Timings;
+use crate::server::metrics::figures::Figures;
+use crate::server::metrics::metrics::Counters;
+use crate::server::metrics::timings::Timings;
 use crate::shard::event::{Gathered, Origin};
 use crate::storage::{Batch, SegmentMade};
 use crate::wire::{Frame, HintStats, LogStats, Message};
@@ -170,7 +170,7 @@ struct Shared {
     clippy::large_enum_variant,
     reason = "it is taken apart at once, and a box would cost an allocation"
 )]
-pub(in crate::server) enum Letter {
+pub(in crate::server) enum InboxItem {
     /// The newest view, once.
     View(View),
     /// A completed event, or a change of the driver's connections.
@@ -185,7 +185,7 @@ pub(in crate::server) struct Inbox {
     requests: Receiver<(Origin, Frame)>,
     completions: Receiver<Completion>,
     /// A letter that has to wait for the view published before it.
-    held: Option<Letter>,
+    held: Option<InboxItem>,
     shared: Arc<Shared>,
 }
 
@@ -283,23 +283,23 @@ impl Inbox {
 
     /// The next letter, completions first. A view comes before all letters that were sent after it was published,
     /// however long the driver has been reading.
-    pub(in crate::server) fn next(&mut self) -> Option<Letter> {
+    pub(in crate::server) fn next(&mut self) -> Option<InboxItem> {
         let letter = self.held.take().or_else(|| self.take());
         // Read after the letter: the view may have been published, and the letter sent, since the last call.
         let view = self.shared.view.lock().unwrap_or_else(PoisonError::into_inner).take();
         match view {
             Some(view) => {
                 self.held = letter;
-                Some(Letter::View(view))
+                Some(InboxItem::View(view))
             }
             None => letter,
         }
     }
 
-    fn take(&self) -> Option<Letter> {
-        let completion = self.completions.try_recv().map(Letter::Completion);
+    fn take(&self) -> Option<InboxItem> {
+        let completion = self.completions.try_recv().map(InboxItem::Completion);
         let request =
-            || self.requests.try_recv().map(|(origin, frame)| Letter::Request(origin, frame));
+            || self.requests.try_recv().map(|(origin, frame)| InboxItem::Request(origin, frame));
         completion.or_else(|_| request()).ok()
     }
 }
@@ -331,17 +331,17 @@ mod tests {
         let origin = Origin { driver: 0, connection: 0, request: 0 };
         let question = Message::Question(Question::Status);
         mailbox.complete(Completion::Synced(Batch(1)));
-        assert!(matches!(inbox.next(), Some(Letter::Completion(Completion::Synced(_)))));
+        assert!(matches!(inbox.next(), Some(InboxItem::Completion(Completion::Synced(_)))));
         // The driver is still reading when a view is published and lets a client in.
         assert!(mailbox.request(origin, frame_of(0, question)));
         mailbox.publish(view(1));
         mailbox.publish(view(2));
         mailbox.complete(Completion::Synced(Batch(2)));
-        assert!(matches!(inbox.next(), Some(Letter::View(view)) if view.ring.epoch == Epoch(2)));
+        assert!(matches!(inbox.next(), Some(InboxItem::View(view)) if view.ring.epoch == Epoch(2)));
         mailbox.publish(view(3));
-        assert!(matches!(inbox.next(), Some(Letter::View(view)) if view.ring.epoch == Epoch(3)));
-        assert!(matches!(inbox.next(), Some(Letter::Completion(Completion::Synced(Batch(2))))));
-        assert!(matches!(inbox.next(), Some(Letter::Request(from, _)) if from == origin));
+        assert!(matches!(inbox.next(), Some(InboxItem::View(view)) if view.ring.epoch == Epoch(3)));
+        assert!(matches!(inbox.next(), Some(InboxItem::Completion(Completion::Synced(Batch(2))))));
+        assert!(matches!(inbox.next(), Some(InboxItem::Request(from, _)) if from == origin));
         assert!(inbox.next().is_none());
     }
 
@@ -359,8 +359,8 @@ mod tests {
         let (mut seen, mut done) = (0, 0);
         while done < u64::from(last) {
             match inbox.next() {
-                Some(Letter::View(view)) => seen = u64::from(view.ring.epoch.0),
-                Some(Letter::Completion(Completion::Synced(Batch(number)))) => {
+                Some(InboxItem::View(view)) => seen = u64::from(view.ring.epoch.0),
+                Some(InboxItem::Completion(Completion::Synced(Batch(number)))) => {
                     assert!(number <= seen, "{number} was sent after its view, and {seen} is seen");
                     done = number;
                 }

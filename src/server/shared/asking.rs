@@ -3,21 +3,21 @@
 //! Not here: the requests under way, and their replies (`desk`).
 
 use super::context::NodeContext;
-use super::desk::{DESK, Desk, Pending, Stopped};
 use super::inbox::{Completion, frame_of};
-use super::requests::{Unfit, Way, checked};
+use super::local_client::{DESK, LocalClient, Pending, Stopped};
+use super::requests::{Destination, InvalidRequest, checked};
 use crate::shard::event::Origin;
 #[cfg(feature = "http")]
 use crate::wire::Question;
 use crate::wire::{Failure, FailureCode, Message};
 
-impl Desk {
+impl LocalClient {
     /// Sends a `Put`, `Get` or `Question` on its way, and waits for the reply.
     pub(in crate::server) async fn ask(
         context: &NodeContext,
         message: Message,
     ) -> Result<Message, Stopped> {
-        Desk::start(context, message)?.reply().await
+        LocalClient::start(context, message)?.reply().await
     }
 
     /// Sends a request on its way. The node works on it whether or not the reply is awaited.
@@ -52,24 +52,24 @@ impl Desk {
 
 fn send(context: &NodeContext, request: u64, message: Message) -> Result<(), Failure> {
     let (frame, way) = checked(frame_of(request, message)).map_err(|unfit| match unfit {
-        Unfit::Key(error) => Failure::new(FailureCode::Refused, error.to_string()),
-        Unfit::Message(kind) => {
+        InvalidRequest::Key(error) => Failure::new(FailureCode::Refused, error.to_string()),
+        InvalidRequest::Message(kind) => {
             Failure::new(FailureCode::Refused, format!("clients cannot send {kind}"))
         }
     })?;
     let driver = match way {
-        Way::Key(_) => frame.slot.shard(context.shards),
-        Way::Shards(_) | Way::Control => 0,
+        Destination::Key(_) => frame.slot.shard(context.shards),
+        Destination::Shards(_) | Destination::Control => 0,
     };
     let origin = Origin { driver, connection: DESK, request };
     let mailbox = &context.drivers[usize::from(driver)];
     let taken = match way {
-        Way::Key(_) => mailbox.request(origin, frame),
-        Way::Shards(parts) => {
+        Destination::Key(_) => mailbox.request(origin, frame),
+        Destination::Shards(parts) => {
             mailbox.complete(Completion::Gather(origin, Box::new((frame, parts))));
             true
         }
-        Way::Control => context.control.ask(origin, frame),
+        Destination::Control => context.control.ask(origin, frame),
     };
     if taken {
         return Ok(());

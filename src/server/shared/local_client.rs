@@ -17,7 +17,7 @@ pub(in crate::server) const DESK: u64 = u64::MAX - 1;
 
 /// The requests from inside the node that are under way.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Desk(Mutex<Open>);
+pub(in crate::server) struct LocalClient(Mutex<Open>);
 
 #[derive(Debug, Default)]
 struct Open {
@@ -41,7 +41,7 @@ impl Pending {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) struct Stopped;
 
-impl Desk {
+impl LocalClient {
     /// Opens a request: its number, and its reply once there is one. `None` when the node has stopped.
     pub(in crate::server) fn begin(&self) -> Option<(u64, Pending)> {
         let mut open = self.open();

@@ -9,7 +9,7 @@ use crate::ring::{Epoch, Token};
 use crate::wire::{self, Frame, Message, Question};
 
 /// The destination of a request.
-pub(in crate::server) enum Way {
+pub(in crate::server) enum Destination {
     /// To the shard of this key.
     Key(Key),
     /// To all shards of this node; their parts are merged into the answer.
@@ -19,7 +19,7 @@ pub(in crate::server) enum Way {
 }
 
 /// The reason why a client's frame is refused.
-pub(in crate::server) enum Unfit {
+pub(in crate::server) enum InvalidRequest {
     /// It names an invalid key.
     Key(KeyError),
     /// Clients must not send this kind of message.
@@ -27,36 +27,36 @@ pub(in crate::server) enum Unfit {
 }
 
 /// The request, with every field recomputed that a client could get wrong, and its destination.
-pub(in crate::server) fn checked(mut frame: Frame) -> Result<(Frame, Way), Unfit> {
+pub(in crate::server) fn checked(mut frame: Frame) -> Result<(Frame, Destination), InvalidRequest> {
     let way = match &mut frame.message {
         Message::Put(put) => {
             put.forwarded = false;
-            Way::Key(put.key.clone())
+            Destination::Key(put.key.clone())
         }
         Message::Get(get) => {
             get.forwarded = false;
-            Way::Key(get.key.clone())
+            Destination::Key(get.key.clone())
         }
         Message::Question(question) => match question {
             Question::Explain { bucket, key } => {
-                Way::Key(Key::new(bucket, key).map_err(Unfit::Key)?)
+                Destination::Key(Key::new(bucket, key).map_err(InvalidRequest::Key)?)
             }
-            Question::Siblings { limit, .. } => Way::Shards(Parts::siblings(*limit)),
-            Question::Keys { limit, .. } => Way::Shards(Parts::keys(*limit)),
-            Question::Status => Way::Shards(Parts::status()),
-            Question::Doctor => Way::Shards(Parts::doctor()),
+            Question::Siblings { limit, .. } => Destination::Shards(Parts::siblings(*limit)),
+            Question::Keys { limit, .. } => Destination::Shards(Parts::keys(*limit)),
+            Question::Status => Destination::Shards(Parts::status()),
+            Question::Doctor => Destination::Shards(Parts::doctor()),
             Question::Members
             | Question::Ring
             | Question::Plan { .. }
             | Question::Change { .. }
-            | Question::Force { .. } => Way::Control,
+            | Question::Force { .. } => Destination::Control,
         },
-        other => return Err(Unfit::Message(other.kind())),
+        other => return Err(InvalidRequest::Message(other.kind())),
     };
     frame.epoch = Epoch(0);
     frame.token = match &way {
-        Way::Key(key) => Token::of(key),
-        Way::Shards(_) | Way::Control => Token(0),
+        Destination::Key(key) => Token::of(key),
+        Destination::Shards(_) | Destination::Control => Token(0),
     };
     frame.slot = frame.token.slot();
     Ok((frame, way))

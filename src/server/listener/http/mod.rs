@@ -41,9 +41,9 @@ use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 use crate::rt::{self, TcpStream};
 use crate::security::Stream;
-use crate::server::channels::access::Access;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::inbox::Permit;
+use crate::server::shared::access::Access;
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::inbox::Permit;
 
 /// The most bytes of a request's first line and headers.
 const HEAD_BYTES: usize = 64 * 1024;

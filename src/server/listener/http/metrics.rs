@@ -13,12 +13,12 @@ use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{Whole, respond};
 use crate::rt;
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::desk::Desk;
-use crate::server::channels::inbox::{Books, Mailbox, Permit};
-use crate::server::measures::figures::Figures;
-use crate::server::measures::metrics::Metrics;
-use crate::server::measures::timings::{BOUNDS, End, Kind, Sums, Timings};
+use crate::server::metrics::figures::Figures;
+use crate::server::metrics::metrics::Metrics;
+use crate::server::metrics::timings::{BOUNDS, End, Kind, Sums, Timings};
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::inbox::{Books, Mailbox, Permit};
+use crate::server::shared::local_client::LocalClient;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::Disks;
 use crate::wire::{Answer, HintStats, LogStats, MemberLine, Message, Question, Status};
@@ -64,7 +64,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
 
 /// The control thread's answer, if it comes in time.
 async fn look(context: &NodeContext, question: Question) -> Option<Answer> {
-    match rt::timeout(PATIENCE, Desk::look(context, question)).await {
+    match rt::timeout(PATIENCE, LocalClient::look(context, question)).await {
         Ok(Ok(Message::Answer(answer))) => Some(answer),
         _ => None,
     }

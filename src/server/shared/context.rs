@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::control_box::ControlBox;
-use super::desk::Desk;
 use super::inbox::Mailbox;
+use super::local_client::LocalClient;
 use super::notices::Notices;
 use super::secrets::NodeSecrets;
 use crate::ring::{NodeId, Ring};
@@ -35,7 +35,7 @@ pub(in crate::server) struct NodeContext {
     /// Its drivers' inboxes.
     pub(in crate::server) drivers: Arc<[Mailbox]>,
     /// Requests from inside the node.
-    pub(in crate::server) desk: Arc<Desk>,
+    pub(in crate::server) desk: Arc<LocalClient>,
     /// Its secrets, if it has any.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// Its problems, for `status` and `doctor`.

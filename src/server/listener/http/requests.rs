@@ -22,10 +22,10 @@ use crate::http::route::{Route, View};
 use crate::http::writes::{self, Written};
 use crate::http::{Whole, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::server::channels::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
-use crate::server::channels::context::NodeContext;
-use crate::server::channels::http_state::Held;
-use crate::server::channels::surroundings::wall_ms;
+use crate::server::shared::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
+use crate::server::shared::context::NodeContext;
+use crate::server::shared::http_state::Held;
+use crate::server::shared::surroundings::wall_ms;
 use crate::show::{self, Volume};
 use crate::wire::{Answer, Message, Question};
 

@@ -9,21 +9,21 @@ pub(super) mod access;
     allow(dead_code, reason = "only the HTTP front asks from inside the node")
 )]
 pub(super) mod asking;
+pub(super) mod auth_failures;
 pub(super) mod context;
 pub(super) mod control_box;
 pub(super) mod credential_files;
-#[cfg_attr(
-    not(feature = "http"),
-    allow(dead_code, reason = "only the HTTP front asks from inside the node")
-)]
-pub(super) mod desk;
 pub(super) mod gathers;
 #[cfg(feature = "http")]
 pub(super) mod http_state;
 pub(super) mod inbox;
+#[cfg_attr(
+    not(feature = "http"),
+    allow(dead_code, reason = "only the HTTP front asks from inside the node")
+)]
+pub(super) mod local_client;
 pub(super) mod notices;
 pub(super) mod requests;
 pub(super) mod revocations;
 pub(super) mod secrets;
-pub(super) mod strangers;
 pub(super) mod surroundings;
