@@ -16,7 +16,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions, GetRequest, Got, PutDone, PutRequest};
+use ringdove::client::{
+    Client, ClientError, ClientOptions, GetRequest, GetResponse, PutRequest, PutResponse,
+};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::server::{Links, Node, NodeConfig};
@@ -86,13 +88,13 @@ async fn sell(addrs: &[SocketAddr], links: &Links) -> Result<()> {
 }
 
 /// Reads, and retries while the level cannot be met yet.
-async fn read(request: GetRequest<'_>) -> Result<Got> {
+async fn read(request: GetRequest<'_>) -> Result<GetResponse> {
     patiently(async |_| request.clone().await).await
 }
 
 /// Writes. Every attempt has the operation ID of the first, so that the write never appears twice. Later ones are
 /// marked as retries: then the node first looks for the result of an earlier one.
-async fn written(request: PutRequest<'_>) -> Result<PutDone> {
+async fn written(request: PutRequest<'_>) -> Result<PutResponse> {
     patiently(async |first| match first {
         true => request.clone().await,
         false => request.clone().again().await,
@@ -122,14 +124,14 @@ async fn till(name: &str, addr: SocketAddr) -> Result<Client> {
     Ok(Client::connect(&[addr.to_string()], options).await?)
 }
 
-fn union(conflict: &Got) -> String {
+fn union(conflict: &GetResponse) -> String {
     let texts: Vec<_> =
         conflict.values.iter().map(|(_, value)| String::from_utf8_lossy(&value.bytes)).collect();
     let items: BTreeSet<&str> = texts.iter().flat_map(|text| text.split(", ")).collect();
     items.into_iter().collect::<Vec<_>>().join(", ")
 }
 
-fn contents(got: &Got) -> String {
+fn contents(got: &GetResponse) -> String {
     got.bytes().map_or("nothing, or several values".into(), |b| String::from_utf8_lossy(b).into())
 }
 

@@ -15,7 +15,7 @@ use super::screen::Screen;
 use super::show::{self, Shown, key_command};
 use super::trouble::{Trouble, explained};
 use super::words::{self, count};
-use crate::client::{Client, ClientError, Got, NotStable, PutDone, PutRequest};
+use crate::client::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::shell;
 use crate::wire::{Outcome, Source};
@@ -62,7 +62,7 @@ pub(crate) async fn get(
     Ok(Exit::Ok)
 }
 
-pub(crate) fn not_found(key: &Key, got: &Got) -> Trouble {
+pub(crate) fn not_found(key: &Key, got: &GetResponse) -> Trouble {
     let said = match got.source {
         Source::Owners => {
             format!("{} answered", count(got.answered.into(), "replica", "replicas"))
@@ -81,7 +81,7 @@ pub(crate) fn not_found(key: &Key, got: &Got) -> Trouble {
 }
 
 /// The error for a key with several values where one was expected. It lists them.
-async fn conflict(client: &Client, key: &Key, got: &Got, screen: &Screen) -> Trouble {
+async fn conflict(client: &Client, key: &Key, got: &GetResponse, screen: &Screen) -> Trouble {
     let all = got.values.len() + usize::from(got.omitted);
     let mut trouble = Trouble::new(
         Exit::Conflict,
@@ -100,7 +100,7 @@ async fn conflict(client: &Client, key: &Key, got: &Got, screen: &Screen) -> Tro
 }
 
 /// Notes that some values did not fit into one answer.
-pub(crate) fn note_omitted(got: &Got, screen: &mut Screen) {
+pub(crate) fn note_omitted(got: &GetResponse, screen: &mut Screen) {
     if got.omitted > 0 {
         let more = count(got.omitted.into(), "more value does", "more values do");
         screen.note(&format!("{more} not fit into one answer; resolve these, then read again"));
@@ -179,7 +179,7 @@ pub(crate) async fn write(
     wait: Option<Duration>,
     screen: &mut Screen,
     verb: &str,
-) -> Result<PutDone, Trouble> {
+) -> Result<PutResponse, Trouble> {
     let ended = match wait {
         Some(at_most) => request.until_stable(at_most).send().await,
         None => request.send().await,
@@ -223,7 +223,7 @@ pub(crate) async fn write(
 }
 
 /// Notes that the key has conflicting values after a write.
-fn note_conflict(key: &Key, done: &PutDone, screen: &mut Screen) {
+fn note_conflict(key: &Key, done: &PutResponse, screen: &mut Screen) {
     if done.siblings > 1 && screen.format == Format::Table {
         let explain = screen.advice.complete(&key_command("explain", key, ""));
         screen.note(&format!("{key} has {} conflicting values now: {explain}", done.siblings));
@@ -261,7 +261,7 @@ fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> Trouble {
 }
 
 /// The places where a write is on disk: `on disk at 1 replica + 1 fallback (2 required)`.
-fn acks(done: &PutDone) -> String {
+fn acks(done: &PutResponse) -> String {
     let replicas = count(done.owners.into(), "replica", "replicas");
     let places = match (done.owners, done.fallbacks) {
         (_, 0) => replicas,
@@ -274,8 +274,8 @@ fn acks(done: &PutDone) -> String {
 }
 
 /// A write without an answer.
-fn nothing_known(operation: u128) -> PutDone {
-    PutDone {
+fn nothing_known(operation: u128) -> PutResponse {
+    PutResponse {
         outcome: Outcome::Unknown,
         dot: None,
         context: Bytes::new(),

@@ -20,7 +20,7 @@ use super::screen::Screen;
 use super::show;
 use super::trouble::Trouble;
 use crate::causality::as_shown;
-use crate::client::Got;
+use crate::client::GetResponse;
 use crate::rt;
 use crate::server::verify_backup;
 use crate::storage::{BackupError, read_entries};
@@ -67,8 +67,14 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
         }
         // Contexts are valid only in the cluster that made them, and an import ignores them.
         let (context, source) = (bytes::Bytes::new(), Source::Owners);
-        let got =
-            Got::from(GetReply { values, omitted: 0, context, answered: 1, needed: 1, source });
+        let got = GetResponse::from(GetReply {
+            values,
+            omitted: 0,
+            context,
+            answered: 1,
+            needed: 1,
+            source,
+        });
         match pipe.write_all(show::get_json(&key, &got).as_bytes()) {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(()),

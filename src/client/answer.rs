@@ -11,7 +11,7 @@ const SHARED_FROM: usize = 16 * 1024;
 
 /// The result of a read. No values means not found, which is a valid answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Got {
+pub struct GetResponse {
     /// The live values by dot. More than one are siblings: writes that did not know of each other.
     pub values: Vec<(Dot, Value)>,
     /// The number of further values that did not fit into one answer. The context does not cover them: replace the
@@ -27,7 +27,7 @@ pub struct Got {
     pub source: Source,
 }
 
-impl Got {
+impl GetResponse {
     /// Whether the key has no value.
     pub fn is_missing(&self) -> bool {
         self.values.is_empty() && self.omitted == 0
@@ -47,7 +47,7 @@ impl Got {
     }
 }
 
-impl From<GetReply> for Got {
+impl From<GetReply> for GetResponse {
     fn from(reply: GetReply) -> Self {
         let GetReply { mut values, omitted, context, answered, needed, source } = reply;
         for (_, value) in &mut values {
@@ -55,13 +55,13 @@ impl From<GetReply> for Got {
                 value.bytes = Bytes::copy_from_slice(&value.bytes);
             }
         }
-        Got { values, omitted, context, answered, needed, source }
+        GetResponse { values, omitted, context, answered, needed, source }
     }
 }
 
 /// The result of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutDone {
+pub struct PutResponse {
     /// [`Outcome::Ok`] wherever a request succeeds; [`Outcome::Unknown`] only inside
     /// [`Unknown`](super::Unknown).
     pub outcome: Outcome,
@@ -82,17 +82,26 @@ pub struct PutDone {
     pub operation: u128,
 }
 
-impl From<(PutReply, u128)> for PutDone {
+impl From<(PutReply, u128)> for PutResponse {
     /// The reply to the write with this operation ID.
     fn from((reply, operation): (PutReply, u128)) -> Self {
-        PutDone::of(reply, operation)
+        PutResponse::of(reply, operation)
     }
 }
 
-impl PutDone {
+impl PutResponse {
     pub(super) fn of(reply: PutReply, operation: u128) -> Self {
         let PutReply { outcome, dot, context, owners: replicas, fallbacks, needed, siblings } =
             reply;
-        PutDone { outcome, dot, context, owners: replicas, fallbacks, needed, siblings, operation }
+        PutResponse {
+            outcome,
+            dot,
+            context,
+            owners: replicas,
+            fallbacks,
+            needed,
+            siblings,
+            operation,
+        }
     }
 }

@@ -72,7 +72,7 @@ pub(super) struct Connection {
 
 /// The deadlines of a request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct Deadlines {
     /// For its answer.
     pub answer: Instant,
     /// For any bytes from the node, if the request can be retried elsewhere: then it ends as [`Lost::Silent`], once.
@@ -101,7 +101,7 @@ struct State {
 
 #[derive(Debug)]
 struct Waiting {
-    patience: Patience,
+    patience: Deadlines,
     /// [`Shared::reads`] when it was sent.
     reads: u64,
     progress: Progress,
@@ -209,7 +209,7 @@ impl Connection {
     pub(super) async fn send(
         self: &Arc<Self>,
         frame: &mut Frame,
-        patience: Patience,
+        patience: Deadlines,
     ) -> Result<Sent, NotSent> {
         let permit = self.shared.permits.take().await.ok_or(NotSent::Unusable)?;
         self.room().await;

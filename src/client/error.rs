@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::PutDone;
+use super::PutResponse;
 use crate::wire::Failure;
 
 /// The reason why a request did not get a regular answer.
@@ -19,7 +19,7 @@ pub enum ClientError {
     /// No endpoint let this client in. Nothing was sent.
     Unreachable {
         /// Every endpoint that was tried, and the reason why it failed.
-        tried: Vec<Tried>,
+        tried: Vec<EndpointError>,
     },
     /// The node refused the request. It had no effect and will have none.
     Refused(Failure),
@@ -44,7 +44,7 @@ pub enum ClientError {
 
 /// An endpoint, and the reason why it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tried {
+pub struct EndpointError {
     /// `host:port` as it was given.
     pub endpoint: String,
     /// The reason.
@@ -54,7 +54,7 @@ pub struct Tried {
 /// How the reason begins when a node does not take the client's credentials. A released type has no field for that.
 pub(super) const NO_ACCESS: &str = "no access: ";
 
-impl Tried {
+impl EndpointError {
     /// Whether a node is there and does not take the client's credentials.
     fn is_locked_out(&self) -> bool {
         self.why.starts_with(NO_ACCESS)
@@ -69,7 +69,7 @@ pub struct Unknown {
     /// The reason.
     pub why: String,
     /// The node's report on it, if there is one: how many replicas have it so far.
-    pub reply: Option<PutDone>,
+    pub reply: Option<PutResponse>,
     /// Whether a retry with the same operation ID is harmless. An overwrite replaces all values that exist when it
     /// arrives, even those written after the first attempt.
     pub repeatable: bool,
@@ -79,7 +79,7 @@ pub struct Unknown {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotStable {
     /// The result of the write.
-    pub done: PutDone,
+    pub done: PutResponse,
     /// The time that the client waited for all replicas.
     pub after: Duration,
     /// The names of the replicas that do not answer, or have not applied it. Empty when that is unknown, or when they lack
@@ -100,7 +100,7 @@ impl ClientError {
 
     /// Whether no node let this client in, and one did not take its credentials.
     pub fn is_locked_out(&self) -> bool {
-        matches!(self, ClientError::Unreachable { tried } if tried.iter().any(Tried::is_locked_out))
+        matches!(self, ClientError::Unreachable { tried } if tried.iter().any(EndpointError::is_locked_out))
     }
 
     /// Whether the same request may well succeed later, or at another node, and does no harm there.

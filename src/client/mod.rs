@@ -57,8 +57,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use answer::{Got, PutDone};
-pub use error::{ClientError, NotStable, Tried, Unknown};
+pub use answer::{GetResponse, PutResponse};
+pub use error::{ClientError, EndpointError, NotStable, Unknown};
 pub use request::{GetRequest, PutRequest};
 pub use stable::StableRequest;
 pub use submit::Pending;

@@ -12,7 +12,7 @@ use super::error::NO_ACCESS;
 use super::permits::Permits;
 use super::rotation::{HOME, Rotation};
 use super::staggered::Staggered;
-use super::{ClientError, Tried};
+use super::{ClientError, EndpointError};
 use crate::rt;
 
 /// If connecting takes longer than this share of the time, the next endpoint is tried as well.
@@ -153,7 +153,7 @@ impl Pool {
         }
         idle.ok_or_else(|| {
             tried.sort_unstable_by_key(|(at, _)| *at);
-            let tried = tried.into_iter().map(|(at, NotIn { why, refused })| Tried {
+            let tried = tried.into_iter().map(|(at, NotIn { why, refused })| EndpointError {
                 endpoint: self.endpoints[at].clone(),
                 why: if refused { format!("{NO_ACCESS}{why}") } else { why },
             });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Client, ClientError, Got, PutDone};
+use super::{Client, ClientError, GetResponse, PutResponse};
 use crate::wire::{Basis, Get, Level, Message, Put, with_ttl};
 
 /// A boxed future that may move between threads.
@@ -48,7 +48,7 @@ impl<'a> GetRequest<'a> {
     }
 
     /// Sends it and waits for the answer. The same as awaiting the request.
-    pub async fn send(self) -> Result<Got, ClientError> {
+    pub async fn send(self) -> Result<GetResponse, ClientError> {
         let client = self.client;
         match client.submit(self.into_message()).await? {
             Message::GetReply(reply) => Ok(reply.into()),
@@ -60,7 +60,7 @@ impl<'a> GetRequest<'a> {
 }
 
 impl<'a> IntoFuture for GetRequest<'a> {
-    type Output = Result<Got, ClientError>;
+    type Output = Result<GetResponse, ClientError>;
     type IntoFuture = Boxed<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -147,12 +147,12 @@ impl<'a> PutRequest<'a> {
     }
 
     /// Sends it and waits for the answer. The same as awaiting the request.
-    pub async fn send(self) -> Result<PutDone, ClientError> {
+    pub async fn send(self) -> Result<PutResponse, ClientError> {
         let client = self.client;
         let operation = self.put.operation;
         let repeatable = self.put.basis != Basis::Overwrite;
         match client.submit(self.into_message()).await? {
-            Message::PutReply(reply) => Ok(PutDone::of(reply, operation)),
+            Message::PutReply(reply) => Ok(PutResponse::of(reply, operation)),
             other => {
                 let why = format!("the node answered a put with {}", other.kind());
                 Err(super::terms::unknown(operation, repeatable, why, None))
@@ -162,7 +162,7 @@ impl<'a> PutRequest<'a> {
 }
 
 impl<'a> IntoFuture for PutRequest<'a> {
-    type Output = Result<PutDone, ClientError>;
+    type Output = Result<PutResponse, ClientError>;
     type IntoFuture = Boxed<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {

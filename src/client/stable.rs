@@ -12,7 +12,7 @@ use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
 use super::request::Boxed;
-use super::{Client, ClientError, Got, NotStable, PutDone, PutRequest};
+use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse};
 use crate::causality::{Dot, Value};
 use crate::key::Key;
 use crate::ring::MemberNumber;
@@ -46,14 +46,14 @@ impl<'a> PutRequest<'a> {
 
 impl<'a> StableRequest<'a> {
     /// Sends the write and waits. The same as awaiting the request.
-    pub async fn send(self) -> Result<PutDone, ClientError> {
+    pub async fn send(self) -> Result<PutResponse, ClientError> {
         let StableRequest { put, wait } = self;
         let (client, key) = (put.client, put.put.key.clone());
         let overwrites = put.put.basis == Basis::Overwrite;
         let done = put.send().await?;
         let until = Instant::now() + wait;
         let seen = client.see_everywhere(&key, &done, until).await;
-        let beside = |got: &Got| if overwrites { beside(got, &done) } else { 0 };
+        let beside = |got: &GetResponse| if overwrites { beside(got, &done) } else { 0 };
         let ended = match seen.map(|got| beside(&got)) {
             Ok(0) => Ok(()),
             Ok(1) => {
@@ -75,7 +75,7 @@ impl<'a> StableRequest<'a> {
 }
 
 impl<'a> IntoFuture for StableRequest<'a> {
-    type Output = Result<PutDone, ClientError>;
+    type Output = Result<PutResponse, ClientError>;
     type IntoFuture = Boxed<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -89,9 +89,9 @@ impl Client {
     async fn see_everywhere(
         &self,
         key: &Key,
-        done: &PutDone,
+        done: &PutResponse,
         until: Instant,
-    ) -> Result<Got, ClientError> {
+    ) -> Result<GetResponse, ClientError> {
         loop {
             let left = until.saturating_duration_since(Instant::now());
             let look = self.get(key).level(Level::All).floor(done.context.clone());
@@ -109,7 +109,7 @@ impl Client {
     }
 
     /// The names of the replicas that do not answer, or have not applied the write. Empty when that is unknown.
-    async fn names_lacking(&self, key: &Key, done: &PutDone) -> Vec<String> {
+    async fn names_lacking(&self, key: &Key, done: &PutResponse) -> Vec<String> {
         let question =
             Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
         match self.ask(question).await {
@@ -120,7 +120,7 @@ impl Client {
 }
 
 /// The number of values beside a write whose writers had not seen it.
-fn beside(got: &Got, done: &PutDone) -> usize {
+fn beside(got: &GetResponse, done: &PutResponse) -> usize {
     let Some(dot) = done.dot else { return 0 };
     let saw = |value: &Value| value.meta.context.names(dot);
     // Another attempt at this same write may be shown instead of it.

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use futures_lite::{FutureExt, future};
 
 use super::checks::{check_level, check_protocol, check_put};
-use super::connection::{Lost, NotSent, Patience, Sent};
+use super::connection::{Deadlines, Lost, NotSent, Sent};
 use super::request::millis;
-use super::terms::{Stake, Terms};
+use super::terms::{RetryPolicy, SideEffect};
 use super::{Client, ClientError};
 use crate::ring::{Epoch, Slot, Token};
 use crate::rt;
@@ -62,7 +62,7 @@ impl Client {
                     earlier = Some(sent);
                 }
                 Err(Lost::Broken(_) | Lost::Protocol(_))
-                    if terms.stake == Stake::Nothing && tries > 0 => {}
+                    if terms.stake == SideEffect::Nothing && tries > 0 => {}
                 Ok(Message::Failure(failure)) if is_of_node(failure) => {
                     let elsewhere = self.pool.len() > 1;
                     if elsewhere {
@@ -97,33 +97,34 @@ impl Client {
         &self,
         deadline: Instant,
         frame: &mut Frame,
-        terms: &Terms,
+        terms: &RetryPolicy,
         elsewhere: bool,
     ) -> Result<Sent, ClientError> {
         let now = Instant::now();
         let half = deadline.saturating_duration_since(now) / 2;
-        let patience = Patience {
+        let patience = Deadlines {
             answer: deadline.max(now + terms.takes()),
-            word: (elsewhere && terms.stake == Stake::Nothing).then(|| now + half.max(SILENCE)),
+            word: (elsewhere && terms.stake == SideEffect::Nothing)
+                .then(|| now + half.max(SILENCE)),
         };
         let sent = within(deadline, self.send(frame, patience)).await;
         sent.unwrap_or(Err(ClientError::Timeout { after: terms.timeout }))
     }
 
-    fn prepare(&self, message: Message) -> Result<(Frame, Terms), ClientError> {
+    fn prepare(&self, message: Message) -> Result<(Frame, RetryPolicy), ClientError> {
         let (key, timeout, stake) = match &message {
             Message::Put(put) => {
                 check_put(put)?;
                 let repeatable = put.basis != Basis::Overwrite;
                 let (operation, strict) = (put.operation, put.strict);
-                let stake = Stake::Value { operation, repeatable, strict };
+                let stake = SideEffect::Value { operation, repeatable, strict };
                 (Some(&put.key), wait(put.timeout_ms), stake)
             }
             Message::Get(get) => {
                 check_level(get.level)?;
-                (Some(&get.key), wait(get.timeout_ms), Stake::Nothing)
+                (Some(&get.key), wait(get.timeout_ms), SideEffect::Nothing)
             }
-            Message::Question(question) => (None, self.options.timeout, Stake::of(question)),
+            Message::Question(question) => (None, self.options.timeout, SideEffect::of(question)),
             other => {
                 let words = format!(
                     "clients cannot send {}; send a read, a write or a question",
@@ -135,10 +136,10 @@ impl Client {
         let token = key.map_or(Token(0), Token::of);
         let slot: Slot = token.slot();
         let frame = Frame { slot, epoch: Epoch(0), request: 0, token, message };
-        Ok((frame, Terms { timeout: timeout + GRACE, stake }))
+        Ok((frame, RetryPolicy { timeout: timeout + GRACE, stake }))
     }
 
-    async fn send(&self, frame: &mut Frame, patience: Patience) -> Result<Sent, ClientError> {
+    async fn send(&self, frame: &mut Frame, patience: Deadlines) -> Result<Sent, ClientError> {
         loop {
             let connection = self.pool.connection().await?;
             check_protocol(&frame.message, &connection.welcome)?;
@@ -158,7 +159,7 @@ impl Client {
 #[must_use = "await it for the reply"]
 pub struct Pending {
     sent: Sent,
-    terms: Terms,
+    terms: RetryPolicy,
 }
 
 impl Future for Pending {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::connection::Lost;
-use super::{ClientError, PutDone, Unknown};
+use super::{ClientError, PutResponse, Unknown};
 use crate::wire::{Answer, Message, Outcome, Question};
 
 /// The least time that the client waits for the outcome of a change of the ring. A node waits 20 seconds for it,
@@ -14,14 +14,14 @@ const DECISION: Duration = Duration::from_secs(22);
 
 /// Facts about a request that decide how it ended.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct RetryPolicy {
     pub(super) timeout: Duration,
-    pub(super) stake: Stake,
+    pub(super) stake: SideEffect,
 }
 
 /// The thing that a request changes. A request that changes something is sent once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stake {
+pub(super) enum SideEffect {
     /// Nothing: the request may be retried anywhere.
     Nothing,
     /// A key's value, by the write with this operation ID.
@@ -30,10 +30,10 @@ pub(super) enum Stake {
     Ring,
 }
 
-impl Stake {
+impl SideEffect {
     pub(super) fn of(question: &Question) -> Self {
         match question {
-            Question::Change { .. } | Question::Force { .. } => Stake::Ring,
+            Question::Change { .. } | Question::Force { .. } => SideEffect::Ring,
             Question::Explain { .. }
             | Question::Siblings { .. }
             | Question::Keys { .. }
@@ -41,17 +41,17 @@ impl Stake {
             | Question::Members
             | Question::Ring
             | Question::Plan { .. }
-            | Question::Doctor => Stake::Nothing,
+            | Question::Doctor => SideEffect::Nothing,
         }
     }
 }
 
-impl Terms {
+impl RetryPolicy {
     /// The least time that the node may take once it has the request.
     pub(super) fn takes(&self) -> Duration {
         match self.stake {
-            Stake::Ring => DECISION,
-            Stake::Nothing | Stake::Value { .. } => Duration::ZERO,
+            SideEffect::Ring => DECISION,
+            SideEffect::Nothing | SideEffect::Value { .. } => Duration::ZERO,
         }
     }
 
@@ -60,12 +60,12 @@ impl Terms {
             return Err(ClientError::Refused(failure));
         }
         match self.stake {
-            Stake::Nothing => ended.map_err(|lost| match lost {
+            SideEffect::Nothing => ended.map_err(|lost| match lost {
                 Lost::Late | Lost::Silent => ClientError::Timeout { after: self.timeout },
                 Lost::Broken(why) => ClientError::Broken(why),
                 Lost::Protocol(why) => ClientError::Protocol(why),
             }),
-            Stake::Value { operation, repeatable, strict } => match ended {
+            SideEffect::Value { operation, repeatable, strict } => match ended {
                 Ok(Message::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
                     let (who, said) = if strict {
                         ("replicas", reply.owners)
@@ -76,13 +76,13 @@ impl Terms {
                         "{said} of {} required {who} confirmed the write in time",
                         reply.needed
                     );
-                    let reply = PutDone::of(reply, operation);
+                    let reply = PutResponse::of(reply, operation);
                     Err(unknown(operation, repeatable, why, Some(reply)))
                 }
                 Ok(message) => Ok(message),
                 Err(lost) => Err(unknown(operation, repeatable, self.unheard(lost), None)),
             },
-            Stake::Ring => match ended {
+            SideEffect::Ring => match ended {
                 Ok(Message::Answer(Answer::Undecided(why))) => Err(ClientError::Undecided(why)),
                 Ok(message @ Message::Answer(Answer::Changed(_))) => Ok(message),
                 Ok(other) => {
@@ -110,7 +110,7 @@ pub(super) fn unknown(
     operation: u128,
     repeatable: bool,
     why: String,
-    reply: Option<PutDone>,
+    reply: Option<PutResponse>,
 ) -> ClientError {
     ClientError::Unknown(Box::new(Unknown { operation, why, reply, repeatable }))
 }

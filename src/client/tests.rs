@@ -71,7 +71,7 @@ fn put_reply(outcome: Outcome) -> Message {
 
 fn shown(message: Message) -> Bytes {
     let Message::GetReply(reply) = message else { panic!("a reply to a get, not {message:?}") };
-    Got::from(reply).bytes().expect("one value").clone()
+    GetResponse::from(reply).bytes().expect("one value").clone()
 }
 
 fn unknown_of(error: ClientError) -> Unknown {

@@ -11,7 +11,7 @@ use super::negotiation::Preferences;
 use super::problem::{Problem, ProblemJson};
 use super::query::Query;
 use super::{Whole, json, respond};
-use crate::client::Got;
+use crate::client::GetResponse;
 use crate::key::Key;
 use crate::show::{self, json_line, words};
 use crate::wire::{Get, GetReply, KeyPage, Question, SiblingList, Source};
@@ -74,7 +74,7 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get
 
 /// The answer to a read.
 pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
-    let got = Got::from(reply);
+    let got = GetResponse::from(reply);
     let count = got.values.len() + usize::from(got.omitted);
     let problem = (count != 1).then(|| match count {
         0 => no_value(key, got.source),
@@ -169,7 +169,7 @@ fn source(source: Source) -> &'static str {
 }
 
 /// When the last of the values expires. `None` if one of them stays, or may stay.
-fn last_expiry(got: &Got) -> Option<u64> {
+fn last_expiry(got: &GetResponse) -> Option<u64> {
     let all: Option<Vec<u64>> =
         got.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
     all.filter(|_| got.omitted == 0)?.into_iter().max()
@@ -189,7 +189,7 @@ fn no_value(key: &Key, source: Source) -> Problem {
 }
 
 /// The error for a key with several values where one was expected.
-fn conflict(key: &Key, count: usize, got: &Got) -> Problem {
+fn conflict(key: &Key, count: usize, got: &GetResponse) -> Problem {
     let expires = got.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
     let ttl = match (last_expiry(got), expires) {
         (Some(_), _) => " and this ringdove-expires-at; without it the result never expires",

@@ -14,7 +14,7 @@ use super::headers::{
 use super::problem::Problem;
 use super::query::Query;
 use super::{Whole, json};
-use crate::client::PutDone;
+use crate::client::PutResponse;
 use crate::key::Key;
 use crate::show;
 use crate::show::words::{self, typed_lifetime};
@@ -214,7 +214,7 @@ impl Written {
     }
 
     /// The result of the write.
-    pub(super) fn done(self, reply: PutReply) -> PutDone {
+    pub(super) fn done(self, reply: PutReply) -> PutResponse {
         (reply, self.operation).into()
     }
 

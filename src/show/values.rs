@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::paint::Paint;
 use super::words;
 use super::{Shape, json_line};
-use crate::client::{Got, PutDone};
+use crate::client::{GetResponse, PutResponse};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::shell;
 use crate::wire::{Outcome, Source};
@@ -31,7 +31,7 @@ pub(crate) struct ShownValue {
 }
 
 impl Shown {
-    pub(crate) fn of(reply: &Got) -> Self {
+    pub(crate) fn of(reply: &GetResponse) -> Self {
         let value = |(dot, value): &(crate::causality::Dot, crate::causality::Value)| ShownValue {
             dot: dot.to_string(),
             member: dot.actor.member(),
@@ -142,12 +142,12 @@ struct ValueJson {
 
 /// `{bucket, key, context, values: [{value | value_base64, dot, written_at, written_by, expires_at}], …}`; a value that
 /// does not expire has no `expires_at`.
-pub(crate) fn get_json(key: &Key, reply: &Got) -> String {
+pub(crate) fn get_json(key: &Key, reply: &GetResponse) -> String {
     json_line(&get_form(key, reply))
 }
 
 /// The same, to be put into a larger document.
-pub(crate) fn get_form<'a>(key: &'a Key, reply: &Got) -> impl Serialize + use<'a> {
+pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize + use<'a> {
     let values = Shown::of(reply).values.into_iter().map(|shown| {
         let shape = Shape::of(&shown.bytes);
         ValueJson {
@@ -175,7 +175,7 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &Got) -> impl Serialize + use<'a
 
 /// `{outcome, dot, context, acks: {owners, fallbacks}, siblings, stable}`; the dot is null if it is unknown, and
 /// `stable` is there only if the command waited for every replica.
-pub(crate) fn put_json(reply: &PutDone, stable: Option<bool>) -> String {
+pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
     #[derive(Serialize)]
     struct PutJson {
         outcome: Outcome,

@@ -40,7 +40,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions, Got};
+use ringdove::client::{Client, ClientError, ClientOptions, GetResponse};
 use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::rt;
@@ -179,11 +179,11 @@ fn put(client: &Client, name: &str, value: &str, level: Level) {
     });
 }
 
-fn get(client: &Client, name: &str, level: Level) -> Result<Got, ClientError> {
+fn get(client: &Client, name: &str, level: Level) -> Result<GetResponse, ClientError> {
     rt::block_on(client.get(&key(name)).level(level).send())
 }
 
-fn values(got: &Got) -> Vec<String> {
+fn values(got: &GetResponse) -> Vec<String> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let mut values: Vec<_> = got.values.iter().map(|(_, value)| text(&value.bytes)).collect();
     values.sort();

@@ -10,7 +10,7 @@ use super::request::{How, News, Work};
 use crate::cli::screen::Screen;
 use crate::cli::show;
 use crate::cli::words::count;
-use crate::client::Got;
+use crate::client::GetResponse;
 use crate::key::Key;
 use crate::wire::Level;
 
@@ -42,7 +42,7 @@ impl Summary {
     /// Prints a key with all its values. It may have been deleted since it was listed.
     pub(super) fn print_export(
         &mut self,
-        read: &(Key, Got),
+        read: &(Key, GetResponse),
         screen: &mut Screen,
     ) -> Option<(&'static str, String)> {
         let (key, got) = read;

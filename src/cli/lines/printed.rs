@@ -4,7 +4,7 @@ use super::report::{Summary, add_one};
 use crate::cli::args::Format;
 use crate::cli::screen::Screen;
 use crate::cli::show;
-use crate::client::Got;
+use crate::client::GetResponse;
 use crate::key::Key;
 
 impl Summary {
@@ -12,7 +12,7 @@ impl Summary {
     pub(super) fn found(
         &mut self,
         key: &Key,
-        got: &Got,
+        got: &GetResponse,
         screen: &mut Screen,
     ) -> Option<(&'static str, String)> {
         let Some(value) = got.bytes() else {

@@ -13,7 +13,7 @@ use super::turns::Turn;
 use crate::cli::expiry::{self, Expiry};
 use crate::cli::input::{Entry, Flaw};
 use crate::cli::trouble::Trouble;
-use crate::client::{Client, ClientError, Got};
+use crate::client::{Client, ClientError, GetResponse};
 use crate::key::Key;
 use crate::rt;
 use crate::wire::{Level, Message};
@@ -62,7 +62,7 @@ pub(super) enum How {
     Nothing,
     /// All values of the line had expired.
     Expired,
-    Read(Box<(Key, Got)>),
+    Read(Box<(Key, GetResponse)>),
     /// The value may have been written.
     Unknown(String),
     /// The line was not written or read.
@@ -203,7 +203,7 @@ impl Work {
             match answer {
                 Ok(Message::PutReply(_)) => return How::Written,
                 Ok(Message::GetReply(reply)) => {
-                    return How::Read(Box::new((key.clone(), Got::from(reply))));
+                    return How::Read(Box::new((key.clone(), GetResponse::from(reply))));
                 }
                 Ok(other) => {
                     return How::Failed(format!("the node answered with {}", other.kind()));

@@ -32,7 +32,7 @@ use super::screen::Screen;
 use super::show::{self, Shown, ShownValue, key_command};
 use super::trouble::{self, Trouble};
 use super::words::{self, count};
-use crate::client::{Client, Got, PutDone};
+use crate::client::{Client, GetResponse, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::shell;
 use crate::text::{self, NotText};
@@ -154,7 +154,7 @@ fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> Trouble {
 }
 
 /// The error when the values that were read are resolved, but the key has others.
-fn left(key: &Key, done: &PutDone) -> Trouble {
+fn left(key: &Key, done: &PutResponse) -> Trouble {
     Trouble::new(
         Exit::Conflict,
         format!("{key} still has {} conflicting values", done.siblings),
@@ -164,7 +164,7 @@ fn left(key: &Key, done: &PutDone) -> Trouble {
 }
 
 /// The index of the picked value, which is given by its displayed number or by its dot.
-fn picked(key: &Key, got: &Got, shown: &Shown, pick: &str) -> Result<usize, Trouble> {
+fn picked(key: &Key, got: &GetResponse, shown: &Shown, pick: &str) -> Result<usize, Trouble> {
     let by_dot = shown.values.iter().position(|value| value.dot == pick);
     let number = pick.trim_start_matches('#').parse::<usize>().ok();
     let by_number = number.filter(|number| (1..=shown.values.len()).contains(number));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
-use crate::client::Got;
+use crate::client::GetResponse;
 use crate::key::Key;
 use crate::ring::{Member, MemberNumber, View};
 use crate::rings::{member, ring_of};
@@ -212,7 +212,7 @@ fn golden_values() {
     world.put(3, "\u{1}\u{2}binary", DotSet::EMPTY, &[2]);
     let values: Vec<_> =
         world.replicas.iter().flat_map(|replica| replica.entry.values().to_vec()).collect();
-    let mut reply = Got {
+    let mut reply = GetResponse {
         values: values[1..].to_vec(),
         omitted: 0,
         context: vec![1, 2, 255].into(),
