@@ -52,7 +52,7 @@ pub fn lines_of_text(text: &[u8], buffer_bytes: usize) -> Vec<Vec<u8>> {
 
 /// The milliseconds since 1970 in an `expires_at`, and the text that an export has for them.
 pub fn expiry_time(text: &str) -> Option<(u64, String)> {
-    crate::show::words::parse_time(text).map(|time| (time, crate::show::words::time(time)))
+    crate::render::words::parse_time(text).map(|time| (time, crate::render::words::time(time)))
 }
 
 /// Whether a PUT with these headers has a whole body without a coding, and the weight that they give to a media type.
@@ -71,7 +71,7 @@ pub fn read_headers(headers: &[(&str, &[u8])], media: &str) -> (bool, Option<f32
 
 /// The TTL that a text such as `1h 30m` stands for. `None` if it is refused.
 pub fn ttl(text: &str) -> Option<std::time::Duration> {
-    crate::show::words::typed_lifetime(text).ok()
+    crate::render::words::typed_lifetime(text).ok()
 }
 
 /// The memory limit of a process, where `read` gives the text of the kernel's files.

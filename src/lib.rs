@@ -127,7 +127,7 @@ pub mod client;
 // What people and HTTP clients read.
 #[cfg(any(feature = "cli", feature = "http"))]
 #[cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "text for the command"))]
-mod show;
+mod render;
 
 #[cfg(feature = "http")]
 mod http;

@@ -6,9 +6,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::with_port;
-use super::trouble::Trouble;
 use crate::rt;
 
 /// How often an advertised name is looked up again before the start fails, and the pause before each attempt.
@@ -22,12 +22,12 @@ pub(super) fn name_in(setting: &str) -> Option<String> {
 }
 
 /// The first address of `--listen`.
-pub(super) fn listen(text: &str) -> Result<SocketAddr, Trouble> {
+pub(super) fn listen(text: &str) -> Result<SocketAddr, CliError> {
     look_up(text).map_err(|why| unusable("listen on", text, &why))
 }
 
 /// The first address of `--advertise`. Blocks while its name is unknown, and says so once through `tell`.
-pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, Trouble> {
+pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, CliError> {
     let mut tell = Some(tell);
     let found = patiently(text, look_up, |why| {
         if let Some(tell) = tell.take() {
@@ -82,14 +82,14 @@ fn could_resolve(text: &str) -> bool {
     })
 }
 
-fn unusable(purpose: &str, text: &str, why: &io::Error) -> Trouble {
+fn unusable(purpose: &str, text: &str, why: &io::Error) -> CliError {
     let next = match could_resolve(text) {
         true => {
             "check the spelling and the DNS record of the name, or write an IP address, like 127.0.0.1:7400"
         }
         false => "write HOST:PORT, like 127.0.0.1:7400; port 0 takes any free port",
     };
-    Trouble::new(
+    CliError::new(
         Exit::Usage,
         format!("cannot {purpose} {text:?}: {why}"),
         "the node did not start",

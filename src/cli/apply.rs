@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use super::args::{ApplyArgs, ApplyChange, Common, ForceArgs, Format, Joins, ResumeArgs};
 use super::changes::{basis_of, leaves, weights, zones};
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::connect;
-use super::screen::Screen;
-use super::show::{self, Ahead};
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render::{self, Ahead};
 use crate::client::{Client, ClientError};
 use crate::rt;
 use crate::wire::{Answer, Changed, Proposed, Question, RingShown};
@@ -23,47 +23,47 @@ const LOOK: Duration = Duration::from_millis(250);
 pub(crate) async fn apply(
     common: &Common,
     args: &ApplyArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let changes = proposed(&args.change)?;
     let basis = basis_of(&args.plan, &changes)?.to_owned();
-    change(common, basis, changes, args.wait, screen).await
+    change(common, basis, changes, args.wait, output).await
 }
 
 /// Pauses rebalancing between two steps.
-pub(crate) async fn pause(common: &Common, screen: &mut Screen) -> Result<Exit, Trouble> {
-    change(common, String::new(), vec![Proposed::Pause], None, screen).await
+pub(crate) async fn pause(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
+    change(common, String::new(), vec![Proposed::Pause], None, output).await
 }
 
 /// Resumes rebalancing.
 pub(crate) async fn resume(
     common: &Common,
     args: &ResumeArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
-    change(common, String::new(), vec![Proposed::Resume], args.wait, screen).await
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    change(common, String::new(), vec![Proposed::Resume], args.wait, output).await
 }
 
 /// Cancels pending changes.
-pub(crate) async fn abort(common: &Common, screen: &mut Screen) -> Result<Exit, Trouble> {
-    change(common, String::new(), vec![Proposed::Abort], None, screen).await
+pub(crate) async fn abort(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
+    change(common, String::new(), vec![Proposed::Abort], None, output).await
 }
 
 /// Continues without a majority.
 pub(crate) async fn force(
     common: &Common,
     args: &ForceArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     if !args.others_are_gone {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             "members that are not in --left would be removed, with all data that only they have",
             "make sure that they never run again, then add --others-are-gone",
         ));
     }
     let client = connect(common).await?;
     let changed = ask(&client, Question::Force { left: args.left.clone() }).await?;
-    print(None, &changed, screen);
+    print(None, &changed, output);
     Ok(Exit::Ok)
 }
 
@@ -72,18 +72,18 @@ pub(crate) async fn change(
     basis: String,
     changes: Vec<Proposed>,
     wait: Option<Duration>,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let client = connect(common).await?;
     let first = changes.first().cloned();
     let changed = ask(&client, Question::Change { basis, changes }).await?;
-    print(first.as_ref(), &changed, screen);
+    print(first.as_ref(), &changed, output);
     match wait {
         Some(wait) => {
             let all = connect(&with_members(common, &client).await).await?;
-            let exit = follow(&all, &client, changed.epoch, Instant::now() + wait, screen).await;
+            let exit = follow(&all, &client, changed.epoch, Instant::now() + wait, output).await;
             if let Some(left) = has_left(&client).await {
-                screen.say(&left);
+                output.say(&left);
             }
             Ok(exit)
         }
@@ -91,7 +91,7 @@ pub(crate) async fn change(
     }
 }
 
-async fn ask(client: &Client, question: Question) -> Result<Changed, Trouble> {
+async fn ask(client: &Client, question: Question) -> Result<Changed, CliError> {
     match client.ask(question).await? {
         Answer::Changed(changed) => Ok(changed),
         _ => Err(ClientError::Undecided("the node answered something else".to_owned()).into()),
@@ -99,12 +99,12 @@ async fn ask(client: &Client, question: Question) -> Result<Changed, Trouble> {
 }
 
 /// Prints the outcome of a change; `asked` is the first of the changes, or `None` for a forced epoch.
-fn print(asked: Option<&Proposed>, changed: &Changed, screen: &mut Screen) {
-    screen.advise(&match screen.format {
-        Format::Table => show::changed_text(asked, changed),
-        Format::Json => show::json_line(changed),
+fn print(asked: Option<&Proposed>, changed: &Changed, output: &mut Output) {
+    output.advise(&match output.format {
+        Format::Table => render::changed_text(asked, changed),
+        Format::Json => render::json_line(changed),
     });
-    screen.flush();
+    output.flush();
 }
 
 /// The given endpoints, then all members: the asked node may be the one that leaves.
@@ -122,7 +122,7 @@ async fn follow(
     asked: &Client,
     epoch: u32,
     until: Instant,
-    screen: &mut Screen,
+    output: &mut Output,
 ) -> Exit {
     let (mut all, mut drawn, mut moved) = (Ahead::default(), 0, false);
     loop {
@@ -132,21 +132,21 @@ async fn follow(
             Ok(_) | Err(_) => None,
         };
         if ring.is_none() && has_left(asked).await.is_some() {
-            screen.say("no member is reachable from here, so progress is unknown\n");
+            output.say("no member is reachable from here, so progress is unknown\n");
             return Exit::Degraded;
         }
         if let Some(ring) = ring.filter(|ring| ring.epoch >= epoch) {
             let ahead = Ahead::of(&ring);
             all.widen(&ahead);
-            drawn = draw(&all, &ahead, &ring, drawn, screen);
+            drawn = draw(&all, &ahead, &ring, drawn, output);
             moved = ahead.is_over();
             if moved && nobody_leaves(client).await {
-                screen.say("done: rebalancing is complete\n");
+                output.say("done: rebalancing is complete\n");
                 return Exit::Ok;
             }
             if ring.paused {
-                screen.say(
-                    &screen
+                output.say(
+                    &output
                         .advice
                         .complete("rebalancing is paused; to continue: `ringdove resume`\n"),
                 );
@@ -154,7 +154,7 @@ async fn follow(
             }
         }
         if Instant::now() >= until {
-            screen.say(&screen.advice.complete(if moved {
+            output.say(&output.advice.complete(if moved {
                 "rebalancing is complete, but the leaving node is still a member; `ringdove doctor` says why\n"
             } else {
                 "rebalancing is not complete yet; `ringdove doctor` says why\n"
@@ -184,18 +184,18 @@ async fn has_left(asked: &Client) -> Option<String> {
 }
 
 /// Draws the bars over the earlier ones. Returns the number of lines.
-fn draw(all: &Ahead, ahead: &Ahead, ring: &RingShown, drawn: usize, screen: &mut Screen) -> usize {
-    if !screen.progress {
+fn draw(all: &Ahead, ahead: &Ahead, ring: &RingShown, drawn: usize, output: &mut Output) -> usize {
+    if !output.progress {
         return 0;
     }
-    let bars = show::bars(all, ahead, ring.epoch, screen.width, screen.paint_err);
+    let bars = render::bars(all, ahead, ring.epoch, output.width, output.paint_err);
     let up = if drawn == 0 { String::new() } else { format!("\x1b[{drawn}A") };
     let lines: String = bars.iter().map(|bar| format!("\x1b[2K{bar}\n")).collect();
-    screen.say(&format!("{up}{lines}"));
+    output.say(&format!("{up}{lines}"));
     bars.len()
 }
 
-fn proposed(change: &ApplyChange) -> Result<Vec<Proposed>, Trouble> {
+fn proposed(change: &ApplyChange) -> Result<Vec<Proposed>, CliError> {
     Ok(match change {
         ApplyChange::Leave(args) => leaves(args),
         ApplyChange::Replace { member, with, lost } => vec![Proposed::Replace {

@@ -5,15 +5,15 @@
 use std::path::Path;
 
 use super::args::{BackupArgs, Format, RestoreArgs, VerifyArgs};
+use super::error::CliError;
 use super::exit::Exit;
 use super::input::at_home;
-use super::screen::Screen;
-use super::settings::data_of;
-use super::show::{
+use super::output::Output;
+use super::render::{
     Detached, backed_up_json, backed_up_text, checked_json, checked_text, restored_json,
     restored_text,
 };
-use super::trouble::Trouble;
+use super::settings::data_of;
 use super::words::count;
 use crate::security::number_text;
 use crate::server::{self, Coverage};
@@ -45,21 +45,21 @@ impl Doing {
 }
 
 /// Copies the data directory of a node.
-pub(crate) fn back_up(args: &BackupArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
+pub(crate) fn back_up(args: &BackupArgs, output: &mut Output) -> Result<Exit, CliError> {
     let (data, dir) = (data_of(&args.data)?, at_home(&args.dir)?);
     let done = server::back_up(&data, &dir).map_err(|why| failed(&why, Doing::BackUp))?;
-    match screen.format {
-        Format::Table => screen.print(backed_up_text(&done, &data)),
-        Format::Json => screen.print(backed_up_json(&done, &data)),
+    match output.format {
+        Format::Table => output.print(backed_up_text(&done, &data)),
+        Format::Json => output.print(backed_up_json(&done, &data)),
     }
     Ok(Exit::Ok)
 }
 
 /// Checks a data directory or a backup.
-pub(crate) fn verify(args: &VerifyArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
+pub(crate) fn verify(args: &VerifyArgs, output: &mut Output) -> Result<Exit, CliError> {
     let dir = at_home(&args.dir)?;
     let checked = server::verify(&dir).map_err(|why| failed(&why, Doing::Verify))?;
-    tell(&checked, &dir, screen);
+    tell(&checked, &dir, output);
     if checked.damage.is_empty() {
         return Ok(Exit::Ok);
     }
@@ -67,45 +67,45 @@ pub(crate) fn verify(args: &VerifyArgs, screen: &mut Screen) -> Result<Exit, Tro
 }
 
 /// Puts a backup into a new data directory.
-pub(crate) fn restore(args: &RestoreArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
+pub(crate) fn restore(args: &RestoreArgs, output: &mut Output) -> Result<Exit, CliError> {
     let (data, backup) = (data_of(&args.data)?, at_home(&args.backup)?);
     if args.detach {
-        return detach(&backup, &data, screen);
+        return detach(&backup, &data, output);
     }
     let restored = server::restore(&backup, &data);
     let (checked, written) = restored.map_err(|why| failed(&why, Doing::Restore))?;
     let Some(written) = written else {
-        tell(&checked, &backup, screen);
+        tell(&checked, &backup, output);
         return Err(damaged(&checked, &backup, Some(&data)));
     };
     let revoked = still_revoked(&data)?;
-    match screen.format {
-        Format::Table => screen.print(restored_text(&checked, &data, written, &revoked)),
-        Format::Json => screen.print(restored_json(&checked, &data, written, &revoked)),
+    match output.format {
+        Format::Table => output.print(restored_text(&checked, &data, written, &revoked)),
+        Format::Json => output.print(restored_json(&checked, &data, written, &revoked)),
     }
     Ok(Exit::Ok)
 }
 
 /// The numbers of the tokens that are revoked in a directory that has just been restored.
-fn still_revoked(data: &Path) -> Result<Vec<String>, Trouble> {
+fn still_revoked(data: &Path) -> Result<Vec<String>, CliError> {
     let numbers = server::revoked_tokens(data).map_err(|why| {
         let state = "the backup was restored, but the result cannot be read back";
         let next = format!("check it:\nringdove verify {}", shell::path(data));
-        Trouble::new(Exit::Error, why.to_string(), state, next)
+        CliError::new(Exit::Error, why.to_string(), state, next)
     })?;
     Ok(numbers.into_iter().map(number_text).collect())
 }
 
 /// Puts a backup into a new data directory, as a separate cluster.
-fn detach(backup: &Path, data: &Path, screen: &mut Screen) -> Result<Exit, Trouble> {
+fn detach(backup: &Path, data: &Path, output: &mut Output) -> Result<Exit, CliError> {
     let restored = server::restore_detached(backup, data);
     let (checked, restored) = restored.map_err(|why| failed(&why, Doing::Restore))?;
     let Some((written, Coverage { share, catching_up, .. })) = restored else {
-        return Err(unusable(&checked, backup, Doing::Restore, screen));
+        return Err(unusable(&checked, backup, Doing::Restore, output));
     };
     let revoked = &still_revoked(data)?;
     let detached = Detached { checked: &checked, data, written, revoked, share, catching_up };
-    screen.print(match screen.format {
+    output.print(match output.format {
         Format::Table => detached.text(),
         Format::Json => detached.json(),
     });
@@ -117,12 +117,12 @@ pub(super) fn unusable(
     checked: &Checked,
     backup: &Path,
     doing: Doing,
-    screen: &mut Screen,
-) -> Trouble {
-    tell(checked, backup, screen);
+    output: &mut Output,
+) -> CliError {
+    tell(checked, backup, output);
     // The way through --salvage is not advised here, because it leads into the backup's own cluster.
     let next = "use another backup, or copy this one again from its source";
-    Trouble::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
+    CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
 }
 
 fn has_damage(checked: &Checked, dir: &Path) -> String {
@@ -130,15 +130,15 @@ fn has_damage(checked: &Checked, dir: &Path) -> String {
     format!("{} has {places}", dir.display())
 }
 
-fn tell(checked: &Checked, dir: &Path, screen: &mut Screen) {
-    match screen.format {
-        Format::Table => screen.print(checked_text(checked, dir)),
-        Format::Json => screen.print(checked_json(checked, dir)),
+fn tell(checked: &Checked, dir: &Path, output: &mut Output) {
+    match output.format {
+        Format::Table => output.print(checked_text(checked, dir)),
+        Format::Json => output.print(checked_json(checked, dir)),
     }
 }
 
 /// The error for a directory with damage, which was to be restored to `data` if that is named.
-fn damaged(checked: &Checked, dir: &Path, data: Option<&Path>) -> Trouble {
+fn damaged(checked: &Checked, dir: &Path, data: Option<&Path>) -> CliError {
     let only_logs = checked.damage.iter().all(|damage| damage.file.ends_with(".seg"));
     let has_manifest = dir.join(MANIFEST).exists();
     let next = if !has_manifest && server::is_backup(dir) {
@@ -157,7 +157,7 @@ fn damaged(checked: &Checked, dir: &Path, data: Option<&Path>) -> Trouble {
             .to_owned()
     };
     let doing = if data.is_some() { Doing::Restore } else { Doing::Verify };
-    Trouble::new(Exit::Error, has_damage(checked, dir), doing.state(), next)
+    CliError::new(Exit::Error, has_damage(checked, dir), doing.state(), next)
 }
 
 /// How to get what is readable out of a damaged backup.
@@ -175,7 +175,7 @@ fn rescue(backup: &Path, data: Option<&Path>) -> String {
     )
 }
 
-pub(super) fn failed(error: &BackupError, doing: Doing) -> Trouble {
+pub(super) fn failed(error: &BackupError, doing: Doing) -> CliError {
     let (exit, next) = match error {
         BackupError::NotEmpty(dir) => {
             let next = format!("name another directory, or move {} away", dir.display());
@@ -227,5 +227,5 @@ pub(super) fn failed(error: &BackupError, doing: Doing) -> Trouble {
             (Exit::Error, "check that it exists and that you have permission".to_owned())
         }
     };
-    Trouble::new(exit, error.to_string(), doing.state(), next)
+    CliError::new(exit, error.to_string(), doing.state(), next)
 }

@@ -3,8 +3,8 @@
 //! Invariant: the same arguments mean the same change in both. Not here: which arguments exist (`args`).
 
 use super::args::{LeaveArgs, WeightArgs, ZoneArgs};
-use super::show;
-use super::trouble::Trouble;
+use super::error::CliError;
+use super::render;
 use crate::wire::Proposed;
 
 /// Members that will leave.
@@ -14,10 +14,10 @@ pub(crate) fn leaves(args: &LeaveArgs) -> Vec<Proposed> {
 }
 
 /// New weights for members.
-pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<Proposed>, Trouble> {
+pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<Proposed>, CliError> {
     let weight = |(member, weight): (&str, &str)| match weight.parse() {
         Ok(weight) if weight > 0 => Ok(Proposed::Weight { member: member.to_owned(), weight }),
-        Ok(_) | Err(_) => Err(Trouble::usage(
+        Ok(_) | Err(_) => Err(CliError::usage(
             format!("invalid weight {weight:?} for {member}"),
             "give a number from 1; to remove a member: `ringdove apply leave NODE`",
         )),
@@ -26,7 +26,7 @@ pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<Proposed>, Trouble> {
 }
 
 /// New zones for members.
-pub(crate) fn zones(args: &ZoneArgs) -> Result<Vec<Proposed>, Trouble> {
+pub(crate) fn zones(args: &ZoneArgs) -> Result<Vec<Proposed>, CliError> {
     let pairs = pairs(&args.zones, "zone", "n1=attic n2=cellar")?.into_iter();
     let zone = |(member, zone): (&str, &str)| (member.to_owned(), zone.to_owned());
     Ok(pairs.map(zone).map(|(member, zone)| Proposed::Zone { member, zone }).collect())
@@ -37,7 +37,7 @@ fn pairs<'a>(
     words: &'a [String],
     what: &str,
     like: &str,
-) -> Result<Vec<(&'a str, &'a str)>, Trouble> {
+) -> Result<Vec<(&'a str, &'a str)>, CliError> {
     if let [member, value] = words
         && !(member.contains('=') && value.contains('='))
     {
@@ -46,16 +46,16 @@ fn pairs<'a>(
     let pair = |word: &'a String| {
         word.split_once('=').ok_or_else(|| {
             let what = format!("no {what} given for {word}");
-            Trouble::usage(what, format!("give one for each member, like {like}"))
+            CliError::usage(what, format!("give one for each member, like {like}"))
         })
     };
     words.iter().map(pair).collect()
 }
 
 /// The ring's part of a plan's ID, if the plan is for these changes.
-pub(crate) fn basis_of<'a>(id: &'a str, changes: &[Proposed]) -> Result<&'a str, Trouble> {
-    show::basis_of(id, changes).ok_or_else(|| {
-        Trouble::usage(
+pub(crate) fn basis_of<'a>(id: &'a str, changes: &[Proposed]) -> Result<&'a str, CliError> {
+    render::basis_of(id, changes).ok_or_else(|| {
+        CliError::usage(
             format!("plan {id} is for another change"),
             "name the same members as in the plan, or plan this change: `ringdove plan --help`",
         )
@@ -65,17 +65,17 @@ pub(crate) fn basis_of<'a>(id: &'a str, changes: &[Proposed]) -> Result<&'a str,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::plan_id;
+    use crate::render::plan_id;
 
     fn words(words: &str) -> Vec<String> {
         words.split_whitespace().map(str::to_owned).collect()
     }
 
-    fn weigh(text: &str) -> Result<Vec<Proposed>, Trouble> {
+    fn weigh(text: &str) -> Result<Vec<Proposed>, CliError> {
         weights(&WeightArgs { weights: words(text) })
     }
 
-    fn place(text: &str) -> Result<Vec<Proposed>, Trouble> {
+    fn place(text: &str) -> Result<Vec<Proposed>, CliError> {
         zones(&ZoneArgs { zones: words(text) })
     }
 

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use super::args::{Common, DoctorArgs, Format, RingArgs, StatusArgs};
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::{connect, wrong_answer};
-use super::screen::Screen;
-use super::show;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render;
 use crate::rt;
 use crate::wire::{Answer, Question, Status};
 
@@ -18,15 +18,15 @@ const ASK: Duration = Duration::from_millis(100);
 pub(crate) async fn status(
     common: &Common,
     args: &StatusArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let status = match args.wait {
         Some(wait) => wait_for_health(common, Instant::now() + wait).await?,
         None => ask_status(common).await?,
     };
-    screen.advise(&match screen.format {
-        Format::Table => show::status_text(&status, screen.width, screen.paint),
-        Format::Json => show::json_line(&status),
+    output.advise(&match output.format {
+        Format::Table => render::status_text(&status, output.width, output.paint),
+        Format::Json => render::json_line(&status),
     });
     let degraded = (args.check || args.wait.is_some()) && status.health != "healthy";
     Ok(if degraded { Exit::Degraded } else { Exit::Ok })
@@ -34,7 +34,7 @@ pub(crate) async fn status(
 
 /// Asks one endpoint after the other until each has reported the same healthy cluster, or until the time is over.
 /// Returns the last answer.
-async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, Trouble> {
+async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliError> {
     let mut left = common.endpoint.iter();
     let mut first: Option<(&String, String)> = None;
     let mut next = left.next();
@@ -85,7 +85,7 @@ fn separate(status: &mut Status, other: &str, asked: &str) {
     status.sentences.insert(0, sentence);
 }
 
-async fn ask_status(common: &Common) -> Result<Status, Trouble> {
+async fn ask_status(common: &Common) -> Result<Status, CliError> {
     let client = connect(common).await?;
     match client.ask(Question::Status).await? {
         Answer::Status(status) => Ok(status),
@@ -94,14 +94,14 @@ async fn ask_status(common: &Common) -> Result<Status, Trouble> {
 }
 
 /// Shows the members of the cluster.
-pub(crate) async fn members(common: &Common, screen: &mut Screen) -> Result<Exit, Trouble> {
+pub(crate) async fn members(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
     let client = connect(common).await?;
     let Answer::Members(members) = client.ask(Question::Members).await? else {
         return Err(wrong_answer());
     };
-    screen.advise(&match screen.format {
-        Format::Table => show::members_text(&members, screen.width, screen.paint),
-        Format::Json => show::json_line(&members),
+    output.advise(&match output.format {
+        Format::Table => render::members_text(&members, output.width, output.paint),
+        Format::Json => render::json_line(&members),
     });
     Ok(Exit::Ok)
 }
@@ -110,16 +110,16 @@ pub(crate) async fn members(common: &Common, screen: &mut Screen) -> Result<Exit
 pub(crate) async fn ring(
     common: &Common,
     args: &RingArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let client = connect(common).await?;
     let Answer::Ring(ring) = client.ask(Question::Ring).await? else {
         return Err(wrong_answer());
     };
-    screen.advise(&match screen.format {
-        Format::Table if args.all => show::ring_rows(&ring),
-        Format::Table => show::ring_text(&ring, screen.width, screen.paint),
-        Format::Json => show::json_line(&ring),
+    output.advise(&match output.format {
+        Format::Table if args.all => render::ring_rows(&ring),
+        Format::Table => render::ring_text(&ring, output.width, output.paint),
+        Format::Json => render::json_line(&ring),
     });
     Ok(Exit::Ok)
 }
@@ -128,15 +128,15 @@ pub(crate) async fn ring(
 pub(crate) async fn doctor(
     common: &Common,
     args: &DoctorArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let client = connect(common).await?;
     let Answer::Doctor(findings) = client.ask(Question::Doctor).await? else {
         return Err(wrong_answer());
     };
-    screen.advise(&match screen.format {
-        Format::Table => show::doctor_text(&findings, screen.width, screen.paint),
-        Format::Json => show::json_line(&findings),
+    output.advise(&match output.format {
+        Format::Table => render::doctor_text(&findings, output.width, output.paint),
+        Format::Json => render::json_line(&findings),
     });
     let bad = findings.iter().any(|finding| finding.grade == "bad");
     Ok(if args.check && bad { Exit::Degraded } else { Exit::Ok })

@@ -3,15 +3,15 @@
 //! Invariant: no error repeats any of them.
 
 use super::args::Common;
+use super::error::CliError;
 use super::input::at_home;
-use super::trouble::Trouble;
 use crate::security::{Credentials, PrivateFileError, Secrets, Token, read_private, token_in};
 
 /// The variable with a token itself. There is no flag for it, because other users can see command lines.
 const TOKEN: &str = "RINGDOVE_TOKEN";
 
 /// The credentials for a cluster that has a secret: a token if there is one, or else the secret.
-pub(crate) fn credentials(common: &Common) -> Result<Option<Credentials>, Trouble> {
+pub(crate) fn credentials(common: &Common) -> Result<Option<Credentials>, CliError> {
     if common.without_credentials {
         return Ok(None);
     }
@@ -22,7 +22,7 @@ pub(crate) fn credentials(common: &Common) -> Result<Option<Credentials>, Troubl
 }
 
 /// The token that was given, if one was.
-pub(crate) fn token(common: &Common) -> Result<Option<Token>, Trouble> {
+pub(crate) fn token(common: &Common) -> Result<Option<Token>, CliError> {
     let given = std::env::var(TOKEN).ok().filter(|token| !token.trim().is_empty());
     let (text, from) = match (&common.token_file, given) {
         (Some(path), _) => {
@@ -33,13 +33,13 @@ pub(crate) fn token(common: &Common) -> Result<Option<Token>, Trouble> {
         (None, None) => return Ok(None),
     };
     let token = token_in(&text);
-    token.map(Some).map_err(|why| Trouble::usage(format!("{from}: {why}"), "give another token"))
+    token.map(Some).map_err(|why| CliError::usage(format!("{from}: {why}"), "give another token"))
 }
 
 /// The secrets in the file that was named.
-pub(crate) fn secrets(common: &Common) -> Result<Secrets, Trouble> {
+pub(crate) fn secrets(common: &Common) -> Result<Secrets, CliError> {
     let Some(path) = &common.secret_file else {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             "this needs the cluster's secret",
             "name its file with --secret-file, or in RINGDOVE_SECRET_FILE",
         ));
@@ -47,6 +47,6 @@ pub(crate) fn secrets(common: &Common) -> Result<Secrets, Trouble> {
     Secrets::read(&at_home(path)?).map_err(private)
 }
 
-fn private(why: PrivateFileError) -> Trouble {
-    Trouble::usage(why.to_string(), "correct the file, or name another")
+fn private(why: PrivateFileError) -> CliError {
+    CliError::usage(why.to_string(), "correct the file, or name another")
 }

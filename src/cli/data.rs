@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::args::{Common, DeleteArgs, Format, GetArgs, PutArgs};
+use super::bulk;
+use super::error::{CliError, explained};
 use super::exit::Exit;
 use super::keys::delete_prefix;
-use super::lines;
 use super::link::{connect, context_of, member_names, named_key};
-use super::screen::Screen;
-use super::show::{self, Shown, key_command};
-use super::trouble::{Trouble, explained};
+use super::output::Output;
+use super::render::{self, Shown, key_command};
 use super::words::{self, count};
 use crate::client::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
@@ -24,10 +24,10 @@ use crate::wire::{Outcome, Source};
 pub(crate) async fn get(
     common: &Common,
     args: &GetArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     if let Some(path) = &args.lines {
-        return lines::get(common, args, path, screen).await;
+        return bulk::get(common, args, path, output).await;
     }
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
     let key = named_key(&args.bucket, args.encoding, bytes)?;
@@ -36,33 +36,33 @@ pub(crate) async fn get(
     let request = client.get(&key).level(args.level.read_level);
     let got = request.floor(floor.unwrap_or_default()).await?;
     if got.source == Source::Hints {
-        screen.note("no replica of this key could be reached; one node kept this for them");
+        output.note("no replica of this key could be reached; one node kept this for them");
     }
     if got.source == Source::Recovering {
-        screen.note("the replicas that answered are catching up, so newer values may be missing");
+        output.note("the replicas that answered are catching up, so newer values may be missing");
     }
-    if screen.format == Format::Json {
-        screen.print(show::get_json(&key, &got));
+    if output.format == Format::Json {
+        output.print(render::get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
     }
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
     if got.is_conflict() && !args.all {
-        return Err(conflict(&client, &key, &got, screen).await);
+        return Err(conflict(&client, &key, &got, output).await);
     }
     let shown = Shown::of(&got);
     for value in &shown.values {
-        screen.print(&value.bytes);
-        if screen.newline || shown.values.len() > 1 {
-            screen.print("\n");
+        output.print(&value.bytes);
+        if output.newline || shown.values.len() > 1 {
+            output.print("\n");
         }
     }
-    note_omitted(&got, screen);
+    note_omitted(&got, output);
     Ok(Exit::Ok)
 }
 
-pub(crate) fn not_found(key: &Key, got: &GetResponse) -> Trouble {
+pub(crate) fn not_found(key: &Key, got: &GetResponse) -> CliError {
     let said = match got.source {
         Source::Owners => {
             format!("{} answered", count(got.answered.into(), "replica", "replicas"))
@@ -72,18 +72,18 @@ pub(crate) fn not_found(key: &Key, got: &GetResponse) -> Trouble {
             "only replicas that are catching up answered, so it may still have one".to_owned()
         }
     };
-    Trouble::new(
+    CliError::new(
         Exit::NotFound,
         format!("{key} has no value"),
         format!("nothing was changed; {said}"),
-        format!("write it: {}", show::put_command(key, "VALUE")),
+        format!("write it: {}", render::put_command(key, "VALUE")),
     )
 }
 
 /// The error for a key with several values where one was expected. It lists them.
-async fn conflict(client: &Client, key: &Key, got: &GetResponse, screen: &Screen) -> Trouble {
+async fn conflict(client: &Client, key: &Key, got: &GetResponse, output: &Output) -> CliError {
     let all = got.values.len() + usize::from(got.omitted);
-    let mut trouble = Trouble::new(
+    let mut error = CliError::new(
         Exit::Conflict,
         format!("{key} has {all} conflicting values"),
         "all of them are kept until one write replaces them",
@@ -94,16 +94,16 @@ async fn conflict(client: &Client, key: &Key, got: &GetResponse, screen: &Screen
         ]),
     );
     let names = member_names(client).await;
-    let width = screen.width.saturating_sub(10);
-    trouble.lines = show::siblings_lines(&Shown::of(got), &names, width, screen.paint_err);
-    trouble
+    let width = output.width.saturating_sub(10);
+    error.lines = render::siblings_lines(&Shown::of(got), &names, width, output.paint_err);
+    error
 }
 
 /// Notes that some values did not fit into one answer.
-pub(crate) fn note_omitted(got: &GetResponse, screen: &mut Screen) {
+pub(crate) fn note_omitted(got: &GetResponse, output: &mut Output) {
     if got.omitted > 0 {
         let more = count(got.omitted.into(), "more value does", "more values do");
-        screen.note(&format!("{more} not fit into one answer; resolve these, then read again"));
+        output.note(&format!("{more} not fit into one answer; resolve these, then read again"));
     }
 }
 
@@ -111,15 +111,15 @@ pub(crate) fn note_omitted(got: &GetResponse, screen: &mut Screen) {
 pub(crate) async fn put(
     common: &Common,
     args: &PutArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     if let Some(path) = &args.lines {
-        return lines::put(common, args, path, screen).await;
+        return bulk::put(common, args, path, output).await;
     }
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let context = args.context.as_deref().map(context_of).transpose()?;
-    let value = value_of(args.value.as_deref().unwrap_or_default(), screen)?;
+    let value = value_of(args.value.as_deref().unwrap_or_default(), output)?;
     let client = connect(common).await?;
     let mut request = client.put(&key, value).level(args.level.write_level);
     if args.level.strict {
@@ -136,8 +136,8 @@ pub(crate) async fn put(
     if let Some(operation) = args.retry.retry {
         request = request.retry(operation);
     }
-    let done = write(&key, request, args.wait.stable(), screen, "written").await?;
-    note_conflict(&key, &done, screen);
+    let done = write(&key, request, args.wait.stable(), output, "written").await?;
+    note_conflict(&key, &done, output);
     Ok(Exit::Ok)
 }
 
@@ -145,13 +145,13 @@ pub(crate) async fn put(
 pub(crate) async fn delete(
     common: &Common,
     args: &DeleteArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     if let Some(path) = &args.lines {
-        return lines::delete(common, args, lines::LineSource::Path(path), screen).await;
+        return bulk::delete(common, args, bulk::LineSource::Path(path), output).await;
     }
     if let Some(prefix) = &args.prefix {
-        return delete_prefix(common, args, prefix, screen).await;
+        return delete_prefix(common, args, prefix, output).await;
     }
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
     let key = named_key(&args.bucket, args.encoding, bytes)?;
@@ -167,8 +167,8 @@ pub(crate) async fn delete(
     if let Some(operation) = args.retry.retry {
         request = request.retry(operation);
     }
-    let done = write(&key, request, args.wait.stable(), screen, "deleted").await?;
-    note_conflict(&key, &done, screen);
+    let done = write(&key, request, args.wait.stable(), output, "deleted").await?;
+    note_conflict(&key, &done, output);
     Ok(Exit::Ok)
 }
 
@@ -177,9 +177,9 @@ pub(crate) async fn write(
     key: &Key,
     request: PutRequest<'_>,
     wait: Option<Duration>,
-    screen: &mut Screen,
+    output: &mut Output,
     verb: &str,
-) -> Result<PutResponse, Trouble> {
+) -> Result<PutResponse, CliError> {
     let ended = match wait {
         Some(at_most) => request.until_stable(at_most).send().await,
         None => request.send().await,
@@ -187,14 +187,14 @@ pub(crate) async fn write(
     let done = match ended {
         Ok(done) => done,
         Err(error) => {
-            if screen.format == Format::Json {
+            if output.format == Format::Json {
                 match &error {
-                    ClientError::Unknown(unknown) => screen.print(match &unknown.reply {
-                        Some(reply) => show::put_json(reply, None),
-                        None => show::put_json(&nothing_known(unknown.operation), None),
+                    ClientError::Unknown(unknown) => output.print(match &unknown.reply {
+                        Some(reply) => render::put_json(reply, None),
+                        None => render::put_json(&nothing_known(unknown.operation), None),
                     }),
                     ClientError::NotStable(unstable) => {
-                        screen.print(show::put_json(&unstable.done, Some(false)));
+                        output.print(render::put_json(&unstable.done, Some(false)));
                     }
                     _ => {}
                 }
@@ -202,20 +202,20 @@ pub(crate) async fn write(
             if let ClientError::NotStable(unstable) = &error {
                 return Err(not_stable(key, unstable, verb));
             }
-            let mut trouble = Trouble::from(error);
+            let mut trouble = CliError::from(error);
             if trouble.exit == Exit::Conflict {
                 trouble.next = format!("resolve them:\n{}", key_command("siblings show", key, ""));
             }
             return Err(trouble);
         }
     };
-    match screen.format {
-        Format::Json => screen.print(show::put_json(&done, wait.map(|_| true))),
+    match output.format {
+        Format::Json => output.print(render::put_json(&done, wait.map(|_| true))),
         Format::Table => {
-            let text = format!("{} {verb}: {}\n", screen.paint.good("ok"), acks(&done));
-            screen.print(text);
+            let text = format!("{} {verb}: {}\n", output.paint.good("ok"), acks(&done));
+            output.print(text);
             if wait.is_some() {
-                screen.print(format!("{} stable: every replica has it\n", screen.paint.good("ok")));
+                output.print(format!("{} stable: every replica has it\n", output.paint.good("ok")));
             }
         }
     }
@@ -223,15 +223,15 @@ pub(crate) async fn write(
 }
 
 /// Notes that the key has conflicting values after a write.
-fn note_conflict(key: &Key, done: &PutResponse, screen: &mut Screen) {
-    if done.siblings > 1 && screen.format == Format::Table {
-        let explain = screen.advice.complete(&key_command("explain", key, ""));
-        screen.note(&format!("{key} has {} conflicting values now: {explain}", done.siblings));
+fn note_conflict(key: &Key, done: &PutResponse, output: &mut Output) {
+    if done.siblings > 1 && output.format == Format::Table {
+        let explain = output.advice.complete(&key_command("explain", key, ""));
+        output.note(&format!("{key} has {} conflicting values now: {explain}", done.siblings));
     }
 }
 
 /// The error for a write that is done, but did not reach every replica in time.
-fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> Trouble {
+fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> CliError {
     let NotStable { done, after, lacking, why } = unstable;
     let wait = humantime::format_duration(*after);
     let what = match lacking.as_slice() {
@@ -250,14 +250,14 @@ fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> Trouble {
     ]);
     let floor = shell::option("--floor", context);
     let read = key_command("get", key, &format!("-r all --timeout 1m {floor}"));
-    let mut trouble = Trouble::new(
+    let mut error = CliError::new(
         Exit::LevelNotMet,
         what,
         format!("it is {}; the other replicas get it when they are back", acks(done)),
         format!("{look}\nto wait again, run this until it answers:\n{read}"),
     );
-    trouble.detail = Some("not_stable".to_owned());
-    trouble
+    error.detail = Some("not_stable".to_owned());
+    error
 }
 
 /// The places where a write is on disk: `on disk at 1 replica + 1 fallback (2 required)`.
@@ -288,10 +288,10 @@ fn nothing_known(operation: u128) -> PutResponse {
 }
 
 /// The value from the command line, or from standard input for `-`.
-pub(crate) fn value_of(typed: &OsStr, screen: &Screen) -> Result<Bytes, Trouble> {
+pub(crate) fn value_of(typed: &OsStr, output: &Output) -> Result<Bytes, CliError> {
     let value = if typed == "-" {
-        if !screen.reads_stdin {
-            return Err(Trouble::usage(
+        if !output.reads_stdin {
+            return Err(CliError::usage(
                 "`-` cannot read standard input here, because the demo reads its commands there",
                 "type the value itself, in quotes if it has blanks",
             ));
@@ -299,7 +299,7 @@ pub(crate) fn value_of(typed: &OsStr, screen: &Screen) -> Result<Bytes, Trouble>
         let mut value = Vec::new();
         let most = VALUE_BYTES_MAX as u64 + 1;
         std::io::stdin().lock().take(most).read_to_end(&mut value).map_err(|error| {
-            Trouble::io("standard input cannot be read", &error, "nothing was sent")
+            CliError::io("standard input cannot be read", &error, "nothing was sent")
         })?;
         value
     } else {
@@ -309,11 +309,11 @@ pub(crate) fn value_of(typed: &OsStr, screen: &Screen) -> Result<Bytes, Trouble>
     Ok(value.into())
 }
 
-pub(crate) fn check_value(len: usize) -> Result<(), Trouble> {
+pub(crate) fn check_value(len: usize) -> Result<(), CliError> {
     if len <= VALUE_BYTES_MAX {
         return Ok(());
     }
-    Err(Trouble::usage(
+    Err(CliError::usage(
         format!("the value has more than {VALUE_BYTES_MAX} bytes (8 MiB)"),
         "split it into parts with a key each, or store it elsewhere and put its address here",
     ))

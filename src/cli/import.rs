@@ -13,14 +13,14 @@ use async_channel::{Receiver, Sender};
 use serde::Serialize;
 
 use super::args::{Common, Format, ImportArgs, WriteArgs};
+use super::bulk;
+use super::error::CliError;
 use super::exit::Exit;
 use super::expiry::{self, Expiry};
 use super::import_backup::import_backup;
-use super::lines;
 use super::link::connect;
-use super::screen::Screen;
-use super::show::json_line;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render::json_line;
 use super::words::{count, grouped};
 use crate::causality::{Value, as_shown};
 use crate::client::{Client, ClientError};
@@ -58,16 +58,16 @@ struct Summary {
 pub(crate) async fn import(
     common: &Common,
     args: &ImportArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     if !args.source.is_dir() {
-        return lines::import(common, args, lines::LineSource::Path(&args.source), screen).await;
+        return bulk::import(common, args, bulk::LineSource::Path(&args.source), output).await;
     }
     if is_backup(&args.source) {
-        return import_backup(common, args, screen).await;
+        return import_backup(common, args, output).await;
     }
     if args.skip_existing || args.from_line.is_some() {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             "--skip-existing and --from-line are for files, and this is a directory",
             "leave them out; an import of a directory that is repeated doubles no value",
         ));
@@ -90,15 +90,15 @@ pub(crate) async fn import(
     reader.await?;
     summary.problems.truncate(NAMED_MAX);
     for problem in &summary.problems {
-        screen.say(&format!("{problem}\n"));
+        output.say(&format!("{problem}\n"));
     }
     let expired = match summary.expired {
         0 => String::new(),
         some => format!(", {} expired", grouped(some)),
     };
-    match screen.format {
-        Format::Json => screen.print(json_line(&summary)),
-        Format::Table => screen.print(format!(
+    match output.format {
+        Format::Json => output.print(json_line(&summary)),
+        Format::Table => output.print(format!(
             "{} imported from {}, {} failed{expired}\n",
             count(summary.imported, "value", "values"),
             args.source.display(),
@@ -108,7 +108,7 @@ pub(crate) async fn import(
     if summary.failed == 0 {
         return Ok(Exit::Ok);
     }
-    Err(Trouble::new(
+    Err(CliError::new(
         Exit::Error,
         format!("{} not imported", count(summary.failed, "value was", "values were")),
         "the old directory is unchanged",
@@ -117,10 +117,10 @@ pub(crate) async fn import(
 }
 
 /// Reads all values of the directory, until the channel closes. Blocks.
-fn read(directory: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
+fn read(directory: &Path, values: &Sender<Old>) -> Result<(), CliError> {
     let shard = |number: u32| directory.join(format!("shard-{number}"));
     if !shard(0).is_dir() {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             format!("{} is not the data directory of a node", directory.display()),
             "name the directory that its --data was, with node.note and shard-0 in it",
         ));
@@ -128,7 +128,7 @@ fn read(directory: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
     // Holds the lock until all is read, so that no node starts on the directory meanwhile.
     let notes = MetaFiles::open(directory).map_err(|why| refused(directory, &why))?;
     if !ran_alone(&notes).map_err(|why| refused(directory, &why))? {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             format!("{} is from a node that was in a cluster with others", directory.display()),
             "start that node with --restored instead: so it rejoins, and deleted values stay deleted",
         ));
@@ -139,7 +139,7 @@ fn read(directory: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn read_shard(dir: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
+fn read_shard(dir: &Path, values: &Sender<Old>) -> Result<(), CliError> {
     let disk = RealDisk::open(dir).map_err(|why| refused(dir, &why))?;
     let (mut store, _) = Store::open(disk, Options::default()).map_err(|why| refused(dir, &why))?;
     let slots: Vec<_> = store.occupied().collect();
@@ -170,7 +170,7 @@ fn read_shard(dir: &Path, values: &Sender<Old>) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> Trouble {
+fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
     let damaged = why.downcast_ref::<StoreError>();
     let next = match damaged {
         Some(StoreError::Damaged { .. }) => {
@@ -178,7 +178,7 @@ fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> Trouble {
         }
         _ => "if a node runs on it, stop that node, and move the directory away",
     };
-    Trouble::new(Exit::Error, format!("{}: {why}", dir.display()), "it is unchanged", next)
+    CliError::new(Exit::Error, format!("{}: {why}", dir.display()), "it is unchanged", next)
 }
 
 /// Writes values until there are no more.

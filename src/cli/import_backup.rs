@@ -14,11 +14,11 @@ use std::path::Path;
 
 use super::args::{Common, ImportArgs};
 use super::backup::{Doing, failed, unusable};
+use super::bulk::{self, LineSource};
+use super::error::CliError;
 use super::exit::Exit;
-use super::lines::{self, LineSource};
-use super::screen::Screen;
-use super::show;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render;
 use crate::causality::as_shown;
 use crate::client::GetResponse;
 use crate::rt;
@@ -30,22 +30,22 @@ use crate::wire::{GetReply, Source};
 pub(super) async fn import_backup(
     common: &Common,
     args: &ImportArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let backup = args.source.clone();
     let verified = rt::blocking(move || verify_backup(&backup)).await;
     let (checked, coverage) = verified.map_err(|why| failed(&why, Doing::Import))?;
     let Some(coverage) = coverage else {
-        return Err(unusable(&checked, &args.source, Doing::Import, screen));
+        return Err(unusable(&checked, &args.source, Doing::Import, output));
     };
-    for line in show::coverage_text(coverage.share, coverage.catching_up).lines() {
-        screen.note(line);
+    for line in render::coverage_text(coverage.share, coverage.catching_up).lines() {
+        output.note(line);
     }
-    let no_pipe = |error| Trouble::io("no pipe for the keys", &error, "nothing was imported");
+    let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was imported");
     let (text, pipe) = std::io::pipe().map_err(no_pipe)?;
     let (backup, shards) = (args.source.clone(), checked.logs.len());
     let reader = rt::spawn(rt::blocking(move || write_lines(&backup, shards, pipe)));
-    let exit = lines::import(common, args, LineSource::Listed(Box::new(text)), screen).await?;
+    let exit = bulk::import(common, args, LineSource::Listed(Box::new(text)), output).await?;
     if exit != Exit::Interrupted {
         reader.await.map_err(|why| {
             let mut trouble = failed(&why, Doing::Import);
@@ -75,7 +75,7 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
             needed: 1,
             source,
         });
-        match pipe.write_all(show::get_json(&key, &got).as_bytes()) {
+        match pipe.write_all(render::get_json(&key, &got).as_bytes()) {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(()),
         }

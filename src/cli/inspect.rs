@@ -3,10 +3,10 @@
 use std::io::Read;
 
 use super::args::{Format, InspectArgs};
+use super::error::CliError;
 use super::exit::Exit;
-use super::screen::Screen;
-use super::show::json_line;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render::json_line;
 use crate::server::describe_note;
 use crate::storage::{Options, dump, is_foreign};
 
@@ -14,14 +14,14 @@ use crate::storage::{Options, dump, is_foreign};
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
 /// Prints the file as it is now, whether its node runs or not.
-pub(crate) fn inspect(args: &InspectArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
-    let failed = |error| Trouble::io(args.file.display(), &error, "nothing was changed");
+pub(crate) fn inspect(args: &InspectArgs, output: &mut Output) -> Result<Exit, CliError> {
+    let failed = |error| CliError::io(args.file.display(), &error, "nothing was changed");
     let file = std::fs::File::open(&args.file).map_err(failed)?;
     let mut bytes = Vec::with_capacity(Options::default().segment_bytes as usize);
     file.take(SEGMENT_BYTES_MAX).read_to_end(&mut bytes).map_err(failed)?;
     let name = args.file.file_name().unwrap_or_default().to_string_lossy();
     if is_foreign(&name, &bytes) {
-        return Err(Trouble::new(
+        return Err(CliError::new(
             Exit::Usage,
             format!("{} is not a segment, key file or note of Ringdove", args.file.display()),
             "nothing was changed",
@@ -34,11 +34,11 @@ pub(crate) fn inspect(args: &InspectArgs, screen: &mut Screen) -> Result<Exit, T
         text.extend_from_slice(fields.as_bytes());
         text.push(b'\n');
     }
-    match screen.format {
-        Format::Table => screen.print(text),
+    match output.format {
+        Format::Table => output.print(text),
         Format::Json => {
             let text = String::from_utf8_lossy(&text);
-            screen.print(json_line(&text.lines().collect::<Vec<_>>()));
+            output.print(json_line(&text.lines().collect::<Vec<_>>()));
         }
     }
     Ok(Exit::Ok)

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::credentials::credentials;
+use super::error::CliError;
 use super::exit::Exit;
-use super::trouble::Trouble;
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::key::Key;
 use crate::security::Credentials;
@@ -18,7 +18,7 @@ use crate::wire::{Answer, FailureCode, Question};
 const CONNECT: Duration = Duration::from_secs(3);
 
 /// Connects to the first endpoint that answers.
-pub(crate) async fn connect(common: &Common) -> Result<Client, Trouble> {
+pub(crate) async fn connect(common: &Common) -> Result<Client, CliError> {
     connect_with(common, credentials(common)?).await
 }
 
@@ -26,20 +26,20 @@ pub(crate) async fn connect(common: &Common) -> Result<Client, Trouble> {
 pub(crate) async fn connect_with(
     common: &Common,
     credentials: Option<Credentials>,
-) -> Result<Client, Trouble> {
+) -> Result<Client, CliError> {
     let options = ClientOptions {
         name: common.writer.clone(),
         timeout: common.timeout,
         connect_timeout: common.timeout.min(CONNECT),
     };
     if common.endpoint.iter().any(|endpoint| endpoint.trim().is_empty()) {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             "an endpoint is empty",
             "write each as HOST:PORT, with commas between them; without --endpoint it is 127.0.0.1:7400",
         ));
     }
     if let Some(endpoint) = common.endpoint.iter().find(|endpoint| endpoint.contains('/')) {
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             format!("invalid endpoint {endpoint:?}"),
             "write HOST:PORT, like 127.0.0.1:7400, without http://",
         ));
@@ -67,7 +67,7 @@ pub(crate) fn with_port(endpoint: &str) -> String {
 }
 
 /// The key from the command line.
-pub(crate) fn key_of(args: &KeyArgs) -> Result<Key, Trouble> {
+pub(crate) fn key_of(args: &KeyArgs) -> Result<Key, CliError> {
     named_key(&args.bucket, args.encoding, args.key.as_encoded_bytes())
 }
 
@@ -76,25 +76,25 @@ pub(crate) fn named_key(
     args: &BucketArgs,
     encoding: KeyEncoding,
     typed: &[u8],
-) -> Result<Key, Trouble> {
+) -> Result<Key, CliError> {
     Ok(Key::new(args.name(), &key_bytes(encoding, typed)?)?)
 }
 
 /// The bytes of a key as it was typed.
-pub(crate) fn key_bytes(encoding: KeyEncoding, typed: &[u8]) -> Result<Vec<u8>, Trouble> {
+pub(crate) fn key_bytes(encoding: KeyEncoding, typed: &[u8]) -> Result<Vec<u8>, CliError> {
     if !encoding.key_base64 {
         return Ok(typed.to_vec());
     }
     data_encoding::BASE64.decode(typed).map_err(|error| {
         let next = "use the `key_base64` that -o json prints, or leave out --key-base64";
-        Trouble::usage(format!("the key is not base64: {error}"), next)
+        CliError::usage(format!("the key is not base64: {error}"), next)
     })
 }
 
 /// Parses a context as it was printed.
-pub(crate) fn context_of(text: &str) -> Result<Vec<u8>, Trouble> {
+pub(crate) fn context_of(text: &str) -> Result<Vec<u8>, CliError> {
     let wrong = |why: &str| {
-        Trouble::usage(
+        CliError::usage(
             format!("invalid context: {why}"),
             "use the whole `context` that `get -o json` or `put -o json` printed",
         )
@@ -117,8 +117,8 @@ pub(crate) async fn member_names(client: &Client) -> BTreeMap<u16, String> {
 }
 
 /// The error for an answer of another kind than the question.
-pub(crate) fn wrong_answer() -> Trouble {
-    Trouble::new(
+pub(crate) fn wrong_answer() -> CliError {
+    CliError::new(
         Exit::Error,
         "the node sent an answer of the wrong kind",
         "nothing was changed",
@@ -126,7 +126,7 @@ pub(crate) fn wrong_answer() -> Trouble {
     )
 }
 
-impl From<ClientError> for Trouble {
+impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let (exit, detail) = match &error {
             ClientError::Unreachable { .. } if error.is_locked_out() => (Exit::Refused, None),
@@ -172,7 +172,7 @@ impl From<ClientError> for Trouble {
             }
             other => other.next().to_owned(),
         };
-        let mut trouble = Trouble::new(exit, error.what(), error.state(), next);
+        let mut trouble = CliError::new(exit, error.what(), error.state(), next);
         trouble.detail = detail;
         trouble
     }
@@ -194,8 +194,8 @@ mod tests {
 
     #[test]
     fn what_is_no_context_is_told_before_it_is_sent() {
-        let trouble = context_of("not base64!").expect_err("no context");
-        assert_eq!(trouble.exit, Exit::Usage);
+        let error = context_of("not base64!").expect_err("no context");
+        assert_eq!(error.exit, Exit::Usage);
         assert_eq!(context_of(" AQL_ "), Ok(vec![1, 2, 255]));
     }
 }

@@ -7,16 +7,16 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 
 use super::args::{Cli, ManualArgs};
+use super::error::CliError;
 use super::exit::Exit;
-use super::screen::Screen;
-use super::trouble::Trouble;
+use super::output::Output;
 
 const SHELLS: [Shell; 5] = [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::Elvish, Shell::PowerShell];
 
 /// Writes the files, and says where they are.
-pub(crate) fn manual(args: &ManualArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
+pub(crate) fn manual(args: &ManualArgs, output: &mut Output) -> Result<Exit, CliError> {
     write(&args.dir).map_err(|error| {
-        Trouble::new(
+        CliError::new(
             Exit::Error,
             format!("cannot write to {}: {error}", args.dir.display()),
             "some files may be missing",
@@ -24,7 +24,7 @@ pub(crate) fn manual(args: &ManualArgs, screen: &mut Screen) -> Result<Exit, Tro
         )
     })?;
     let dir = args.dir.display();
-    screen.say(&format!("man pages are in {dir}/man, completions in {dir}/completions\n"));
+    output.say(&format!("man pages are in {dir}/man, completions in {dir}/completions\n"));
     Ok(Exit::Ok)
 }
 

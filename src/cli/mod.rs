@@ -13,11 +13,13 @@ mod apply;
 mod args;
 mod backup;
 mod bench;
+mod bulk;
 mod changes;
 mod cluster;
 mod credentials;
 mod data;
 mod demo;
+mod error;
 mod exit;
 mod expiry;
 mod import;
@@ -25,14 +27,13 @@ mod import_backup;
 mod input;
 mod inspect;
 mod keys;
-mod lines;
 mod link;
 mod logging;
 mod manual;
+mod output;
 mod plan;
 mod redacted;
 mod resolve;
-mod screen;
 mod secrets;
 mod settings;
 mod siblings;
@@ -40,18 +41,17 @@ mod start;
 mod terminal;
 #[cfg(test)]
 mod tests;
-mod trouble;
 
 use std::borrow::Cow;
 use std::process::ExitCode;
 
 use self::advice::Advice;
 use self::args::{Command, Common, Format};
+use self::error::CliError;
+use self::output::Output;
 use self::redacted::redacted;
-use self::screen::Screen;
-use self::trouble::Trouble;
+use crate::render::{self, columns, paint, words};
 use crate::rt;
-use crate::show::{self, columns, paint, words};
 
 pub use args::Cli;
 pub use exit::Exit;
@@ -63,17 +63,17 @@ pub fn main() -> ExitCode {
         Err(error) => return usage(&error).into(),
     };
     logging::begin(&cli.command);
-    let mut screen = Screen::standard(cli.common.output);
-    screen.advice = Advice::of(&cli.common);
-    let ended = run(&cli.common, &cli.command, &mut screen);
+    let mut output = Output::standard(cli.common.output);
+    output.advice = Advice::of(&cli.common);
+    let ended = run(&cli.common, &cli.command, &mut output);
     let exit = match ended {
         Ok(exit) => exit,
         Err(trouble) => {
-            screen.trouble(&trouble);
+            output.error(&trouble);
             trouble.exit
         }
     };
-    screen.end(exit, without_output(&cli.command)).into()
+    output.end(exit, without_output(&cli.command)).into()
 }
 
 /// The state that a command leaves when its output cannot be written.
@@ -87,44 +87,44 @@ fn without_output(command: &Command) -> &'static str {
     }
 }
 
-fn run(common: &Common, command: &Command, screen: &mut Screen) -> Result<Exit, Trouble> {
+fn run(common: &Common, command: &Command, output: &mut Output) -> Result<Exit, CliError> {
     match command {
-        Command::Start(args) => start::start(common, args, screen),
-        Command::Demo(args) => demo::demo(common, args, screen),
-        asking => rt::block_on(ask(common, asking, screen)),
+        Command::Start(args) => start::start(common, args, output),
+        Command::Demo(args) => demo::demo(common, args, output),
+        asking => rt::block_on(ask(common, asking, output)),
     }
 }
 
 /// The commands that ask a node, shared by the demo's prompt and the command line.
-async fn ask(common: &Common, command: &Command, screen: &mut Screen) -> Result<Exit, Trouble> {
+async fn ask(common: &Common, command: &Command, output: &mut Output) -> Result<Exit, CliError> {
     match command {
-        Command::Get(args) => data::get(common, args, screen).await,
-        Command::Put(args) => data::put(common, args, screen).await,
-        Command::Delete(args) => data::delete(common, args, screen).await,
-        Command::Keys(args) => keys::keys(common, args, screen).await,
-        Command::Export(args) => keys::export(common, args, screen).await,
-        Command::Siblings(args) => siblings::siblings(common, args, screen).await,
-        Command::Explain(args) => siblings::explain(common, args, screen).await,
-        Command::Status(args) => cluster::status(common, args, screen).await,
-        Command::Members(_) => cluster::members(common, screen).await,
-        Command::Ring(args) => cluster::ring(common, args, screen).await,
-        Command::Doctor(args) => cluster::doctor(common, args, screen).await,
-        Command::Plan(args) => plan::plan(common, args, screen).await,
-        Command::Apply(args) => apply::apply(common, args, screen).await,
-        Command::Pause(_) => apply::pause(common, screen).await,
-        Command::Resume(args) => apply::resume(common, args, screen).await,
-        Command::Abort(_) => apply::abort(common, screen).await,
-        Command::ForceEpoch(args) => apply::force(common, args, screen).await,
-        Command::Bench(args) => bench::bench(common, args, screen).await,
-        Command::Secret(args) => secrets::secret(common, args, screen),
-        Command::Token(args) => secrets::tokens(common, args, screen).await,
-        Command::Backup(args) => backup::back_up(args, screen),
-        Command::Verify(args) => backup::verify(args, screen),
-        Command::Restore(args) => backup::restore(args, screen),
-        Command::Manual(args) => manual::manual(args, screen),
-        Command::Inspect(args) => inspect::inspect(args, screen),
-        Command::Import(args) => import::import(common, args, screen).await,
-        Command::Demo(_) | Command::Start(_) => Err(Trouble::usage(
+        Command::Get(args) => data::get(common, args, output).await,
+        Command::Put(args) => data::put(common, args, output).await,
+        Command::Delete(args) => data::delete(common, args, output).await,
+        Command::Keys(args) => keys::keys(common, args, output).await,
+        Command::Export(args) => keys::export(common, args, output).await,
+        Command::Siblings(args) => siblings::siblings(common, args, output).await,
+        Command::Explain(args) => siblings::explain(common, args, output).await,
+        Command::Status(args) => cluster::status(common, args, output).await,
+        Command::Members(_) => cluster::members(common, output).await,
+        Command::Ring(args) => cluster::ring(common, args, output).await,
+        Command::Doctor(args) => cluster::doctor(common, args, output).await,
+        Command::Plan(args) => plan::plan(common, args, output).await,
+        Command::Apply(args) => apply::apply(common, args, output).await,
+        Command::Pause(_) => apply::pause(common, output).await,
+        Command::Resume(args) => apply::resume(common, args, output).await,
+        Command::Abort(_) => apply::abort(common, output).await,
+        Command::ForceEpoch(args) => apply::force(common, args, output).await,
+        Command::Bench(args) => bench::bench(common, args, output).await,
+        Command::Secret(args) => secrets::secret(common, args, output),
+        Command::Token(args) => secrets::tokens(common, args, output).await,
+        Command::Backup(args) => backup::back_up(args, output),
+        Command::Verify(args) => backup::verify(args, output),
+        Command::Restore(args) => backup::restore(args, output),
+        Command::Manual(args) => manual::manual(args, output),
+        Command::Inspect(args) => inspect::inspect(args, output),
+        Command::Import(args) => import::import(common, args, output).await,
+        Command::Demo(_) | Command::Start(_) => Err(CliError::usage(
             "the demo cannot start another node",
             "run `ringdove start` in another terminal",
         )),
@@ -143,10 +143,10 @@ fn usage(error: &clap::Error) -> Exit {
             text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
         let next = "run the command with --help for what it takes";
         let what = what.join(" ");
-        Screen::standard(Format::Json)
-            .trouble(&Trouble::usage(what.trim_start_matches("error: "), next));
+        Output::standard(Format::Json)
+            .error(&CliError::usage(what.trim_start_matches("error: "), next));
     } else if let Cow::Owned(text) = redacted(&error.render().to_string()) {
-        Screen::standard(Format::Table).say(&text);
+        Output::standard(Format::Table).say(&text);
     } else if let Err(error) = error.print() {
         log::debug!("the help could not be printed: {error}");
     }

@@ -2,11 +2,11 @@
 
 use super::args::{Common, Format, PlanArgs, PlanChange};
 use super::changes::{leaves, weights, zones};
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::{connect, wrong_answer};
-use super::screen::Screen;
-use super::show;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render;
 use crate::client::Client;
 use crate::shell;
 use crate::wire::{Answer, PlanShown, Proposed, Question};
@@ -15,38 +15,38 @@ use crate::wire::{Answer, PlanShown, Proposed, Question};
 pub(crate) async fn plan(
     common: &Common,
     args: &PlanArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let changes = proposed(&args.change)?;
     let client = connect(common).await?;
     let question = Question::Plan { changes: changes.clone() };
     let Answer::Plan(plan) = client.ask(question).await? else { return Err(wrong_answer()) };
-    let id = show::plan_id(&plan.basis, &changes);
+    let id = render::plan_id(&plan.basis, &changes);
     let bytes = match args.data {
         Some(bytes) => Some(bytes),
         None => counted(&client).await?,
     };
-    let volume = show::Volume { bytes, per_second: args.rate };
-    screen.advise(&match screen.format {
+    let volume = render::Volume { bytes, per_second: args.rate };
+    output.advise(&match output.format {
         Format::Table => {
             let does = does(&id, &plan, &args.change);
-            show::plan_text(&plan, &id, volume, &does, screen.width, screen.paint)
+            render::plan_text(&plan, &id, volume, &does, output.width, output.paint)
         }
-        Format::Json => show::plan_json(&plan, &id, volume),
+        Format::Json => render::plan_json(&plan, &id, volume),
     });
     Ok(Exit::Ok)
 }
 
 /// The size of one copy of all data in bytes, as the members count it; `None` while there is none. If a member is down,
 /// another replica is counted.
-async fn counted(client: &Client) -> Result<Option<u64>, Trouble> {
+async fn counted(client: &Client) -> Result<Option<u64>, CliError> {
     match client.ask(Question::Status).await? {
         Answer::Status(status) => Ok((status.bytes > 0).then_some(status.bytes)),
         _ => Err(wrong_answer()),
     }
 }
 
-fn proposed(change: &PlanChange) -> Result<Vec<Proposed>, Trouble> {
+fn proposed(change: &PlanChange) -> Result<Vec<Proposed>, CliError> {
     Ok(match change {
         PlanChange::Join { nodes, zone, weight } => {
             let join = || Proposed::Join { zone: zone.clone(), weight: *weight };

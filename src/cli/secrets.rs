@@ -13,10 +13,10 @@ use super::args::{
     Common, Format, NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand,
 };
 use super::credentials::{secrets, token};
+use super::error::CliError;
 use super::exit::Exit;
-use super::screen::Screen;
-use super::show::json_line;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render::json_line;
 use super::words::time;
 use crate::security::{
     ClusterSecret, Grant, SecretId, Token, authority_pem, is_exposed, number_text,
@@ -27,29 +27,29 @@ use crate::wire::Proposed;
 pub(crate) fn secret(
     common: &Common,
     args: &SecretArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     match args.command {
         SecretCommand::New => {
             keep_private();
             let secret = ClusterSecret::random();
             let (text, id) = (secret.to_text(), SecretId::of(&secret).to_string());
-            match screen.format {
-                Format::Table => screen.print(format!("{}\n", *text)),
+            match output.format {
+                Format::Table => output.print(format!("{}\n", *text)),
                 Format::Json => {
                     #[derive(Serialize)]
                     struct New<'a> {
                         secret: &'a str,
                         id: &'a str,
                     }
-                    screen.print(json_line(&New { secret: &text, id: &id }));
+                    output.print(json_line(&New { secret: &text, id: &id }));
                 }
             }
-            screen.say(&format!(
+            output.say(&format!(
                 "Secret {id} is new. Keep it from everyone who must not read the data.\n"
             ));
         }
-        SecretCommand::Certificate => screen.print(authority_pem(&secrets(common)?)),
+        SecretCommand::Certificate => output.print(authority_pem(&secrets(common)?)),
     }
     Ok(Exit::Ok)
 }
@@ -58,32 +58,32 @@ pub(crate) fn secret(
 pub(crate) async fn tokens(
     common: &Common,
     args: &TokenArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     match &args.command {
-        TokenCommand::New(args) => new_token(common, args, screen),
+        TokenCommand::New(args) => new_token(common, args, output),
         TokenCommand::Revoke(args) => {
             let (tokens, only) = (args.tokens.clone(), args.only);
-            change(common, String::new(), vec![Proposed::Revoke { tokens, only }], None, screen)
+            change(common, String::new(), vec![Proposed::Revoke { tokens, only }], None, output)
                 .await
         }
         TokenCommand::Show => {
             let Some(token) = token(common)? else {
                 let next = "name its file with --token-file, or set RINGDOVE_TOKEN";
-                return Err(Trouble::usage("no token was given", next));
+                return Err(CliError::usage("no token was given", next));
             };
             let grant =
-                token.claims().map_err(|why| Trouble::usage(why.to_string(), "copy it again"))?;
-            match screen.format {
-                Format::Table => screen.print(about(&grant, &token)),
-                Format::Json => screen.print(json_line(&GrantJson::of(&grant, &token, None))),
+                token.claims().map_err(|why| CliError::usage(why.to_string(), "copy it again"))?;
+            match output.format {
+                Format::Table => output.print(about(&grant, &token)),
+                Format::Json => output.print(json_line(&GrantJson::of(&grant, &token, None))),
             }
             Ok(Exit::Ok)
         }
     }
 }
 
-fn new_token(common: &Common, args: &NewTokenArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
+fn new_token(common: &Common, args: &NewTokenArgs, output: &mut Output) -> Result<Exit, CliError> {
     let secrets = secrets(common)?;
     let until = args.expires.0.map(|lasting| {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -93,11 +93,11 @@ fn new_token(common: &Common, args: &NewTokenArgs, screen: &mut Screen) -> Resul
     let grant = Grant::new(args.role.into(), args.buckets.clone(), until);
     let token = Token::new(secrets.newest(), &grant);
     let text = token.to_text();
-    match screen.format {
-        Format::Table => screen.print(format!("{}\n", *text)),
-        Format::Json => screen.print(json_line(&GrantJson::of(&grant, &token, Some(&text)))),
+    match output.format {
+        Format::Table => output.print(format!("{}\n", *text)),
+        Format::Json => output.print(json_line(&GrantJson::of(&grant, &token, Some(&text)))),
     }
-    screen.say(&about(&grant, &token));
+    output.say(&about(&grant, &token));
     Ok(Exit::Ok)
 }
 

@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 
 use super::args::{Common, DataArgs, FrontChoice, StartArgs, SyncChoice, copy_count, shard_count};
+use super::error::CliError;
 use super::exit::Exit;
 use super::input::{at_home, text_file};
-use super::trouble::Trouble;
 use crate::server::{DEFAULT_PORT, Fronts, Limits, SyncMode};
 
 /// The interval of syncs with `sync = interval`.
@@ -96,7 +96,7 @@ struct FileLimits {
 
 impl Settings {
     /// Combines the command line with the file, if one was named.
-    pub(crate) fn of(common: &Common, args: &StartArgs) -> Result<Settings, Trouble> {
+    pub(crate) fn of(common: &Common, args: &StartArgs) -> Result<Settings, CliError> {
         let (args, secret_file) = (args.clone(), common.secret_file.clone());
         let read = args.config.as_deref().map(read).transpose()?;
         let empty_file = read.as_ref().is_some_and(|(_, is_empty)| *is_empty);
@@ -150,22 +150,22 @@ fn fronts(open: &[FrontChoice]) -> Fronts {
 }
 
 /// The data directory, from a flag or variable, or else from the file.
-fn data_directory(typed: Option<PathBuf>, file: Option<PathBuf>) -> Result<PathBuf, Trouble> {
+fn data_directory(typed: Option<PathBuf>, file: Option<PathBuf>) -> Result<PathBuf, CliError> {
     at_home(&typed.or(file).unwrap_or_else(|| "ringdove-data".into()))
 }
 
 /// The data directory that `start` would use with these settings.
-pub(crate) fn data_of(args: &DataArgs) -> Result<PathBuf, Trouble> {
-    let read = args.config.as_deref().map(read).transpose().map_err(|mut trouble| {
-        trouble.state = "nothing was done".to_owned();
-        trouble
+pub(crate) fn data_of(args: &DataArgs) -> Result<PathBuf, CliError> {
+    let read = args.config.as_deref().map(read).transpose().map_err(|mut error| {
+        error.state = "nothing was done".to_owned();
+        error
     })?;
     let (file, _) = read.unwrap_or_default();
     data_directory(args.data.clone(), file.data)
 }
 
 /// Reads the file, and tells whether it sets nothing.
-fn read(path: &Path) -> Result<(File, bool), Trouble> {
+fn read(path: &Path) -> Result<(File, bool), CliError> {
     let path = &at_home(path)?;
     let text = text_file(path, FILE_BYTES_MAX, "the node did not start")?;
     let says_nothing = |line: &str| line.trim().is_empty() || line.trim().starts_with('#');
@@ -188,7 +188,7 @@ fn look_alike(line: &str) -> Option<String> {
 }
 
 /// The error for an invalid line, which it shows.
-fn wrong(path: &Path, text: &str, error: &toml::de::Error) -> Trouble {
+fn wrong(path: &Path, text: &str, error: &toml::de::Error) -> CliError {
     let at = error.span().map_or(0, |span| span.start).min(text.len());
     let before = &text.as_bytes()[..at];
     let line = before.iter().filter(|byte| **byte == b'\n').count();
@@ -201,7 +201,7 @@ fn wrong(path: &Path, text: &str, error: &toml::de::Error) -> Trouble {
         ),
     };
     let what = format!("{}, line {}: {what}", path.display(), line + 1);
-    let mut trouble = Trouble::new(Exit::Usage, what, "the node did not start", next);
+    let mut trouble = CliError::new(Exit::Usage, what, "the node did not start", next);
     trouble.lines = vec![shown.to_owned()];
     trouble
 }
@@ -229,7 +229,7 @@ mod tests {
     use crate::cli::args::{Cli, Command};
     use clap::{CommandFactory, Parser};
 
-    fn settings(typed: &[&str], file: &str) -> Result<Settings, Trouble> {
+    fn settings(typed: &[&str], file: &str) -> Result<Settings, CliError> {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("ringdove.toml");
         std::fs::write(&path, file).expect("written");
@@ -344,9 +344,9 @@ mod tests {
             ("\nname = \u{201c}ann\u{201d}", "line 2: the line has a curly quote (U+201C)"),
         ];
         for (file, expected) in cases {
-            let trouble = settings(&[], file).expect_err(expected);
-            assert!(trouble.what.contains(expected), "{expected}: {}", trouble.what);
-            assert_eq!((trouble.exit, trouble.lines.len()), (Exit::Usage, 1), "{expected}");
+            let error = settings(&[], file).expect_err(expected);
+            assert!(error.what.contains(expected), "{expected}: {}", error.what);
+            assert_eq!((error.exit, error.lines.len()), (Exit::Usage, 1), "{expected}");
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use super::args::{Common, ExplainArgs, Format, KeyArgs, ReadArgs, SiblingsArgs, SiblingsCommand};
 use super::data::{not_found, note_omitted};
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::{connect, key_of, member_names, wrong_answer};
+use super::output::Output;
+use super::render::{self, Shown};
 use super::resolve::resolve;
-use super::screen::Screen;
-use super::show::{self, Shown};
-use super::trouble::Trouble;
 use super::words;
 use crate::key::Key;
 use crate::wire::{Answer, Question};
@@ -16,14 +16,14 @@ use crate::wire::{Answer, Question};
 pub(crate) async fn siblings(
     common: &Common,
     args: &SiblingsArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     match &args.command {
         SiblingsCommand::List { bucket, limit } => {
-            list(common, bucket.clone(), *limit, screen).await
+            list(common, bucket.clone(), *limit, output).await
         }
-        SiblingsCommand::Show { key, level } => show_one(common, key, level, screen).await,
-        SiblingsCommand::Resolve(args) => resolve(common, args, screen).await,
+        SiblingsCommand::Show { key, level } => show_one(common, key, level, output).await,
+        SiblingsCommand::Resolve(args) => resolve(common, args, output).await,
     }
 }
 
@@ -31,8 +31,8 @@ async fn list(
     common: &Common,
     bucket: Option<String>,
     limit: u32,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     if let Some(bucket) = &bucket {
         Key::new(bucket, b"k")?;
     }
@@ -40,13 +40,15 @@ async fn list(
     let Answer::Siblings(found) = client.ask(Question::Siblings { bucket, limit }).await? else {
         return Err(wrong_answer());
     };
-    screen.print(match screen.format {
-        Format::Table => show::siblings_text(&found, screen.paint, |it| screen.advice.complete(it)),
-        Format::Json => show::siblings_json(&found),
+    output.print(match output.format {
+        Format::Table => {
+            render::siblings_text(&found, output.paint, |it| output.advice.complete(it))
+        }
+        Format::Json => render::siblings_json(&found),
     });
-    if screen.format == Format::Json && !found.missing.is_empty() {
+    if output.format == Format::Json && !found.missing.is_empty() {
         let missing = words::list(&found.missing);
-        screen.note(&format!("no answer from {missing}, so some keys may be missing"));
+        output.note(&format!("no answer from {missing}, so some keys may be missing"));
     }
     Ok(Exit::Ok)
 }
@@ -55,13 +57,13 @@ async fn show_one(
     common: &Common,
     key: &KeyArgs,
     level: &ReadArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let key = key_of(key)?;
     let client = connect(common).await?;
     let got = client.get(&key).level(level.read_level).await?;
-    if screen.format == Format::Json {
-        screen.print(show::get_json(&key, &got));
+    if output.format == Format::Json {
+        output.print(render::get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
     }
     if got.is_missing() {
@@ -73,18 +75,18 @@ async fn show_one(
         1 => format!("{key} has one value and no conflict.\n\n"),
         _ => format!("{key} has {all} conflicting values.\n\n"),
     };
-    screen.print(heading);
-    let width = screen.width.saturating_sub(10);
-    for line in show::siblings_lines(&Shown::of(&got), &names, width, screen.paint) {
-        screen.print(format!("  {line}\n"));
+    output.print(heading);
+    let width = output.width.saturating_sub(10);
+    for line in render::siblings_lines(&Shown::of(&got), &names, width, output.paint) {
+        output.print(format!("  {line}\n"));
     }
     if all > 1 {
         let resolve =
-            |flags| screen.advice.complete(&show::key_command("siblings resolve", &key, flags));
+            |flags| output.advice.complete(&render::key_command("siblings resolve", &key, flags));
         let commands = ["--pick 1", "--value MERGED", "--edit"].map(resolve);
-        screen.print(format!("\nnext:  {}\n", commands.join("\n       ")));
+        output.print(format!("\nnext:  {}\n", commands.join("\n       ")));
     }
-    note_omitted(&got, screen);
+    note_omitted(&got, output);
     Ok(Exit::Ok)
 }
 
@@ -92,20 +94,20 @@ async fn show_one(
 pub(crate) async fn explain(
     common: &Common,
     args: &ExplainArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let key = key_of(&args.key)?;
     let client = connect(common).await?;
     let question = Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
     let Answer::Explain(explanation) = client.ask(question).await? else {
         return Err(wrong_answer());
     };
-    screen.print(match screen.format {
+    output.print(match output.format {
         Format::Table => {
-            let complete = |command: &str| screen.advice.complete(command);
-            show::explain_text(&key, &explanation, screen.width, screen.paint, complete)
+            let complete = |command: &str| output.advice.complete(command);
+            render::explain_text(&key, &explanation, output.width, output.paint, complete)
         }
-        Format::Json => show::explain_json(&key, &explanation),
+        Format::Json => render::explain_json(&key, &explanation),
     });
     Ok(Exit::Ok)
 }

@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::addresses;
 use super::args::{Common, Format, StartArgs};
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::{connect_with, with_port};
+use super::output::Output;
 use super::redacted::redacted;
-use super::screen::Screen;
+use super::render::json_line;
 use super::settings::Settings;
-use super::show::json_line;
-use super::trouble::Trouble;
 use super::words::{count, list};
 use crate::rt;
 use crate::security::Credentials;
@@ -34,19 +34,19 @@ const REPLICA_WAIT: Duration = Duration::from_secs(60);
 pub(crate) fn start(
     common: &Common,
     args: &StartArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     // SIGHUP must not end a node that still loads its data. Should this fail, so does `run_until_signal`.
     let _hangups = rt::Hangups::listen();
     let settings = Settings::of(common, args)?;
-    let config = config_of(&settings, screen)?;
+    let config = config_of(&settings, output)?;
     // Printed first: reading a long log takes a while, and if it fails, this tells where the settings are.
     if let Some(file) = &args.config {
-        tell(screen, "config", None, &format!("settings from {}", file.display()));
+        tell(output, "config", None, &format!("settings from {}", file.display()));
         if settings.empty_file {
             let sentence =
                 format!("warning: {} sets nothing, so the defaults apply", file.display());
-            tell(screen, "warning", None, &sentence);
+            tell(output, "warning", None, &sentence);
         }
     }
     let data = settings.data.display();
@@ -55,12 +55,12 @@ pub(crate) fn start(
         false => "existing data, loading now",
     };
     let how = synced(settings.sync);
-    tell(screen, "data", None, &format!("data in {data} ({whose}), synced {how}"));
+    tell(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
     let node = Node::start_with(config, options_of(&settings))
         .map_err(|error| refused(&error, &settings))?;
     let addr = Some(node.addr());
     let sentence = format!("ringdove {} as {}", env!("CARGO_PKG_VERSION"), node.name());
-    tell(screen, "node", addr, &sentence);
+    tell(output, "node", addr, &sentence);
     let at = node.addr();
     let listening = match &settings.advertise {
         None => format!("listening on {at}, for clients and peers"),
@@ -68,22 +68,22 @@ pub(crate) fn start(
             format!("listening on {}; clients and peers use {at}", settings.listen)
         }
     };
-    tell(screen, "listening", addr, &listening);
+    tell(output, "listening", addr, &listening);
     if settings.secret_file.is_none() && !at.ip().is_loopback() {
         let sentence = format!(
             "warning: anyone who reaches {at} can read and change everything; to end that: {}",
             SECURE
         );
-        tell(screen, "warning", addr, &sentence);
+        tell(output, "warning", addr, &sentence);
     }
     if settings.seeds.is_empty() {
         let sentence = "no seeds: a new directory becomes a cluster of its own";
-        tell(screen, "seeds", addr, sentence);
+        tell(output, "seeds", addr, sentence);
     } else {
-        tell(screen, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
+        tell(output, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
     }
     let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
-    let (name, format) = (options_of(&settings).advertised_name, screen.format);
+    let (name, format) = (options_of(&settings).advertised_name, output.format);
     let credentials = node.own_credentials();
     let watch = rt::spawn(async move {
         watch(asking, credentials, addresses::reached(at, name).await, format).await
@@ -94,10 +94,10 @@ pub(crate) fn start(
     rt::block_on(watch.cancel());
     match ended {
         Ok(()) => {
-            tell(screen, "stopped", addr, "stopped; all acknowledged writes are on disk");
+            tell(output, "stopped", addr, "stopped; all acknowledged writes are on disk");
             Ok(Exit::Ok)
         }
-        Err(error) => Err(Trouble::new(
+        Err(error) => Err(CliError::new(
             Exit::Error,
             format!("the node stopped: {error}"),
             "all acknowledged writes are on disk",
@@ -119,7 +119,7 @@ async fn end_at_once() {
     }
 }
 
-fn config_of(settings: &Settings, screen: &mut Screen) -> Result<NodeConfig, Trouble> {
+fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, CliError> {
     if settings.seeds.iter().any(|seed| seed.trim().is_empty()) {
         return Err(wrong_setting(
             "one of the seeds is empty",
@@ -127,7 +127,7 @@ fn config_of(settings: &Settings, screen: &mut Screen) -> Result<NodeConfig, Tro
         ));
     }
     let listen = addresses::listen(&settings.listen)?;
-    let waiting = |sentence: &str| tell(screen, "waiting", None, sentence);
+    let waiting = |sentence: &str| tell(output, "waiting", None, sentence);
     let advertise = settings.advertise.as_deref().map(|text| addresses::advertise(text, waiting));
     Ok(NodeConfig {
         listen,
@@ -173,8 +173,8 @@ fn names(settings: &Settings) -> Vec<String> {
     hosts.chain(settings.hosts.iter().cloned()).collect()
 }
 
-fn wrong_setting(what: impl Into<String>, next: &str) -> Trouble {
-    Trouble::new(Exit::Usage, what, "the node did not start", next)
+fn wrong_setting(what: impl Into<String>, next: &str) -> CliError {
+    CliError::new(Exit::Usage, what, "the node did not start", next)
 }
 
 fn is_empty(data: &Path) -> bool {
@@ -189,7 +189,7 @@ fn synced(sync: SyncMode) -> String {
     }
 }
 
-fn refused(error: &StartError, settings: &Settings) -> Trouble {
+fn refused(error: &StartError, settings: &Settings) -> CliError {
     let (exit, next) = match error {
         _ if is_disk_full(error) && !matches!(error, StartError::Page { .. }) => (
             Exit::Error,
@@ -239,7 +239,7 @@ fn refused(error: &StartError, settings: &Settings) -> Trouble {
     } else {
         "the node did not start; its data is unchanged"
     };
-    Trouble::new(exit, error.to_string(), state, next)
+    CliError::new(exit, error.to_string(), state, next)
 }
 
 /// Whether the node did not start because a disk has no space left.
@@ -274,18 +274,18 @@ async fn watch(
     loop {
         if let Ok(client) = connect_with(&common, credentials()).await {
             while let Ok(Answer::Status(status)) = client.ask(Question::Status).await {
-                let mut screen = Screen::standard(format);
+                let mut output = Output::standard(format);
                 if !status.cluster_id.is_empty() && status.waiting.is_empty() {
                     let sentence = format!(
                         "serving cluster {}, {}; try: ringdove --endpoint {endpoint}{secret} status",
                         status.cluster_id,
                         count(status.members.into(), "member", "members"),
                     );
-                    return tell(&mut screen, "serving", Some(addr), &sentence);
+                    return tell(&mut output, "serving", Some(addr), &sentence);
                 }
                 if said != status.waiting {
                     said.clone_from(&status.waiting);
-                    tell(&mut screen, "waiting", Some(addr), &said);
+                    tell(&mut output, "waiting", Some(addr), &said);
                 }
                 rt::sleep(ASK).await;
             }
@@ -295,7 +295,7 @@ async fn watch(
 }
 
 /// Reports an event, with the node's address once it has one.
-fn tell(screen: &mut Screen, event: &str, addr: Option<SocketAddr>, sentence: &str) {
+fn tell(output: &mut Output, event: &str, addr: Option<SocketAddr>, sentence: &str) {
     #[derive(Serialize)]
     struct Told<'a> {
         event: &'a str,
@@ -305,9 +305,9 @@ fn tell(screen: &mut Screen, event: &str, addr: Option<SocketAddr>, sentence: &s
     }
     let sentence = &*redacted(sentence);
     let told = Told { event, addr: addr.map(|addr| addr.to_string()), sentence };
-    match screen.format {
-        Format::Table => screen.print(format!("{sentence}\n")),
-        Format::Json => screen.print(json_line(&told)),
+    match output.format {
+        Format::Table => output.print(format!("{sentence}\n")),
+        Format::Json => output.print(json_line(&told)),
     }
-    screen.flush();
+    output.flush();
 }

@@ -8,8 +8,8 @@ mod histories;
 use std::path::{Path, PathBuf};
 
 use crate::key::Key;
-use crate::show::paint::Paint;
-use crate::show::*;
+use crate::render::paint::Paint;
+use crate::render::*;
 use crate::storage::{BackedUp, Checked, Damage, Manifest, Origin};
 use crate::wire::{
     Changed, Finding, HintStats, LogStats, MemberLine, PartitionShown, PlanShown, PlannedLink,
@@ -379,7 +379,7 @@ fn golden_ring_with_weights_and_members_that_own_nothing() {
 }
 
 #[test]
-fn golden_ring_fits_one_screen() {
+fn golden_ring_fits_one_output() {
     golden("ring-1.txt", &ring_text(&ring(1), WIDTH, Paint::Plain));
     for width in [60, 80] {
         let narrow = ring_text(&ring(5), width, Paint::Plain);

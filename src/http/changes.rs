@@ -8,8 +8,8 @@ use serde::de::{Deserializer, Error};
 
 use super::content::not_text;
 use super::problem::Problem;
+use crate::render::basis_of;
 use crate::security::typed_number;
-use crate::show::basis_of;
 use crate::text;
 use crate::wire::{Proposed, Question};
 
@@ -160,7 +160,7 @@ pub(crate) fn undecided(why: String) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::plan_id;
+    use crate::render::plan_id;
 
     #[test]
     fn a_plan_and_its_change_have_the_same_words() {

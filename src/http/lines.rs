@@ -10,7 +10,7 @@ use super::problem::Problem;
 use super::query::Query;
 use super::writes::{Written, basis, operation_of, with_ttl_header, writer};
 use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::show::{get_json, put_json};
+use crate::render::{get_json, put_json};
 use crate::text::{Decoder, NotText};
 use crate::wire::{Get, Level, Message, Outcome, Put};
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{Whole, respond};
 use crate::key::KeyError;
-use crate::show::json_line;
+use crate::render::json_line;
 use crate::wire::{Failure, FailureCode};
 
 /// The code of the error for a body with a content coding.

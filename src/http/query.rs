@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::percent;
 use super::problem::Problem;
-use crate::show::words::typed_time;
+use crate::render::words::typed_time;
 use crate::wire::Level;
 
 /// The time that a node may take if the client names none.

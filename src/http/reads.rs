@@ -13,7 +13,7 @@ use super::query::Query;
 use super::{Whole, json, respond};
 use crate::client::GetResponse;
 use crate::key::Key;
-use crate::show::{self, json_line, words};
+use crate::render::{self, json_line, words};
 use crate::wire::{Get, GetReply, KeyPage, Question, SiblingList, Source};
 
 /// The media type of a value.
@@ -99,10 +99,10 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
         }
         (Some(problem), _) if count == 0 => problem.response(),
         (Some(problem), Form::Raw) => {
-            let got = show::get_form(key, &got);
+            let got = render::get_form(key, &got);
             problem.with_body(json_line(&Listed { error: problem.form(), got }))
         }
-        _ => json(show::get_json(key, &got)),
+        _ => json(render::get_json(key, &got)),
     };
     let headers = response.headers_mut();
     if let Some(at) = last_expiry(&got) {
@@ -118,7 +118,7 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
 
 /// The list of keys with conflicting values. Headers say whether it has all of them.
 pub(crate) fn siblings(list: &SiblingList) -> Whole {
-    let mut response = json(show::siblings_json(list));
+    let mut response = json(render::siblings_json(list));
     set(response.headers_mut(), "ringdove-more", list.more);
     if !list.missing.is_empty() {
         set(response.headers_mut(), "ringdove-missing", list.missing.join(","));

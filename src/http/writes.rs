@@ -16,8 +16,8 @@ use super::query::Query;
 use super::{Whole, json};
 use crate::client::PutResponse;
 use crate::key::Key;
-use crate::show;
-use crate::show::words::{self, typed_lifetime};
+use crate::render;
+use crate::render::words::{self, typed_lifetime};
 use crate::wire::{
     Basis, Message, NAME_BYTES_MAX, Outcome, Put, PutReply, check_writer, ttl_of, with_ttl,
 };
@@ -260,7 +260,7 @@ impl Written {
     /// The answer to a write.
     pub(crate) fn answer(self, reply: PutReply) -> Whole {
         let mut response = match reply.outcome {
-            Outcome::Ok => json(show::put_json(&self.done(reply.clone()), None)),
+            Outcome::Ok => json(render::put_json(&self.done(reply.clone()), None)),
             Outcome::Unknown => self.late(&reply).response(),
         };
         let headers = response.headers_mut();

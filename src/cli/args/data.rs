@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, switch};
 use crate::key::DEFAULT_BUCKET;
-use crate::show::words::typed_lifetime;
+use crate::render::words::typed_lifetime;
 use crate::wire::Level;
 
 /// Names one key.

@@ -248,7 +248,7 @@ fn switch() -> FalseyValueParser {
 }
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
-    crate::show::words::typed_time(text)
+    crate::render::words::typed_time(text)
 }
 
 fn writer_name(text: &str) -> Result<String, String> {

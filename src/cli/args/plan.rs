@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, switch};
-use crate::show::COPY_RATE;
+use crate::render::COPY_RATE;
 
 const PLAN_EXAMPLES: &str = "\
 Examples:

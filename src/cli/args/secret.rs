@@ -125,7 +125,7 @@ fn lasting(text: &str) -> Result<Lasting, String> {
     if text == "never" {
         return Ok(Lasting(None));
     }
-    match crate::show::words::parse_duration(text) {
+    match crate::render::words::parse_duration(text) {
         Ok(time) if time >= Duration::from_secs(60) => Ok(Lasting(Some(time))),
         Ok(_) => Err("a token lasts at least 1m".to_owned()),
         Err(error) => Err(format!("{error}; write it like 12h, 90d or never")),

@@ -29,10 +29,10 @@ use self::routes::Routes;
 use self::tally::Tally;
 use super::args::{BenchArgs, Common, Format};
 use super::credentials::credentials;
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::{connect, wrong_answer};
-use super::screen::Screen;
-use super::trouble::Trouble;
+use super::output::Output;
 use super::words::{count, grouped, size};
 use crate::key::Key;
 use crate::rt;
@@ -48,8 +48,8 @@ const GRACE: Duration = Duration::from_millis(500);
 pub(crate) async fn bench(
     common: &Common,
     args: &BenchArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     Key::new(&args.bucket, b"k")?;
     raise_open_files_limit();
     let routes = routes(common, args).await?;
@@ -70,10 +70,10 @@ pub(crate) async fn bench(
         links.open().map(|()| links)
     });
     let links = opened.await.map_err(|error| broken(&error))?;
-    let nodes = check(&links, screen)?;
-    if screen.format == Format::Table {
-        screen.print(intention(args, nodes));
-        screen.flush();
+    let nodes = check(&links, output)?;
+    if output.format == Format::Table {
+        output.print(intention(args, nodes));
+        output.flush();
     }
     let (requests, timeout) = (Requests::new(common, args), common.timeout);
     let (rate, warm, length) = (args.rate, args.warm, args.seconds);
@@ -87,11 +87,11 @@ pub(crate) async fn bench(
         Drive { links, requests, pace, tally: Tally::new(timeout), timeout }.run()
     });
     let results: Results = measured.await.map_err(|error| broken(&error))?;
-    report::report(args, nodes, &results, screen)
+    report::report(args, nodes, &results, output)
 }
 
 /// Asks for the ring, unless all requests go to the endpoints.
-async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, Trouble> {
+async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, CliError> {
     let client = connect(common).await?;
     if args.endpoints_only {
         let endpoints = common.endpoint.clone();
@@ -105,12 +105,12 @@ async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, Trouble> {
 }
 
 /// Tells which nodes are left out. Returns the number of those that take part, which must not be 0.
-fn check(links: &Links, screen: &mut Screen) -> Result<usize, Trouble> {
+fn check(links: &Links, output: &mut Output) -> Result<usize, CliError> {
     let (unreachable, reached) = links.unreachable();
     let told = |(name, addr, why): &(String, String, String)| format!("{name} at {addr} ({why})");
     if reached == 0 {
         let nodes: Vec<String> = unreachable.iter().map(told).collect();
-        return Err(Trouble::new(
+        return Err(CliError::new(
             Exit::Unreachable,
             format!("this client reaches no member at its own address: {}", nodes.join(", ")),
             "nothing was measured",
@@ -118,13 +118,13 @@ fn check(links: &Links, screen: &mut Screen) -> Result<usize, Trouble> {
         ));
     }
     for node in &unreachable {
-        screen.note(&format!("{} is unreachable; other nodes get its requests", told(node)));
+        output.note(&format!("{} is unreachable; other nodes get its requests", told(node)));
     }
     Ok(reached)
 }
 
-fn broken(error: &io::Error) -> Trouble {
-    Trouble::io("the benchmark could not use its sockets", error, "nothing was measured")
+fn broken(error: &io::Error) -> CliError {
+    CliError::io("the benchmark could not use its sockets", error, "nothing was measured")
 }
 
 fn intention(args: &BenchArgs, nodes: usize) -> String {

@@ -8,10 +8,10 @@ use serde::Serialize;
 use super::drive::Results;
 use crate::cli::args::{BenchArgs, Format};
 use crate::cli::columns::plain_columns;
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::screen::Screen;
-use crate::cli::show::json_line;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
+use crate::cli::render::json_line;
 use crate::cli::words::{count, grouped};
 
 /// Percentiles in microseconds.
@@ -94,23 +94,23 @@ pub(super) fn report(
     args: &BenchArgs,
     nodes: usize,
     results: &Results,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let (sum, took) = (&results.tally, results.took);
     let (reads, writes) = (Measured::of(&sum.reads, took), Measured::of(&sum.writes, took));
     let operations = reads.count + writes.count;
-    if let (0, Some(trouble)) = (operations, &sum.trouble) {
-        return Err(trouble.clone());
+    if let (0, Some(error)) = (operations, &sum.error) {
+        return Err(error.clone());
     }
-    match screen.format {
+    match output.format {
         Format::Table => {
-            screen.print(table(&reads, &writes));
-            screen.print(notes(results, operations));
-            if let Some(trouble) = &sum.trouble {
-                screen.say(&format!("first failure: {}\n", trouble.what));
+            output.print(table(&reads, &writes));
+            output.print(notes(results, operations));
+            if let Some(error) = &sum.error {
+                output.say(&format!("first failure: {}\n", error.what));
             }
         }
-        Format::Json => screen.print(json_line(&Report {
+        Format::Json => output.print(json_line(&Report {
             seconds: took.as_secs_f64(),
             connections: args.connections,
             in_flight: args.in_flight,

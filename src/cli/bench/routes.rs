@@ -4,8 +4,8 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
+use crate::cli::error::CliError;
 use crate::cli::link::with_port;
-use crate::cli::trouble::Trouble;
 use crate::ring::Slot;
 use crate::wire::{MemberLine, RingShown};
 
@@ -34,11 +34,11 @@ pub(super) struct Routes {
 
 impl Routes {
     /// Every request goes to any of these endpoints.
-    pub(super) fn to_endpoints(endpoints: &[String]) -> Result<Self, Trouble> {
+    pub(super) fn to_endpoints(endpoints: &[String]) -> Result<Self, CliError> {
         let mut nodes = Vec::new();
         for endpoint in endpoints.iter().map(|endpoint| with_port(endpoint)) {
             let addrs = endpoint.to_socket_addrs().map_err(|error| {
-                Trouble::usage(
+                CliError::usage(
                     format!("the endpoint {endpoint} has no address: {error}"),
                     "correct it, or leave it out",
                 )

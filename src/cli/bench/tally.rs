@@ -8,8 +8,8 @@ use hdrhistogram::Histogram;
 
 use super::ended::{Ended, Outcome};
 use super::requests::Request;
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::trouble::Trouble;
 use crate::client::{ClientError, Unknown};
 use crate::wire::FailureCode;
 
@@ -33,7 +33,7 @@ pub(super) struct Tally {
     /// All that had no effect, with the unsent and the overloaded.
     pub failed: u64,
     /// The error of the first failed request.
-    pub trouble: Option<Trouble>,
+    pub error: Option<CliError>,
     /// When the last answer came.
     pub last: Option<Instant>,
     /// The time that a request may take.
@@ -55,7 +55,7 @@ impl Tally {
             unknown: 0,
             overloaded: 0,
             failed: 0,
-            trouble: None,
+            error: None,
             last: None,
             timeout,
         }
@@ -70,7 +70,7 @@ impl Tally {
     pub(super) fn unsent(&mut self, request: &Request) {
         if request.counts {
             self.unsent += 1;
-            self.fail(Trouble::new(
+            self.fail(CliError::new(
                 Exit::Unreachable,
                 format!("no node could take a request within {:?}", self.timeout),
                 "the request was not sent",
@@ -121,11 +121,11 @@ impl Tally {
     fn doubt(&mut self, why: String) {
         self.unknown += 1;
         let unknown = Unknown { operation: 0, why, reply: None, repeatable: false };
-        self.trouble.get_or_insert_with(|| ClientError::Unknown(Box::new(unknown)).into());
+        self.error.get_or_insert_with(|| ClientError::Unknown(Box::new(unknown)).into());
     }
 
-    fn fail(&mut self, error: impl Into<Trouble>) {
+    fn fail(&mut self, error: impl Into<CliError>) {
         self.failed += 1;
-        self.trouble.get_or_insert_with(|| error.into());
+        self.error.get_or_insert_with(|| error.into());
     }
 }

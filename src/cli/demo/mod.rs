@@ -18,11 +18,11 @@ use self::prompt::{Prompt, Said};
 use self::verb::Verb;
 use super::args::{Common, DemoArgs, Format, parse};
 use super::ask;
+use super::error::CliError;
 use super::exit::Exit;
+use super::output::Output;
 use super::paint::Paint;
 use super::redacted::redacted;
-use super::screen::Screen;
-use super::trouble::Trouble;
 use super::words::list;
 use crate::rt;
 
@@ -54,28 +54,32 @@ pub(crate) struct Session {
     /// The node that gets the commands.
     current: usize,
     common: Common,
-    screen: Screen,
+    output: Output,
     /// Whether commands that did not come from a terminal are printed before they run.
     echo: bool,
     failures: u64,
 }
 
 /// Runs the demo until its input ends.
-pub(crate) fn demo(common: &Common, args: &DemoArgs, screen: &mut Screen) -> Result<Exit, Trouble> {
+pub(crate) fn demo(
+    common: &Common,
+    args: &DemoArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    let mut own = Screen::single(Box::new(std::io::stdout()), Paint::suits(&std::io::stdout()));
-    own.width = screen.width;
+    let mut own = Output::single(Box::new(std::io::stdout()), Paint::suits(&std::io::stdout()));
+    own.width = output.width;
     own.print(format!("starting {} nodes in this process …\n", args.nodes));
     own.flush();
     let nodes = Nodes::start(args.nodes)?;
     let common = Common { writer: writer(common), ..common.clone() };
     let mut session =
-        Session { nodes, current: 0, common, screen: own, echo: !terminal, failures: 0 };
+        Session { nodes, current: 0, common, output: own, echo: !terminal, failures: 0 };
     session.welcome();
     if args.tour {
         return tour::tour(&mut session, terminal);
     }
-    session.screen.print("`help` lists the commands; `quit` ends the demo.\n\n");
+    session.output.print("`help` lists the commands; `quit` ends the demo.\n\n");
     session.run(&mut Prompt::new(terminal)?)?;
     Ok(if args.strict && session.failures > 0 { Exit::Error } else { Exit::Ok })
 }
@@ -90,22 +94,22 @@ impl Session {
         let names = list(&self.nodes.names());
         let place = self.nodes.place().display().to_string();
         let is = if self.nodes.names().len() == 1 { "is" } else { "are" };
-        self.screen.print(format!("{names} {is} up, with data in {place}\n"));
+        self.output.print(format!("{names} {is} up, with data in {place}\n"));
     }
 
-    fn run(&mut self, prompt: &mut Prompt) -> Result<(), Trouble> {
+    fn run(&mut self, prompt: &mut Prompt) -> Result<(), CliError> {
         loop {
             let text = format!("{}> ", self.nodes.name(self.current));
-            self.screen.flush();
+            self.output.flush();
             let line = match prompt.read(&text)? {
                 Said::Line(line) => line,
                 Said::Interrupted => {
-                    self.screen.print("`quit` ends the demo\n");
+                    self.output.print("`quit` ends the demo\n");
                     continue;
                 }
                 Said::End => return Ok(()),
             };
-            if self.screen.is_closed() || self.line(&line).is_break() {
+            if self.output.is_closed() || self.line(&line).is_break() {
                 return Ok(());
             }
         }
@@ -115,40 +119,40 @@ impl Session {
     fn line(&mut self, line: &str) -> std::ops::ControlFlow<()> {
         if self.echo {
             let prompt = format!("{}> ", self.nodes.name(self.current));
-            let prompt = self.screen.paint.dim(&prompt);
-            self.screen.print(format!("{prompt}{line}\n"));
+            let prompt = self.output.paint.dim(&prompt);
+            self.output.print(format!("{prompt}{line}\n"));
         }
         let ended = match Verb::parse(line) {
             Ok(Verb::Nothing) => return std::ops::ControlFlow::Continue(()),
             Ok(Verb::Quit) => return std::ops::ControlFlow::Break(()),
             Ok(verb) => self.act(&verb),
-            Err(trouble) => Err(trouble),
+            Err(error) => Err(error),
         };
         self.finish(ended);
         std::ops::ControlFlow::Continue(())
     }
 
     /// Reports the outcome of a command, and counts failures.
-    fn finish(&mut self, ended: Result<Exit, Trouble>) -> Exit {
+    fn finish(&mut self, ended: Result<Exit, CliError>) -> Exit {
         let exit = match ended {
             Ok(exit) => exit,
-            Err(trouble) => {
-                self.screen.trouble(&trouble);
-                trouble.exit
+            Err(error) => {
+                self.output.error(&error);
+                error.exit
             }
         };
         if exit != Exit::Ok {
             self.failures += 1;
             let words = format!("[{}, exit code {}]", exit.words(), exit.number());
-            let words = self.screen.paint.dim(&words);
-            self.screen.print(format!("{words}\n"));
+            let words = self.output.paint.dim(&words);
+            self.output.print(format!("{words}\n"));
         }
-        self.screen.print("\n");
-        self.screen.flush();
+        self.output.print("\n");
+        self.output.flush();
         exit
     }
 
-    fn act(&mut self, verb: &Verb) -> Result<Exit, Trouble> {
+    fn act(&mut self, verb: &Verb) -> Result<Exit, CliError> {
         let said = match verb {
             Verb::Nothing | Verb::Quit => String::new(),
             Verb::Help => HELP.to_owned(),
@@ -163,12 +167,12 @@ impl Session {
             }
             Verb::Ask { on, words } => return self.command(on.as_deref(), words),
         };
-        self.screen.print(said);
+        self.output.print(said);
         Ok(Exit::Ok)
     }
 
     /// Runs a command of the command line against one of the nodes.
-    fn command(&mut self, on: Option<&str>, words: &[String]) -> Result<Exit, Trouble> {
+    fn command(&mut self, on: Option<&str>, words: &[String]) -> Result<Exit, CliError> {
         let at = on.map_or(Ok(self.current), |name| self.nodes.find(name))?;
         let typed = std::iter::once("ringdove").chain(words.iter().map(String::as_str));
         let cli = match parse(typed.map(Into::into)) {
@@ -182,23 +186,23 @@ impl Session {
         if common.writer == "cli" {
             common.writer.clone_from(&self.common.writer);
         }
-        self.screen.format = common.output;
-        let ended = rt::block_on(ask(&common, &cli.command, &mut self.screen));
-        self.screen.format = Format::Table;
+        self.output.format = common.output;
+        let ended = rt::block_on(ask(&common, &cli.command, &mut self.output));
+        self.output.format = Format::Table;
         ended
     }
 
     /// Handles a line that is not a valid command, or asks for help.
-    fn not_parsed(&mut self, error: &clap::Error) -> Result<Exit, Trouble> {
-        let text = match self.screen.paint {
+    fn not_parsed(&mut self, error: &clap::Error) -> Result<Exit, CliError> {
+        let text = match self.output.paint {
             Paint::Plain => error.render().to_string(),
             Paint::Ansi => error.render().ansi().to_string(),
         };
-        self.screen.print(redacted(&text).as_bytes());
+        self.output.print(redacted(&text).as_bytes());
         if !error.use_stderr() {
             return Ok(Exit::Ok);
         }
-        self.screen.print("`help` lists the commands of the demo\n");
+        self.output.print("`help` lists the commands of the demo\n");
         Ok(Exit::Usage)
     }
 }

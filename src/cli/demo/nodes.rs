@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use futures_lite::FutureExt;
 use rand::RngExt;
 
+use super::super::error::CliError;
 use super::super::exit::Exit;
-use super::super::trouble::Trouble;
 use super::super::words::list;
 use crate::client::{Client, ClientOptions};
 use crate::rt;
@@ -51,11 +51,11 @@ struct Seat {
 struct Directory(PathBuf);
 
 impl Directory {
-    fn make() -> Result<Self, Trouble> {
+    fn make() -> Result<Self, CliError> {
         let name = format!("ringdove-demo-{:08x}", rand::rng().random::<u32>());
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir(&path).map_err(|error| {
-            Trouble::io(
+            CliError::io(
                 format_args!("{} cannot be made", path.display()),
                 &error,
                 "nothing was started",
@@ -101,7 +101,7 @@ impl Drop for Nodes {
 
 impl Nodes {
     /// Starts `count` nodes, and waits until all of them see all others.
-    pub(super) fn start(count: u16) -> Result<Nodes, Trouble> {
+    pub(super) fn start(count: u16) -> Result<Nodes, CliError> {
         let names = ('a'..='z').take(usize::from(count)).map(String::from);
         let names: Vec<String> = names.collect();
         for attempt in 1.. {
@@ -171,22 +171,22 @@ impl Nodes {
         &self.directory.0
     }
 
-    pub(super) fn find(&self, name: &str) -> Result<usize, Trouble> {
+    pub(super) fn find(&self, name: &str) -> Result<usize, CliError> {
         self.seats.iter().position(|seat| seat.name == name).ok_or_else(|| {
             let what = format!("there is no node {name:?}");
-            Trouble::usage(what, format!("the nodes are {}", list(&self.names())))
+            CliError::usage(what, format!("the nodes are {}", list(&self.names())))
         })
     }
 
     /// Fails if the node does not run.
-    pub(super) fn check_runs(&self, at: usize) -> Result<(), Trouble> {
+    pub(super) fn check_runs(&self, at: usize) -> Result<(), CliError> {
         let name = self.name(at);
         if self.seats[at].node.is_some() {
             return Ok(());
         }
         let running = self.seats.iter().find(|seat| seat.node.is_some());
         let other = running.map_or_else(String::new, |seat| format!("\nuse {}", seat.name));
-        Err(Trouble::new(
+        Err(CliError::new(
             Exit::Unreachable,
             format!("{name} is not running, and commands go to it"),
             "nothing was sent",
@@ -216,7 +216,7 @@ impl Nodes {
     }
 
     /// Splits the nodes into groups. Nodes that are not named form one more.
-    pub(super) fn split(&mut self, names: &[Vec<String>]) -> Result<String, Trouble> {
+    pub(super) fn split(&mut self, names: &[Vec<String>]) -> Result<String, CliError> {
         let mut groups: Vec<Vec<usize>> = Vec::new();
         let mut left: BTreeSet<usize> = (0..self.seats.len()).collect();
         for names in names {
@@ -225,7 +225,7 @@ impl Nodes {
                 let at = self.find(name)?;
                 if !left.remove(&at) {
                     let what = format!("{name} is in two groups");
-                    return Err(Trouble::usage(what, "name each node once: split a,b | c,d,e"));
+                    return Err(CliError::usage(what, "name each node once: split a,b | c,d,e"));
                 }
                 group.push(at);
             }
@@ -235,7 +235,7 @@ impl Nodes {
             groups.push(left.into_iter().collect());
         }
         if groups.len() < 2 {
-            return Err(Trouble::usage(
+            return Err(CliError::usage(
                 "these nodes form one group, so nothing would be split",
                 "split a,b | c,d,e",
             ));
@@ -252,7 +252,7 @@ impl Nodes {
     }
 
     /// Joins all groups, and waits until the hints for unreachable replicas are delivered.
-    pub(super) fn heal(&mut self) -> Result<String, Trouble> {
+    pub(super) fn heal(&mut self) -> Result<String, CliError> {
         self.links.heal();
         self.groups = vec![(0..self.seats.len()).collect()];
         self.wait("all nodes reached each other", || self.noticed())?;
@@ -266,10 +266,10 @@ impl Nodes {
     }
 
     /// Ends a node as if its process were killed.
-    pub(super) fn kill(&mut self, name: &str) -> Result<String, Trouble> {
+    pub(super) fn kill(&mut self, name: &str) -> Result<String, CliError> {
         let at = self.find(name)?;
         let Some(node) = self.seats[at].node.take() else {
-            return Err(Trouble::usage(
+            return Err(CliError::usage(
                 format!("{name} is not running"),
                 format!("restart {name}"),
             ));
@@ -280,10 +280,10 @@ impl Nodes {
     }
 
     /// Starts a killed node again, on its own disk and address.
-    pub(super) fn restart(&mut self, name: &str) -> Result<String, Trouble> {
+    pub(super) fn restart(&mut self, name: &str) -> Result<String, CliError> {
         let at = self.find(name)?;
         if self.seats[at].node.is_some() {
-            return Err(Trouble::usage(
+            return Err(CliError::usage(
                 format!("{name} is already running"),
                 format!("kill {name}"),
             ));
@@ -355,11 +355,11 @@ impl Nodes {
         })
     }
 
-    fn wait(&self, what: &str, mut done: impl FnMut() -> bool) -> Result<(), Trouble> {
+    fn wait(&self, what: &str, mut done: impl FnMut() -> bool) -> Result<(), CliError> {
         let until = Instant::now() + PATIENCE;
         while !done() {
             if Instant::now() > until {
-                return Err(Trouble::new(
+                return Err(CliError::new(
                     Exit::Error,
                     format!("after {} s it was not yet true that {what}", PATIENCE.as_secs()),
                     "the network is as you asked, but the nodes have not caught up",
@@ -373,14 +373,14 @@ impl Nodes {
 }
 
 /// Addresses on loopback that are free for TCP and UDP now.
-fn free_addrs(count: usize) -> Result<Vec<SocketAddr>, Trouble> {
+fn free_addrs(count: usize) -> Result<Vec<SocketAddr>, CliError> {
     let mut held = Vec::new();
     let mut addrs = Vec::new();
     for _ in 0..count * 32 {
         if addrs.len() == count {
             break;
         }
-        let failed = |error| Trouble::io("no free port", &error, "nothing was started");
+        let failed = |error| CliError::io("no free port", &error, "nothing was started");
         let tcp = TcpListener::bind("127.0.0.1:0").map_err(failed)?;
         let addr = tcp.local_addr().map_err(failed)?;
         if let Ok(udp) = UdpSocket::bind(addr) {
@@ -392,13 +392,13 @@ fn free_addrs(count: usize) -> Result<Vec<SocketAddr>, Trouble> {
         return Ok(addrs);
     }
     let error = std::io::Error::other("no ports are free for TCP and UDP alike");
-    Err(Trouble::io("no free port", &error, "nothing was started"))
+    Err(CliError::io("no free port", &error, "nothing was started"))
 }
 
 /// The reason why the nodes did not start.
 enum Failed {
     Start(StartError),
-    Other(Trouble),
+    Other(CliError),
 }
 
 impl From<StartError> for Failed {
@@ -407,17 +407,17 @@ impl From<StartError> for Failed {
     }
 }
 
-impl From<Trouble> for Failed {
-    fn from(trouble: Trouble) -> Self {
-        Failed::Other(trouble)
+impl From<CliError> for Failed {
+    fn from(error: CliError) -> Self {
+        Failed::Other(error)
     }
 }
 
-impl From<Failed> for Trouble {
+impl From<Failed> for CliError {
     fn from(failed: Failed) -> Self {
         match failed {
             Failed::Other(trouble) => trouble,
-            Failed::Start(error) => Trouble::new(
+            Failed::Start(error) => CliError::new(
                 Exit::Error,
                 format!("a node did not start: {error}"),
                 "the other nodes are stopped, and their directories removed",

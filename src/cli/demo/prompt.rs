@@ -12,8 +12,8 @@ use rustyline::validate::Validator;
 use rustyline::{Config, Context, Editor, Helper};
 
 use super::super::args::Cli;
+use super::super::error::CliError;
 use super::super::input::{not_text, unread};
-use super::super::trouble::Trouble;
 use super::verb::VERBS;
 use crate::text::{LineEnds, Lines, NotText, Reader};
 
@@ -36,7 +36,7 @@ pub(super) enum Prompt {
 }
 
 impl Prompt {
-    pub(super) fn new(terminal: bool) -> Result<Self, Trouble> {
+    pub(super) fn new(terminal: bool) -> Result<Self, CliError> {
         if !terminal {
             return Ok(Prompt::Lines(
                 Box::new(BufReader::new(Reader::new(std::io::stdin()))),
@@ -49,7 +49,7 @@ impl Prompt {
         Ok(Prompt::Editor(Box::new(editor)))
     }
 
-    pub(super) fn read(&mut self, prompt: &str) -> Result<Said, Trouble> {
+    pub(super) fn read(&mut self, prompt: &str) -> Result<Said, CliError> {
         match self {
             Prompt::Lines(source, lines) => {
                 let (state, number) = ("the commands before it were run", lines.number());
@@ -75,9 +75,9 @@ impl Prompt {
     }
 }
 
-fn failed(error: &ReadlineError) -> Trouble {
+fn failed(error: &ReadlineError) -> CliError {
     let error = std::io::Error::other(error.to_string());
-    Trouble::io("the terminal cannot be read", &error, "everything before was done")
+    CliError::io("the terminal cannot be read", &error, "everything before was done")
 }
 
 /// Completes the first word.

@@ -5,8 +5,8 @@
 
 use std::io::BufRead;
 
+use super::super::error::CliError;
 use super::super::exit::Exit;
-use super::super::trouble::Trouble;
 use super::super::words::{list, wrapped};
 use super::Session;
 use super::verb::Verb;
@@ -23,24 +23,24 @@ struct Step {
 /// The number of keys that the tour may try.
 const KEYS: usize = 200;
 
-pub(super) fn tour(session: &mut Session, terminal: bool) -> Result<Exit, Trouble> {
+pub(super) fn tour(session: &mut Session, terminal: bool) -> Result<Exit, CliError> {
     let names = session.nodes.names();
     if names.len() < 5 {
-        return Err(Trouble::usage("the tour needs five nodes", "ringdove demo --tour"));
+        return Err(CliError::usage("the tour needs five nodes", "ringdove demo --tour"));
     }
     let (left, right) = names.split_at(2);
     let (key, near) = straddling_key(session, left)?;
     session.echo = true;
-    let width = session.screen.width.min(90);
+    let width = session.output.width.min(90);
     for step in steps(&key, &near, left, right) {
-        session.screen.print(format!("\n{}", wrapped(&step.says, "# ", "# ", width)));
+        session.output.print(format!("\n{}", wrapped(&step.says, "# ", "# ", width)));
         for (line, expected) in &step.types {
             pause(session, terminal);
             run(session, line, *expected)?;
         }
     }
-    session.screen.print(format!("\n{}", wrapped(END, "# ", "# ", width)));
-    session.screen.flush();
+    session.output.print(format!("\n{}", wrapped(END, "# ", "# ", width)));
+    session.output.flush();
     Ok(Exit::Ok)
 }
 
@@ -130,7 +130,7 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
 
 /// A key with exactly one replica on the left side, and that replica: so the two sides differ in the requests that they
 /// can answer. The choice of the key depends on the nodes' random IDs.
-fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), Trouble> {
+fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), CliError> {
     let addr = session.nodes.addr(0).to_string();
     rt::block_on(async {
         let client = Client::connect(&[addr], ClientOptions::default()).await?;
@@ -148,7 +148,7 @@ fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String)
                 return Ok((key, (*near).clone()));
             }
         }
-        Err(Trouble::new(
+        Err(CliError::new(
             Exit::Error,
             format!("none of {KEYS} keys has exactly one replica among {}", list(left)),
             "nothing was written",
@@ -158,18 +158,18 @@ fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String)
 }
 
 /// Types a line for the reader, and fails if its outcome is not the expected one.
-fn run(session: &mut Session, line: &str, expected: Exit) -> Result<(), Trouble> {
+fn run(session: &mut Session, line: &str, expected: Exit) -> Result<(), CliError> {
     let prompt = format!("{}> ", session.nodes.name(session.current));
-    let prompt = session.screen.paint.dim(&prompt);
-    let typed = session.screen.paint.bold(line);
-    session.screen.print(format!("{prompt}{typed}\n"));
-    session.screen.flush();
+    let prompt = session.output.paint.dim(&prompt);
+    let typed = session.output.paint.bold(line);
+    session.output.print(format!("{prompt}{typed}\n"));
+    session.output.flush();
     let ended = Verb::parse(line).and_then(|verb| session.act(&verb));
     let exit = session.finish(ended);
     if exit == expected {
         return Ok(());
     }
-    Err(Trouble::new(
+    Err(CliError::new(
         Exit::Error,
         format!(
             "the tour expected `{line}` to end with {}, not with {}",
@@ -186,9 +186,9 @@ fn pause(session: &mut Session, terminal: bool) {
     if !terminal {
         return;
     }
-    let words = session.screen.paint.dim("(press Enter) ");
-    session.screen.print(words);
-    session.screen.flush();
+    let words = session.output.paint.dim("(press Enter) ");
+    session.output.print(words);
+    session.output.flush();
     let mut line = String::new();
     // At the end of the input, the tour continues at once.
     let _ = std::io::stdin().lock().read_line(&mut line);

@@ -1,6 +1,6 @@
 //! Parses a line of the demo's prompt.
 
-use super::super::trouble::Trouble;
+use super::super::error::CliError;
 use super::super::words;
 
 /// The commands that only the demo has.
@@ -29,7 +29,7 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    pub(super) fn parse(line: &str) -> Result<Verb, Trouble> {
+    pub(super) fn parse(line: &str) -> Result<Verb, CliError> {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             return Ok(Verb::Nothing);
@@ -40,7 +40,7 @@ impl Verb {
             return split(rest);
         }
         let mut words = words::split(line).map_err(|error| {
-            Trouble::usage(
+            CliError::usage(
                 error.to_string(),
                 "close it, or put a \\ before a quote that belongs to the text",
             )
@@ -57,12 +57,12 @@ impl Verb {
             ("kill", [name]) => Ok(Verb::Kill(name.clone())),
             ("restart", [name]) => Ok(Verb::Restart(name.clone())),
             ("use", [name]) => Ok(Verb::Use(name.trim_start_matches('@').to_owned())),
-            (verb @ ("kill" | "restart" | "use"), _) => Err(Trouble::usage(
+            (verb @ ("kill" | "restart" | "use"), _) => Err(CliError::usage(
                 format!("{verb} takes the name of one node"),
                 format!("{verb} a"),
             )),
             (verb @ ("heal" | "nodes" | "quit" | "exit"), _) => {
-                Err(Trouble::usage(format!("{verb} takes no arguments"), verb))
+                Err(CliError::usage(format!("{verb} takes no arguments"), verb))
             }
             _ => ask(words),
         }
@@ -70,7 +70,7 @@ impl Verb {
 }
 
 /// `a,b | c,d,e`: groups separated by `|`, names by commas or blanks.
-fn split(rest: &str) -> Result<Verb, Trouble> {
+fn split(rest: &str) -> Result<Verb, CliError> {
     let names = |group: &str| -> Vec<String> {
         let names = group.split([',', ' ', '\t']).map(str::trim).filter(|name| !name.is_empty());
         names.map(str::to_owned).collect()
@@ -78,13 +78,13 @@ fn split(rest: &str) -> Result<Verb, Trouble> {
     let groups: Vec<Vec<String>> = rest.split('|').map(names).collect();
     if groups.iter().any(Vec::is_empty) {
         let what = "split takes groups of nodes with a | between them";
-        return Err(Trouble::usage(what, "split a,b | c,d,e"));
+        return Err(CliError::usage(what, "split a,b | c,d,e"));
     }
     Ok(Verb::Split(groups))
 }
 
 /// Extracts `@b` or `--on b`.
-fn ask(words: Vec<String>) -> Result<Verb, Trouble> {
+fn ask(words: Vec<String>) -> Result<Verb, CliError> {
     let (mut on, mut kept) = (None, Vec::with_capacity(words.len()));
     let mut words = words.into_iter();
     while let Some(word) = words.next() {
@@ -93,7 +93,7 @@ fn ask(words: Vec<String>) -> Result<Verb, Trouble> {
             kept.extend(words.by_ref());
         } else if word == "--on" {
             let named = words.next();
-            on = Some(named.ok_or_else(|| Trouble::usage("--on names a node", "get KEY --on c"))?);
+            on = Some(named.ok_or_else(|| CliError::usage("--on names a node", "get KEY --on c"))?);
         } else if let Some(name) = word.strip_prefix('@')
             && !name.is_empty()
         {
@@ -137,9 +137,9 @@ mod tests {
     #[test]
     fn what_is_not_understood_says_what_would_be() {
         for line in ["split", "split a |", "kill", "use a b", "heal now", "put 'k", "get k --on"] {
-            let trouble = Verb::parse(line).expect_err(line);
-            assert_eq!(trouble.exit, super::super::super::exit::Exit::Usage, "{line}");
-            assert!(!trouble.next.is_empty(), "{line}");
+            let error = Verb::parse(line).expect_err(line);
+            assert_eq!(error.exit, super::super::super::exit::Exit::Usage, "{line}");
+            assert!(!error.next.is_empty(), "{line}");
         }
     }
 }

@@ -19,17 +19,17 @@ pub(crate) use entry::{Entry, Flaw, Wanted};
 pub(crate) use records::{Record, Records, ends_in_returns};
 pub(crate) use survey::{Against, Survey, survey};
 
+use super::error::CliError;
 use super::exit::Exit;
-use super::trouble::Trouble;
 use crate::text::{self, NotText};
 
 /// Reads a whole text file of at most `most` bytes. Its lines end in LF.
-pub(crate) fn text_file(path: &Path, most: u64, state: &str) -> Result<String, Trouble> {
+pub(crate) fn text_file(path: &Path, most: u64, state: &str) -> Result<String, CliError> {
     text::decode(&file_bytes(path, most, state)?).map_err(|why| not_text(Some(path), &why, state))
 }
 
 /// Reads a whole file of at most `most` bytes.
-pub(crate) fn file_bytes(path: &Path, most: u64, state: &str) -> Result<Vec<u8>, Trouble> {
+pub(crate) fn file_bytes(path: &Path, most: u64, state: &str) -> Result<Vec<u8>, CliError> {
     let read = || -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
@@ -38,22 +38,22 @@ pub(crate) fn file_bytes(path: &Path, most: u64, state: &str) -> Result<Vec<u8>,
     let bytes = read().map_err(|error| unread(Some(path), &error, state))?;
     if bytes.len() as u64 > most {
         let what = format!("{} has more than {most} bytes", path.display());
-        return Err(Trouble::new(Exit::Usage, what, state, "name another file"));
+        return Err(CliError::new(Exit::Usage, what, state, "name another file"));
     }
     Ok(bytes)
 }
 
 /// The error for a file that cannot be read, or is not text. `None` is standard input.
-pub(crate) fn unread(file: Option<&Path>, error: &io::Error, state: &str) -> Trouble {
+pub(crate) fn unread(file: Option<&Path>, error: &io::Error, state: &str) -> CliError {
     match NotText::of(error) {
         Some(why) => not_text(file, why, state),
-        None => Trouble::io(name(file), error, state),
+        None => CliError::io(name(file), error, state),
     }
 }
 
 /// The error for a file that is not text in a supported encoding. `None` is standard input.
-pub(crate) fn not_text(file: Option<&Path>, why: &NotText, state: &str) -> Trouble {
-    Trouble::new(Exit::Usage, format!("{}: {why}", name(file)), state, why.advice(file))
+pub(crate) fn not_text(file: Option<&Path>, why: &NotText, state: &str) -> CliError {
+    CliError::new(Exit::Usage, format!("{}: {why}", name(file)), state, why.advice(file))
 }
 
 /// The name of a file in errors. `None` is standard input.
@@ -62,7 +62,7 @@ pub(crate) fn name(file: Option<&Path>) -> String {
 }
 
 /// A path whose `~` means the home directory. Shells do not expand it in files, in variables and after `=`.
-pub(crate) fn at_home(path: &Path) -> Result<PathBuf, Trouble> {
+pub(crate) fn at_home(path: &Path) -> Result<PathBuf, CliError> {
     let mut parts = path.components();
     let first = parts.next().map(|part| part.as_os_str().to_string_lossy().into_owned());
     let home = match first.as_deref() {
@@ -71,7 +71,7 @@ pub(crate) fn at_home(path: &Path) -> Result<PathBuf, Trouble> {
         _ => return Ok(path.to_owned()),
     };
     home.map(|home| home.join(parts.as_path())).ok_or_else(|| {
-        Trouble::usage(
+        CliError::usage(
             format!("{}: the home directory that ~ stands for is unknown", path.display()),
             "write the whole path; for a name that begins with ~, put ./ before it",
         )

@@ -9,12 +9,12 @@ use std::io::{self, BufRead, BufWriter, IsTerminal, Seek, Write};
 use super::no_space;
 use super::pages::{KeyPages, PAGE, progress};
 use crate::cli::args::{Common, DeleteArgs, Format};
+use crate::cli::bulk::{self, LineSource};
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::lines::{self, LineSource};
 use crate::cli::link::connect;
-use crate::cli::screen::Screen;
-use crate::cli::show;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
+use crate::cli::render;
 use crate::cli::words::count;
 use crate::key::Key;
 use crate::shell;
@@ -24,14 +24,14 @@ pub(crate) async fn delete_prefix(
     common: &Common,
     args: &DeleteArgs,
     prefix: &OsStr,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let bucket = args.bucket.name();
     Key::new(bucket, b"k")?;
     if prefix.is_empty() {
         // The lines name their bucket, but RINGDOVE_BUCKET would replace it.
         let bucket = shell::option("-b", bucket);
-        return Err(Trouble::usage(
+        return Err(CliError::usage(
             "an empty prefix would delete every key of the bucket",
             format!(
                 "if you mean that: ringdove keys {bucket} -o json | ringdove delete {bucket} --lines -"
@@ -41,28 +41,28 @@ pub(crate) async fn delete_prefix(
     let client = connect(common).await?;
     let (bytes, from) = (prefix.as_encoded_bytes().to_vec(), String::new());
     let mut pages = KeyPages::new(&client, Some(bucket.to_owned()), bytes, from)?;
-    let (keys, found) = collect(&mut pages, screen).await?;
+    let (keys, found) = collect(&mut pages, output).await?;
     if found > 0 && !args.yes {
         let found = format!(
             "{} in bucket {bucket} with the prefix {}",
             count(found, "key", "keys"),
             shell::quote(prefix.as_encoded_bytes())
         );
-        agree(&found, screen)?;
+        agree(&found, output)?;
     }
-    let exit = lines::delete(common, args, LineSource::Listed(Box::new(keys)), screen).await?;
+    let exit = bulk::delete(common, args, LineSource::Listed(Box::new(keys)), output).await?;
     pages.check("all keys that were found are deleted, as counted above")?;
     Ok(exit)
 }
 
 /// Writes all keys into a temporary file, and counts them.
-async fn collect(pages: &mut KeyPages, screen: &Screen) -> Result<(File, u64), Trouble> {
+async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), CliError> {
     let file = tempfile::tempfile().map_err(|error| no_space(&error))?;
-    let (mut file, mut found, bar) = (BufWriter::new(file), 0, progress(screen));
+    let (mut file, mut found, bar) = (BufWriter::new(file), 0, progress(output));
     while let Some(keys) = pages.next(PAGE).await? {
         bar.set_position(pages.done());
         for line in &keys {
-            file.write_all(show::key_json(line).as_bytes()).map_err(|error| no_space(&error))?;
+            file.write_all(render::key_json(line).as_bytes()).map_err(|error| no_space(&error))?;
         }
         found += keys.len() as u64;
     }
@@ -73,15 +73,15 @@ async fn collect(pages: &mut KeyPages, screen: &Screen) -> Result<(File, u64), T
 }
 
 /// Asks whether to go on.
-fn agree(found: &str, screen: &mut Screen) -> Result<(), Trouble> {
+fn agree(found: &str, output: &mut Output) -> Result<(), CliError> {
     let refused = |what: String, next: &str| {
-        Err(Trouble::new(Exit::Usage, what, "nothing was deleted", next))
+        Err(CliError::new(Exit::Usage, what, "nothing was deleted", next))
     };
-    let asks = screen.reads_stdin && screen.format == Format::Table && io::stdin().is_terminal();
+    let asks = output.reads_stdin && output.format == Format::Table && io::stdin().is_terminal();
     if !asks {
         return refused(format!("this would delete {found}"), "to delete them, add --yes");
     }
-    screen.say(&format!("This deletes {found}. Type yes to continue: "));
+    output.say(&format!("This deletes {found}. Type yes to continue: "));
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
     if read.is_ok() && answer.trim().eq_ignore_ascii_case("yes") {

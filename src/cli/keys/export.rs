@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::pages::{KeyPages, PAGE};
 use crate::cli::args::{Common, ExportArgs};
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::link::connect;
-use crate::cli::screen::Screen;
-use crate::cli::trouble::Trouble;
-use crate::cli::{lines, show};
+use crate::cli::output::Output;
+use crate::cli::{bulk, render};
 use crate::key::Key;
 use crate::rt;
 
@@ -27,8 +27,8 @@ type Marks = Arc<Mutex<Vec<(u64, String)>>>;
 pub(crate) async fn export(
     common: &Common,
     args: &ExportArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let bucket = args.bucket.clone();
     if let Some(bucket) = &bucket {
         Key::new(bucket, b"k")?;
@@ -37,15 +37,15 @@ pub(crate) async fn export(
     let prefix = args.prefix.as_encoded_bytes().to_vec();
     let from = args.from.map_or_else(String::new, |from| from.to_string());
     let pages = KeyPages::new(&client, bucket, prefix, from)?;
-    let no_pipe = |error| Trouble::io("no pipe for the keys", &error, "nothing was exported");
+    let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was exported");
     let (keys, pipe) = std::io::pipe().map_err(no_pipe)?;
     let marks = Marks::default();
     let listing = {
         let marks = Arc::clone(&marks);
         std::thread::spawn(move || rt::block_on(list(pages, pipe, &marks)))
     };
-    let (ended, left) = lines::export(common, args, Box::new(keys), screen).await;
-    if screen.is_closed() {
+    let (ended, left) = bulk::export(common, args, Box::new(keys), output).await;
+    if output.is_closed() {
         return Ok(Exit::Ok);
     }
     let whole = matches!(ended, Ok(exit) if exit != Exit::Interrupted);
@@ -60,7 +60,7 @@ pub(crate) async fn export(
     if !whole || ended.as_ref().is_err_and(|trouble| trouble.exit != Exit::LevelNotMet) {
         let marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, cursor)) = marks.iter().rev().find(|(first, _)| *first <= left) {
-            screen.note(&format!(
+            output.note(&format!(
                 "to continue this export, add --from {cursor} and append to its file"
             ));
         }
@@ -69,7 +69,7 @@ pub(crate) async fn export(
 }
 
 /// Writes the keys of all pages into a pipe, until its other end is closed.
-async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &Marks) -> Result<(), Trouble> {
+async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &Marks) -> Result<(), CliError> {
     let (mut pipe, mut next) = (BufWriter::new(pipe), 1);
     loop {
         if let Some(cursor) = pages.cursor().filter(|cursor| !cursor.is_empty()) {
@@ -78,7 +78,7 @@ async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &Marks) -> Result<()
         }
         let Some(keys) = pages.next(PAGE).await? else { break };
         for line in &keys {
-            if pipe.write_all(show::key_json(line).as_bytes()).is_err() {
+            if pipe.write_all(render::key_json(line).as_bytes()).is_err() {
                 return Ok(());
             }
         }

@@ -12,11 +12,11 @@ mod sorter;
 use std::io;
 
 use super::args::{Common, Format, KeysArgs};
+use super::error::CliError;
 use super::exit::Exit;
 use super::link::{connect, key_bytes};
-use super::screen::Screen;
-use super::show;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render;
 use super::words::count;
 use crate::key::Key;
 use crate::shell;
@@ -31,8 +31,8 @@ pub(crate) use export::export;
 pub(crate) async fn keys(
     common: &Common,
     args: &KeysArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let bucket = (!args.all_buckets).then(|| args.bucket.name().to_owned());
     if let Some(bucket) = &bucket {
         Key::new(bucket, b"k")?;
@@ -42,13 +42,13 @@ pub(crate) async fn keys(
     let from = args.from.map_or_else(String::new, |from| from.to_string());
     let mut pages = KeyPages::new(&client, bucket, prefix, from)?;
     // Lines without a bucket would not tell keys of two buckets apart.
-    let mut printer = Printer { json: args.all_buckets || screen.format == Format::Json, odd: 0 };
+    let mut printer = Printer { json: args.all_buckets || output.format == Format::Json, odd: 0 };
     if args.unsorted {
-        unsorted(&mut pages, args.most, &mut printer, screen).await?;
+        unsorted(&mut pages, args.most, &mut printer, output).await?;
     } else {
-        sorted(&mut pages, args, &mut printer, screen).await?;
+        sorted(&mut pages, args, &mut printer, output).await?;
     }
-    if screen.is_closed() {
+    if output.is_closed() {
         return Ok(Exit::Ok);
     }
     pages.check("the keys of all other members are listed")?;
@@ -61,24 +61,24 @@ async fn unsorted(
     pages: &mut KeyPages,
     most: Option<u64>,
     printer: &mut Printer,
-    screen: &mut Screen,
-) -> Result<(), Trouble> {
+    output: &mut Output,
+) -> Result<(), CliError> {
     let mut left = most.unwrap_or(u64::MAX);
-    while left > 0 && !screen.is_closed() {
+    while left > 0 && !output.is_closed() {
         let limit = left.min(PAGE.into()) as u32;
-        let page = pages.next(limit).await.map_err(|mut trouble| {
+        let page = pages.next(limit).await.map_err(|mut error| {
             if let Some(cursor) = pages.cursor() {
-                trouble.next.push_str(&format!("\nto continue the list, add --from {cursor}"));
+                error.next.push_str(&format!("\nto continue the list, add --from {cursor}"));
             }
-            trouble
+            error
         })?;
         let Some(keys) = page else { return Ok(()) };
         left = left.saturating_sub(keys.len() as u64);
-        keys.iter().for_each(|line| printer.print(line, screen));
-        screen.flush();
+        keys.iter().for_each(|line| printer.print(line, output));
+        output.flush();
     }
-    if let Some(cursor) = pages.cursor().filter(|_| !screen.is_closed()) {
-        screen.note(&format!("there may be more keys; to continue, use --from {cursor}"));
+    if let Some(cursor) = pages.cursor().filter(|_| !output.is_closed()) {
+        output.note(&format!("there may be more keys; to continue, use --from {cursor}"));
     }
     Ok(())
 }
@@ -88,14 +88,14 @@ async fn sorted(
     pages: &mut KeyPages,
     args: &KeysArgs,
     printer: &mut Printer,
-    screen: &mut Screen,
-) -> Result<(), Trouble> {
+    output: &mut Output,
+) -> Result<(), CliError> {
     let most = args.most.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
     // One more tells whether there are more.
     let mut sorter = Sorter::new(most.saturating_add(1));
     let after = args.after.as_ref().map(|after| key_bytes(args.encoding, after.as_encoded_bytes()));
     let after = after.transpose()?;
-    let bar = pages::progress(screen);
+    let bar = pages::progress(output);
     while let Some(keys) = pages.next(PAGE).await? {
         bar.set_position(pages.done());
         let wanted = |line: &KeyLine| after.as_ref().is_none_or(|after| line.key > *after);
@@ -109,23 +109,23 @@ async fn sorted(
         let line = line.map_err(|error| no_space(&error))?;
         if at == most {
             let last = last.map_or_else(Vec::new, |line: KeyLine| line.key);
-            let (encoding, key) = show::key_argument(&last);
+            let (encoding, key) = render::key_argument(&last);
             let flags = format!("{} {encoding}", shell::option("--after", key));
-            screen.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
+            output.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
             break;
         }
-        if screen.is_closed() {
+        if output.is_closed() {
             break;
         }
-        printer.print(&line, screen);
+        printer.print(&line, output);
         last = Some(line);
     }
     Ok(())
 }
 
-fn no_space(error: &io::Error) -> Trouble {
+fn no_space(error: &io::Error) -> CliError {
     let mut trouble =
-        Trouble::io("a temporary file for sorting failed", error, "no key was printed");
+        CliError::io("a temporary file for sorting failed", error, "no key was printed");
     trouble.next = "free some space, set TMPDIR to another directory, or add --unsorted".to_owned();
     trouble
 }
@@ -138,24 +138,24 @@ struct Printer {
 }
 
 impl Printer {
-    fn print(&mut self, line: &KeyLine, screen: &mut Screen) {
+    fn print(&mut self, line: &KeyLine, output: &mut Output) {
         let is_line = |text: &str| !text.contains(['\n', '\r', '\t']);
         if self.json {
-            screen.print(show::key_json(line));
+            output.print(render::key_json(line));
         } else if std::str::from_utf8(&line.key).is_ok_and(is_line) {
-            screen.print(&line.key);
-            screen.print("\n");
+            output.print(&line.key);
+            output.print("\n");
         } else {
             self.odd += 1;
         }
     }
 
-    fn check(&self) -> Result<(), Trouble> {
+    fn check(&self) -> Result<(), CliError> {
         if self.odd == 0 {
             return Ok(());
         }
         let odd = count(self.odd, "key is", "keys are");
-        Err(Trouble::new(
+        Err(CliError::new(
             Exit::Error,
             format!("{odd} not printed, because of tabs, line breaks or bytes that are not UTF-8"),
             "all other keys are printed",

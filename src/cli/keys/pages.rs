@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::link::wrong_answer;
-use crate::cli::screen::Screen;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
 use crate::cli::words::list;
 use crate::client::Client;
 use crate::rt;
@@ -42,9 +42,9 @@ impl KeyPages {
         bucket: Option<String>,
         prefix: Vec<u8>,
         from: String,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, CliError> {
         if client.node().is_some_and(|node| node.protocol < PROTOCOL_KEYS) {
-            return Err(Trouble::new(
+            return Err(CliError::new(
                 Exit::Error,
                 "the node is of an earlier release, which cannot list keys",
                 "nothing was done",
@@ -56,7 +56,7 @@ impl KeyPages {
     }
 
     /// The next page, of at most `limit` keys; `None` at the end. It may be empty although there are more.
-    pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<KeyLine>>, Trouble> {
+    pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<KeyLine>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
         let (bucket, prefix) = (self.bucket.clone(), self.prefix.clone());
         let page = self.ask(Question::Keys { bucket, prefix, after, limit }).await?;
@@ -65,7 +65,7 @@ impl KeyPages {
         Ok(Some(page.keys))
     }
 
-    async fn ask(&self, question: Question) -> Result<KeyPage, Trouble> {
+    async fn ask(&self, question: Question) -> Result<KeyPage, CliError> {
         let mut pause = PAUSE;
         for attempt in 1.. {
             match self.client.ask(question.clone()).await {
@@ -91,12 +91,12 @@ impl KeyPages {
     }
 
     /// The error for a list that may lack keys, if it may.
-    pub(super) fn check(&self, state: &str) -> Result<(), Trouble> {
+    pub(super) fn check(&self, state: &str) -> Result<(), CliError> {
         if self.missing.is_empty() {
             return Ok(());
         }
         let names: Vec<&String> = self.missing.iter().collect();
-        Err(Trouble::new(
+        Err(CliError::new(
             Exit::LevelNotMet,
             format!("no answer from {}, so some keys may be missing", list(&names)),
             state,
@@ -106,8 +106,8 @@ impl KeyPages {
 }
 
 /// A bar on a terminal, otherwise a hidden one.
-pub(super) fn progress(screen: &Screen) -> ProgressBar {
-    if !screen.progress {
+pub(super) fn progress(output: &Output) -> ProgressBar {
+    if !output.progress {
         return ProgressBar::hidden();
     }
     let style = ProgressStyle::with_template("{bar:32} {percent:>3} %  {elapsed}, {eta} to go");

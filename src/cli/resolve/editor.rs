@@ -9,14 +9,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
-use crate::cli::trouble::Trouble;
+use crate::cli::error::CliError;
 use crate::key::Key;
 
 /// The editor in `$VISUAL` or `$EDITOR`.
-pub(super) fn editor() -> Result<String, Trouble> {
+pub(super) fn editor() -> Result<String, CliError> {
     let said = |name| std::env::var(name).ok().filter(|editor: &String| !editor.trim().is_empty());
     said("VISUAL").or_else(|| said("EDITOR")).ok_or_else(|| {
-        Trouble::usage(
+        CliError::usage(
             "no editor is known, because neither VISUAL nor EDITOR is set",
             "name one, then run the command again:\nexport EDITOR=vi",
         )
@@ -33,7 +33,7 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Creates it with this text.
-    pub(super) fn new(key: &Key, text: &str) -> Result<Draft, Trouble> {
+    pub(super) fn new(key: &Key, text: &str) -> Result<Draft, CliError> {
         let name: String = String::from_utf8_lossy(key.key())
             .chars()
             .map(|c| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '-' })
@@ -47,7 +47,7 @@ impl Draft {
             Ok(()) => Ok(Draft { path, made: true }),
             Err(error) => {
                 let what = format!("{} cannot be written", path.display());
-                Err(Trouble::io(what, &error, "nothing was sent"))
+                Err(CliError::io(what, &error, "nothing was sent"))
             }
         }
     }

@@ -24,13 +24,13 @@ use self::json::Json;
 use self::union::{Conflict, union};
 use super::args::{Common, MergeKind, ResolveArgs};
 use super::data::{check_value, not_found, note_omitted, value_of, write};
+use super::error::{self, CliError};
 use super::exit::Exit;
 use super::expiry::Expiry;
 use super::input::{file_bytes, not_text};
 use super::link::{connect, key_of, member_names};
-use super::screen::Screen;
-use super::show::{self, Shown, ShownValue, key_command};
-use super::trouble::{self, Trouble};
+use super::output::Output;
+use super::render::{self, Shown, ShownValue, key_command};
 use super::words::{self, count};
 use crate::client::{Client, GetResponse, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
@@ -45,14 +45,14 @@ const CONFLICTS_TOLD: usize = 20;
 pub(super) async fn resolve(
     common: &Common,
     args: &ResolveArgs,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let key = key_of(&args.key)?;
-    let written = args.value.as_deref().map(|typed| value_of(typed, screen)).transpose()?;
+    let written = args.value.as_deref().map(|typed| value_of(typed, output)).transpose()?;
     let given = args.base.as_deref().map(base_of).transpose()?;
     let edits = match &args.edited {
         Some(path) => Some(Edits::In(path.clone())),
-        None => args.edit.then(|| editor_for(screen).map(Edits::With)).transpose()?,
+        None => args.edit.then(|| editor_for(output).map(Edits::With)).transpose()?,
     };
     let client = connect(common).await?;
     let merges = args.merge.is_some() || args.edit;
@@ -64,10 +64,10 @@ pub(super) async fn resolve(
     let shown = Shown::of(&got);
     let picked = args.pick.as_deref().map(|pick| picked(&key, &got, &shown, pick)).transpose()?;
     if written.is_none() && !got.is_conflict() {
-        screen.note(&format!("{key} has one value already; nothing was written"));
+        output.note(&format!("{key} has one value already; nothing was written"));
         return Ok(Exit::Ok);
     }
-    note_omitted(&got, screen);
+    note_omitted(&got, output);
     let mut draft = None;
     let value = if let Some(value) = written {
         value
@@ -82,7 +82,7 @@ pub(super) async fn resolve(
                 let bytes = with_line_ends_of(&shown, text).into();
                 Some(Base { label: "the common ancestor, as given".to_owned(), bytes })
             }
-            None if merges => known_base(explanation.as_ref(), &shown, screen),
+            None if merges => known_base(explanation.as_ref(), &shown, output),
             None => None,
         };
         match (args.merge, edits) {
@@ -94,7 +94,7 @@ pub(super) async fn resolve(
                 value
             }
             (None, None) => {
-                return Err(Trouble::usage(
+                return Err(CliError::usage(
                     "no value was chosen",
                     "add --pick, --value, --merge or --edit",
                 ));
@@ -112,22 +112,22 @@ pub(super) async fn resolve(
     if let Some(expiry) = args.ttl.map(Expiry::After).or(deadline.map(Expiry::At)) {
         request = request.ttl(expiry.ttl().ok_or_else(|| expired(&key, expiry, draft.as_ref()))?);
     }
-    match (write(&key, request, None, screen, "resolved").await, draft) {
-        (Err(mut trouble), draft) => {
-            if trouble.detail.as_deref() == Some("unknown") {
+    match (write(&key, request, None, output, "resolved").await, draft) {
+        (Err(mut error), draft) => {
+            if error.detail.as_deref() == Some("unknown") {
                 // This command takes no --retry. It reads the values again instead.
                 let show = key_command("siblings show", &key, "");
-                trouble.next = format!("see whether it is resolved:\n{show}");
+                error.next = format!("see whether it is resolved:\n{show}");
             }
-            trouble.lines.extend(draft.as_ref().map(kept_in));
-            Err(trouble)
+            error.lines.extend(draft.as_ref().map(kept_in));
+            Err(error)
         }
         (Ok(done), draft) => {
             if let Some(draft) = draft {
                 draft.remove();
             }
             if inherits && let Some(note) = ttl::note(&shown.values, picked.is_some(), deadline) {
-                screen.note(&note);
+                output.note(&note);
             }
             if done.siblings > 1 { Err(left(&key, &done)) } else { Ok(Exit::Ok) }
         }
@@ -135,12 +135,12 @@ pub(super) async fn resolve(
 }
 
 /// The error when the new value would inherit a deadline that has passed, as after a long time in the editor.
-fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> Trouble {
+fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> CliError {
     let at = words::time(expiry.deadline());
     let next = match draft {
         Some(draft) => format!(
             "to write the edited text without a TTL:\n{} < {}",
-            show::put_command(key, "-"),
+            render::put_command(key, "-"),
             shell::path(draft.path())
         ),
         None => {
@@ -148,14 +148,14 @@ fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> Trouble {
         }
     };
     let what = format!("the new value of {key} would have expired at {at}, which has passed");
-    let mut trouble = Trouble::new(Exit::Error, what, "nothing was written", next);
-    trouble.lines.extend(draft.map(kept_in));
-    trouble
+    let mut error = CliError::new(Exit::Error, what, "nothing was written", next);
+    error.lines.extend(draft.map(kept_in));
+    error
 }
 
 /// The error when the values that were read are resolved, but the key has others.
-fn left(key: &Key, done: &PutResponse) -> Trouble {
-    Trouble::new(
+fn left(key: &Key, done: &PutResponse) -> CliError {
+    CliError::new(
         Exit::Conflict,
         format!("{key} still has {} conflicting values", done.siblings),
         "the values that were read are replaced; those written since, or too large for one answer, remain",
@@ -164,13 +164,13 @@ fn left(key: &Key, done: &PutResponse) -> Trouble {
 }
 
 /// The index of the picked value, which is given by its displayed number or by its dot.
-fn picked(key: &Key, got: &GetResponse, shown: &Shown, pick: &str) -> Result<usize, Trouble> {
+fn picked(key: &Key, got: &GetResponse, shown: &Shown, pick: &str) -> Result<usize, CliError> {
     let by_dot = shown.values.iter().position(|value| value.dot == pick);
     let number = pick.trim_start_matches('#').parse::<usize>().ok();
     let by_number = number.filter(|number| (1..=shown.values.len()).contains(number));
     by_dot.or(by_number.map(|number| number - 1)).ok_or_else(|| {
         let values = count(got.values.len() as u64, "value", "values");
-        Trouble::new(
+        CliError::new(
             Exit::Usage,
             format!("{key} has {values} now, and none has the number or dot {pick}"),
             "nothing was written",
@@ -198,7 +198,7 @@ async fn explained(client: &Client, key: &Key) -> Option<Explanation> {
 fn known_base(
     explanation: Option<&Explanation>,
     shown: &Shown,
-    screen: &mut Screen,
+    output: &mut Output,
 ) -> Option<Base> {
     let dots: Vec<String> = shown.values.iter().map(|value| value.dot.clone()).collect();
     let found = explanation.map_or(Ancestor::Nowhere, |explained| ancestor(explained, &dots));
@@ -206,19 +206,19 @@ fn known_base(
         Ancestor::Held { by, shown } => {
             let at = words::time(shown.written_at_ms);
             let from = format!("written by {} via {} at {at}", shown.written_by, shown.via);
-            screen.note(&format!("{by} still has the common ancestor, {from}"));
+            output.note(&format!("{by} still has the common ancestor, {from}"));
             let label = format!("the common ancestor, {from}");
             Some(Base { label, bytes: shown.head.into() })
         }
         Ancestor::TooLong { by, len } => {
-            screen.note(&format!(
+            output.note(&format!(
                 "the common ancestor on {by} is too long to be used ({}); --base FILE gives one",
                 words::size(len)
             ));
             None
         }
         Ancestor::Nowhere => {
-            screen.note(
+            output.note(
                 "the common ancestor is unknown, so removals cannot be detected; --base FILE gives one",
             );
             None
@@ -227,7 +227,7 @@ fn known_base(
 }
 
 /// Reads the file that was given as the common ancestor.
-fn base_of(path: &Path) -> Result<String, Trouble> {
+fn base_of(path: &Path) -> Result<String, CliError> {
     let state = "nothing was sent";
     let bytes = file_bytes(path, VALUE_BYTES_MAX as u64, state)?;
     text::decode_keeping_line_ends(&bytes).map_err(|why| not_text(Some(path), &why, state))
@@ -250,10 +250,10 @@ fn with_line_ends_of(shown: &Shown, text: String) -> String {
 }
 
 /// The union of all siblings as JSON.
-fn merged(key: &Key, shown: &Shown, base: Option<&Base>) -> Result<Bytes, Trouble> {
+fn merged(key: &Key, shown: &Shown, base: Option<&Base>) -> Result<Bytes, CliError> {
     let read = |what: &str, bytes: &[u8]| {
         Json::read(bytes).map_err(|why| {
-            Trouble::new(
+            CliError::new(
                 Exit::Error,
                 format!("{what} cannot be merged as JSON: {why}"),
                 "nothing was written",
@@ -276,9 +276,9 @@ fn merged(key: &Key, shown: &Shown, base: Option<&Base>) -> Result<Bytes, Troubl
 }
 
 /// The error that lists the places where siblings differ, with each one's value.
-fn conflicts(key: &Key, found: &[Conflict]) -> Trouble {
+fn conflicts(key: &Key, found: &[Conflict]) -> CliError {
     let places = count(found.len() as u64, "place", "places");
-    let mut trouble = Trouble::new(
+    let mut error = CliError::new(
         Exit::Conflict,
         format!(
             "{key} cannot be merged: its values differ in {places}, and nothing says which is right"
@@ -297,16 +297,16 @@ fn conflicts(key: &Key, found: &[Conflict]) -> Trouble {
     };
     for conflict in found.iter().take(CONFLICTS_TOLD) {
         let sides: Vec<String> = conflict.sides.iter().map(side).collect();
-        trouble.lines.push(format!("{}: {}", conflict.path, sides.join(", ")));
+        error.lines.push(format!("{}: {}", conflict.path, sides.join(", ")));
     }
     if found.len() > CONFLICTS_TOLD {
-        trouble.lines.push(format!("and {} more", found.len() - CONFLICTS_TOLD));
+        error.lines.push(format!("and {} more", found.len() - CONFLICTS_TOLD));
     }
-    trouble
+    error
 }
 
 fn other_ways(key: &Key) -> String {
-    trouble::explained(&[
+    error::explained(&[
         (key_command("siblings resolve", key, "--edit"), "by hand"),
         (key_command("siblings resolve", key, "--pick 1"), "keep one of them"),
     ])
@@ -316,8 +316,8 @@ fn keep_one(key: &Key) -> String {
     format!("keep one of them: {}", key_command("siblings resolve", key, "--pick 1"))
 }
 
-fn too_large_to_merge(key: &Key) -> Trouble {
-    Trouble::new(
+fn too_large_to_merge(key: &Key) -> CliError {
+    CliError::new(
         Exit::Error,
         format!("the values of {key} are too large together to be merged"),
         "nothing was written",
@@ -334,11 +334,11 @@ enum Edits {
 }
 
 /// The editor, if the command can be used interactively.
-fn editor_for(screen: &Screen) -> Result<String, Trouble> {
-    if screen.reads_stdin {
+fn editor_for(output: &Output) -> Result<String, CliError> {
+    if output.reads_stdin {
         return editor();
     }
-    Err(Trouble::usage(
+    Err(CliError::usage(
         "--edit cannot open an editor here, because the demo reads the terminal",
         "use --pick, --value or --merge, or edit from another terminal with --endpoint",
     ))
@@ -352,7 +352,7 @@ async fn edited(
     base: Option<&Base>,
     edits: Edits,
     ttl_flags: &str,
-) -> Result<(Bytes, Draft), Trouble> {
+) -> Result<(Bytes, Draft), CliError> {
     let names = member_names(client).await;
     let label = |(index, value): (usize, &ShownValue)| {
         let via = names.get(&value.member).cloned();
@@ -379,7 +379,7 @@ async fn edited(
         Edits::In(path) => (Draft::left(path), None),
     };
     let name = draft.path().display().to_string();
-    let saved = draft.read().map_err(|error| Trouble::io(&name, &error, "nothing was written"))?;
+    let saved = draft.read().map_err(|error| CliError::io(&name, &error, "nothing was written"))?;
     let saved = match saved_text(&saved, shown) {
         Ok(saved) => with_line_ends_of(shown, saved),
         Err(why) => {
@@ -410,10 +410,10 @@ async fn edited(
 }
 
 /// A value as text to be edited.
-fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, Trouble> {
+fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, CliError> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(Side { label, text }),
-        Err(_) => Err(Trouble::new(
+        Err(_) => Err(CliError::new(
             Exit::Error,
             format!("{label} is not text, so it cannot be edited"),
             "nothing was written",
@@ -423,7 +423,7 @@ fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, Trou
 }
 
 /// The error when editing gave no value; a file with the user's work in it is kept.
-fn not_edited(key: &Key, why: &str, draft: Option<&Draft>, ttl_flags: &str) -> Trouble {
+fn not_edited(key: &Key, why: &str, draft: Option<&Draft>, ttl_flags: &str) -> CliError {
     let resolve =
         |flags: &str| key_command("siblings resolve", key, &format!("{flags}{ttl_flags}"));
     let next = match draft {
@@ -431,14 +431,14 @@ fn not_edited(key: &Key, why: &str, draft: Option<&Draft>, ttl_flags: &str) -> T
             let write = resolve(&format!("--edited {}", shell::path(draft.path())));
             format!("finish the file, then write it:\n{write}")
         }
-        None => trouble::explained(&[
+        None => error::explained(&[
             (resolve("--edit"), "again"),
             (resolve("--value ''"), "to write an empty value"),
         ]),
     };
-    let mut trouble = Trouble::new(Exit::Error, why, "nothing was written", next);
-    trouble.lines.extend(draft.map(kept_in));
-    trouble
+    let mut error = CliError::new(Exit::Error, why, "nothing was written", next);
+    error.lines.extend(draft.map(kept_in));
+    error
 }
 
 fn kept_in(draft: &Draft) -> String {

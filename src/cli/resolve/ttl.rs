@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::cli::args::ResolveArgs;
-use crate::cli::show::ShownValue;
+use crate::cli::render::ShownValue;
 use crate::cli::words::time;
 
 /// The deadline that the new value inherits from `sources`, in milliseconds since 1970.

@@ -12,13 +12,13 @@ use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::route::Health;
 use crate::http::{Whole, respond, text};
+use crate::render::paint::Paint;
+use crate::render::status_text;
 use crate::rt;
 use crate::server::metrics::figures::Figures;
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::Completion;
 use crate::server::shared::local_client::LocalClient;
-use crate::show::paint::Paint;
-use crate::show::status_text;
 use crate::wire::gossip::Disks;
 use crate::wire::{Answer, Question, Status};
 

@@ -22,11 +22,11 @@ use crate::http::route::{Route, View};
 use crate::http::writes::{self, Written};
 use crate::http::{Whole, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
+use crate::render::{self, Volume};
 use crate::server::shared::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::http_state::Held;
 use crate::server::shared::surroundings::wall_ms;
-use crate::show::{self, Volume};
 use crate::wire::{Answer, Message, Question};
 
 /// The most bytes of a plan or change of the ring.
@@ -112,7 +112,7 @@ async fn asked(
             query.end()?;
             let (bucket, name) = (key.bucket().to_owned(), key.key().to_vec());
             match question(context, Question::Explain { bucket, key: name }).await? {
-                Answer::Explain(told) => Ok(json(show::explain_json(&key, &told))),
+                Answer::Explain(told) => Ok(json(render::explain_json(&key, &told))),
                 _ => Err(Problem::wrong_answer()),
             }
         }
@@ -143,7 +143,7 @@ async fn asked(
         }
         Route::Bucket(bucket) => {
             let list = keys::list(context, reads::keys(bucket, query)?).await?;
-            Ok(json(show::key_page_json(&list)))
+            Ok(json(render::key_page_json(&list)))
         }
     }
 }
@@ -199,10 +199,10 @@ async fn cluster(context: &Asker, view: View, mut query: Query) -> Result<Whole,
     query.end()?;
     let body: Bytes = match question(context, asked).await? {
         Answer::Siblings(list) => return Ok(reads::siblings(&list)),
-        Answer::Status(status) => show::json_line(&status).into(),
-        Answer::Members(members) => show::json_line(&members).into(),
-        Answer::Ring(ring) => show::json_line(&ring).into(),
-        Answer::Doctor(findings) => show::json_line(&findings).into(),
+        Answer::Status(status) => render::json_line(&status).into(),
+        Answer::Members(members) => render::json_line(&members).into(),
+        Answer::Ring(ring) => render::json_line(&ring).into(),
+        Answer::Doctor(findings) => render::json_line(&findings).into(),
         _ => return Err(Problem::wrong_answer()),
     };
     Ok(json(body))
@@ -217,13 +217,13 @@ async fn plan(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
         Answer::Status(status) => (status.bytes > 0).then_some(status.bytes),
         _ => return Err(Problem::wrong_answer()),
     };
-    let volume = Volume { bytes, per_second: show::COPY_RATE };
-    Ok(json(show::plan_json(&plan, &show::plan_id(&plan.basis, &changes), volume)))
+    let volume = Volume { bytes, per_second: render::COPY_RATE };
+    Ok(json(render::plan_json(&plan, &render::plan_id(&plan.basis, &changes), volume)))
 }
 
 async fn apply(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
     match ask(context, Message::Question(changes::apply(body)?)).await {
-        Ok(Message::Answer(Answer::Changed(changed))) => Ok(json(show::json_line(&changed))),
+        Ok(Message::Answer(Answer::Changed(changed))) => Ok(json(render::json_line(&changed))),
         Ok(Message::Answer(Answer::Undecided(why))) => Err(changes::undecided(why)),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(Some(problem)) => Err(changes::refused(problem)),

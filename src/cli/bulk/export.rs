@@ -7,8 +7,8 @@ use async_channel::Sender;
 
 use super::report::{Summary, add_one};
 use super::request::{How, News, Work};
-use crate::cli::screen::Screen;
-use crate::cli::show;
+use crate::cli::output::Output;
+use crate::cli::render;
 use crate::cli::words::count;
 use crate::client::GetResponse;
 use crate::key::Key;
@@ -43,21 +43,21 @@ impl Summary {
     pub(super) fn print_export(
         &mut self,
         read: &(Key, GetResponse),
-        screen: &mut Screen,
+        output: &mut Output,
     ) -> Option<(&'static str, String)> {
         let (key, got) = read;
         if got.is_missing() {
             self.lines -= 1;
             return None;
         }
-        screen.print(show::get_json(key, got));
+        output.print(render::get_json(key, got));
         add_one(&mut self.exported);
         if got.omitted == 0 {
             return None;
         }
         self.failed += 1;
         let more = count(got.omitted.into(), "value does", "values do");
-        let command = screen.advice.complete(&show::key_command("siblings show", key, ""));
+        let command = output.advice.complete(&render::key_command("siblings show", key, ""));
         let message = format!("{key}: {more} not fit into its line: {command}");
         Some(("incomplete", message))
     }

@@ -10,9 +10,9 @@ use super::read_only::{ReadOnly, Refusals};
 use super::room::Place;
 use super::ttls::{Counter, Ttls};
 use super::turns::Turn;
+use crate::cli::error::CliError;
 use crate::cli::expiry::{self, Expiry};
 use crate::cli::input::{Entry, Flaw};
-use crate::cli::trouble::Trouble;
 use crate::client::{Client, ClientError, GetResponse};
 use crate::key::Key;
 use crate::rt;
@@ -68,7 +68,7 @@ pub(super) enum How {
     /// The line was not written or read.
     Failed(String),
     /// No endpoint could be reached.
-    Unreachable(Trouble),
+    Unreachable(CliError),
     /// The node refused the line for so long that the load stops.
     ReadOnly(ReadOnly),
     /// The load stopped before the line was sent.

@@ -5,8 +5,8 @@
 use super::read_only::ReadOnly;
 use super::report::Summary;
 use super::request::How;
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::trouble::Trouble;
 use crate::cli::words::count;
 
 /// The lines that a load leaves when it stops because the node is read-only.
@@ -35,15 +35,15 @@ impl Rest {
     }
 
     /// The error that ends the load, if it stopped for this reason.
-    pub(super) fn trouble(&self, summary: &mut Summary) -> Option<Trouble> {
+    pub(super) fn error(&self, summary: &mut Summary) -> Option<CliError> {
         let (why, first) = (self.why?, self.first?);
         summary.next_line = Some(first);
-        Some(trouble(why, summary, first))
+        Some(error(why, summary, first))
     }
 }
 
 /// The error that ends the load, with the line from which to go on.
-fn trouble(why: ReadOnly, summary: &Summary, next_line: u64) -> Trouble {
+fn error(why: ReadOnly, summary: &Summary, next_line: u64) -> CliError {
     let (what, help, detail) = match why {
         ReadOnly::Full => ("disk is full", "free some space on it", "DiskFull"),
         ReadOnly::KeysFull => {
@@ -62,12 +62,12 @@ fn trouble(why: ReadOnly, summary: &Summary, next_line: u64) -> Trouble {
         let state = format!("{changed} {how}; line {next_line} is the first that may be missing");
         (state, format!(" with --from-line {next_line}"))
     };
-    let mut trouble = Trouble::new(
+    let mut error = CliError::new(
         Exit::Error,
         format!("the load stopped because the node's {what}"),
         state,
         format!("{help}, then run the same command{again}"),
     );
-    trouble.detail = Some(detail.to_owned());
-    trouble
+    error.detail = Some(detail.to_owned());
+    error
 }

@@ -6,8 +6,8 @@ use super::reasons::reasons;
 use super::story::Story;
 use super::{outlook, verdict};
 use crate::key::Key;
-use crate::show::words::time;
-use crate::show::{Shape, json_line};
+use crate::render::words::time;
+use crate::render::{Shape, json_line};
 use crate::wire::{Explanation, ReplicaShown};
 
 /// The explanation as JSON: the story's conclusions, then every replica as it answered.

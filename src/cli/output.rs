@@ -9,16 +9,16 @@ use serde::Serialize;
 
 use super::advice::{Advice, has_bare_command};
 use super::args::Format;
+use super::error::CliError;
 use super::exit::Exit;
 use super::paint::Paint;
 use super::redacted::redacted;
-use super::show::json_line;
+use super::render::json_line;
 use super::terminal::width;
-use super::trouble::Trouble;
 use super::words::wrapped;
 
 /// The output of a command.
-pub(crate) struct Screen {
+pub(crate) struct Output {
     out: Box<dyn Write + Send>,
     /// The stream for messages; `None` puts them among the answers.
     err: Option<Box<dyn Write + Send>>,
@@ -43,11 +43,11 @@ pub(crate) struct Screen {
     pub advice: Advice,
 }
 
-impl Screen {
+impl Output {
     /// The process's own streams.
     pub(crate) fn standard(format: Format) -> Self {
         let (out, err) = (io::stdout(), io::stderr());
-        Screen {
+        Output {
             format,
             paint: Paint::suits(&out),
             paint_err: Paint::suits(&err),
@@ -65,7 +65,7 @@ impl Screen {
 
     /// One stream for everything, for the demo: messages and answers stay in order.
     pub(crate) fn single(out: Box<dyn Write + Send>, paint: Paint) -> Self {
-        Screen {
+        Output {
             format: Format::Table,
             paint,
             paint_err: paint,
@@ -127,12 +127,12 @@ impl Screen {
     }
 
     /// Prints an error.
-    pub(crate) fn trouble(&mut self, trouble: &Trouble) {
-        let mut trouble = trouble.clone();
-        trouble.next = self.advice.complete(&trouble.next);
+    pub(crate) fn error(&mut self, error: &CliError) {
+        let mut error = error.clone();
+        error.next = self.advice.complete(&error.next);
         let text = match self.format {
-            Format::Table => trouble.text(self.paint_err, self.width_err),
-            Format::Json => trouble.json(),
+            Format::Table => error.text(self.paint_err, self.width_err),
+            Format::Json => error.json(),
         };
         self.say(&text);
     }
@@ -159,7 +159,7 @@ impl Screen {
             None => exit,
             Some(error) if error.kind() == io::ErrorKind::BrokenPipe => exit,
             Some(error) => {
-                self.trouble(&Trouble::io("the output could not be written", &error, state));
+                self.error(&CliError::io("the output could not be written", &error, state));
                 Exit::Error
             }
         }

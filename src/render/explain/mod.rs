@@ -18,9 +18,9 @@ use self::timeline::timeline;
 use super::key_command;
 use crate::causality::DotSet;
 use crate::key::Key;
-use crate::show::columns::{columns, folded};
-use crate::show::paint::Paint;
-use crate::show::words::{count, day, list, wrapped};
+use crate::render::columns::{columns, folded};
+use crate::render::paint::Paint;
+use crate::render::words::{count, day, list, wrapped};
 use crate::wire::{Explanation, ReplicaShown};
 
 /// The explanation as text. `complete` adds flags to the commands that it advises.

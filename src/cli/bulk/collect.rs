@@ -10,9 +10,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::report::Summary;
 use super::request::{Ended, Line, News};
 use super::rest::Rest;
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::screen::Screen;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
 use crate::rt;
 
 /// After the first Ctrl-C, lines under way may finish; the second ends the process.
@@ -34,59 +34,59 @@ pub(super) async fn watch(stop: Arc<AtomicBool>, to_do: Receiver<Line>, interrup
 /// Counts results as they come, and prints those of reads in the lines' order.
 pub(super) async fn collect(
     news: &Receiver<News>,
-    screen: &mut Screen,
+    output: &mut Output,
     summary: &mut Summary,
     progress: &ProgressBar,
-) -> Option<Trouble> {
+) -> Option<CliError> {
     let (mut unreachable, mut rest) = (None, Rest::default());
     let mut waiting: BTreeMap<u64, Ended> = BTreeMap::new();
     let mut expected = 0;
     let reads = summary.prints();
-    let mut tell = |one: Ended, screen: &mut Screen| {
+    let mut tell = |one: Ended, output: &mut Output| {
         let Ended { number, how, room, .. } = one;
-        let (said, trouble) = summary.add(number, how, screen);
+        let (said, error) = summary.add(number, how, output);
         drop(room);
         if let Some(said) = said {
-            progress.suspend(|| screen.say(&said));
+            progress.suspend(|| output.say(&said));
         }
-        unreachable = unreachable.take().or(trouble);
+        unreachable = unreachable.take().or(error);
     };
     while let Ok(one) = news.recv().await {
         let one = match one {
             News::Ended(one) => one,
             News::ReadOnly(said) => {
                 rest.begin();
-                progress.suspend(|| screen.note(&screen.advice.complete(&said)));
+                progress.suspend(|| output.note(&output.advice.complete(&said)));
                 continue;
             }
         };
         if !reads {
             rest.note(one.number, &one.how);
-            tell(one, screen);
+            tell(one, output);
             continue;
         }
         waiting.insert(one.place, one);
         while let Some(next) = waiting.remove(&expected) {
             expected += 1;
-            tell(next, screen);
+            tell(next, output);
         }
         // Flushes when no more results wait, so that the reader has all answers so far.
         if news.is_empty() {
-            screen.flush();
+            output.flush();
         }
-        if screen.is_closed() {
+        if output.is_closed() {
             return None;
         }
     }
     for (_, one) in waiting {
-        tell(one, screen);
+        tell(one, output);
     }
-    unreachable.or_else(|| rest.trouble(summary))
+    unreachable.or_else(|| rest.error(summary))
 }
 
 /// A progress bar on a terminal, otherwise a hidden one.
-pub(super) fn progress(size: Option<u64>, screen: &Screen) -> ProgressBar {
-    if !screen.progress {
+pub(super) fn progress(size: Option<u64>, output: &Output) -> ProgressBar {
+    if !output.progress {
         return ProgressBar::hidden();
     }
     let (bar, template) = match size {

@@ -9,9 +9,9 @@ use indicatif::ProgressBar;
 
 use super::{AS_SAID, LineSource, NOTHING};
 use crate::cli::args::{LinesArgs, LinesFormat};
+use crate::cli::error::CliError;
 use crate::cli::input::{self, Against, Flaw, Records, Survey, Wanted};
-use crate::cli::screen::Screen;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
 use crate::text::Reader;
 
 /// The format of the lines, and the parts that are needed of them.
@@ -40,7 +40,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn open(text: LineSource<'_>, screen: &Screen) -> Result<Source, Trouble> {
+    pub(super) fn open(text: LineSource<'_>, output: &Output) -> Result<Source, CliError> {
         let path: &Path = match text {
             LineSource::Path(path) => path,
             LineSource::Listed(keys) => {
@@ -51,15 +51,15 @@ impl Source {
         let text =
             |source: Box<dyn Read + Send>| BufReader::with_capacity(1 << 16, Reader::new(source));
         if path.as_os_str() == "-" {
-            if !screen.reads_stdin {
-                return Err(Trouble::usage(
+            if !output.reads_stdin {
+                return Err(CliError::usage(
                     "`-` cannot read standard input here, because the demo reads its commands there",
                     "name a file",
                 ));
             }
             return Ok(Source { text: text(Box::new(io::stdin())), file: None, size: None });
         }
-        let failed = |error| Trouble::io(path.display(), &error, NOTHING);
+        let failed = |error| CliError::io(path.display(), &error, NOTHING);
         let file = File::open(path).map_err(failed)?;
         let about = file.metadata().map_err(failed)?;
         let again = about.is_file().then(|| File::open(path)).transpose().map_err(failed)?;

@@ -35,10 +35,10 @@ use self::request::Request;
 use super::args::{
     Common, DeleteArgs, ExportArgs, Format, GetArgs, ImportArgs, LinesArgs, LinesFormat, PutArgs,
 };
+use super::error::CliError;
 use super::exit::Exit;
-use super::screen::Screen;
-use super::show;
-use super::trouble::Trouble;
+use super::output::Output;
+use super::render;
 use super::words::count;
 
 const NOTHING: &str = "nothing was sent";
@@ -57,13 +57,13 @@ pub(crate) async fn put(
     common: &Common,
     args: &PutArgs,
     path: &Path,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let (level, strict) = (args.level.write_level, args.level.strict);
     let request = Request::Put { level, strict, blind: args.blind, ttl: args.ttl };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
-    change(&job, LineSource::Path(path), Summary::of_writes(), screen).await
+    change(&job, LineSource::Path(path), Summary::of_writes(), output).await
 }
 
 /// Deletes one key a line.
@@ -71,8 +71,8 @@ pub(crate) async fn delete(
     common: &Common,
     args: &DeleteArgs,
     text: LineSource<'_>,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let request = Request::Delete { level: args.level.write_level, strict: args.level.strict };
     let (bucket, lines) = match text {
         LineSource::Path(_) => (args.bucket.bucket.as_deref(), args.many),
@@ -80,7 +80,7 @@ pub(crate) async fn delete(
     };
     let job = Job { common, bucket, lines, request };
     let listed = matches!(text, LineSource::Listed(_));
-    change(&job, text, Summary::of_deletes(listed), screen).await
+    change(&job, text, Summary::of_deletes(listed), output).await
 }
 
 /// Writes one key with all its values a line.
@@ -88,30 +88,30 @@ pub(crate) async fn import(
     common: &Common,
     args: &ImportArgs,
     text: LineSource<'_>,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let (level, strict) = (args.level.write_level, args.level.strict);
     let request = Request::Import { level, strict, skip_existing: args.skip_existing };
     let lines = LinesArgs { from_line: args.from_line, ..of_json(args.pace.in_flight) };
     let job = Job { common, bucket: None, lines, request };
     let mut summary = Summary::of_imports();
     summary.listed = matches!(text, LineSource::Listed(_));
-    change(&job, text, summary, screen).await
+    change(&job, text, summary, output).await
 }
 
 async fn change(
     job: &Job<'_>,
     text: LineSource<'_>,
     mut summary: Summary,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
-    let ended = job.run(text, screen, &mut summary).await;
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let ended = job.run(text, output, &mut summary).await;
     if ended.is_err() && summary.lines == 0 {
         // Nothing was sent, so there is no summary.
         return ended.map(|()| Exit::Ok);
     }
-    screen.print(match screen.format {
-        Format::Json => show::json_line(&summary),
+    output.print(match output.format {
+        Format::Json => render::json_line(&summary),
         Format::Table => summary.writes(),
     });
     ended?;
@@ -123,28 +123,28 @@ pub(crate) async fn get(
     common: &Common,
     args: &GetArgs,
     path: &Path,
-    screen: &mut Screen,
-) -> Result<Exit, Trouble> {
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let request = Request::Get { level: args.level.read_level };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     let mut summary = Summary::of_reads();
-    job.run(LineSource::Path(path), screen, &mut summary).await?;
-    screen.flush();
-    if screen.is_closed() {
+    job.run(LineSource::Path(path), output, &mut summary).await?;
+    output.flush();
+    if output.is_closed() {
         // The reader closed the output, as with `| head`: that is not a failure.
         return Ok(Exit::Ok);
     }
     if summary.without_ttl > 0 {
         let values = count(summary.without_ttl, "value expires", "values expire");
-        screen.note(&format!(
+        output.note(&format!(
             "{values}, but these lines have no TTLs; to keep them for `put --lines`, add -o json"
         ));
     }
     let exit = summary.exit();
     if exit != Exit::Ok {
-        screen.say(&match screen.format {
-            Format::Json => show::json_line(&summary),
+        output.say(&match output.format {
+            Format::Json => render::json_line(&summary),
             Format::Table => summary.reads(),
         });
     }
@@ -156,17 +156,17 @@ pub(crate) async fn export(
     common: &Common,
     args: &ExportArgs,
     keys: Box<dyn Read + Send>,
-    screen: &mut Screen,
-) -> (Result<Exit, Trouble>, u64) {
+    output: &mut Output,
+) -> (Result<Exit, CliError>, u64) {
     let request = Request::Export { level: args.level.read_level };
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
-    let ended = job.run(LineSource::Listed(keys), screen, &mut summary).await;
+    let ended = job.run(LineSource::Listed(keys), output, &mut summary).await;
     // Keys count as exported only once they have left the buffer.
-    screen.flush();
-    if !screen.is_closed() {
-        screen.say(&match screen.format {
-            Format::Json => show::json_line(&summary),
+    output.flush();
+    if !output.is_closed() {
+        output.say(&match output.format {
+            Format::Json => render::json_line(&summary),
             Format::Table => summary.exports(),
         });
     }

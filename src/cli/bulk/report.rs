@@ -4,10 +4,10 @@ use serde::Serialize;
 
 use super::request::How;
 use crate::cli::args::Format;
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::screen::Screen;
-use crate::cli::show;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
+use crate::cli::render;
 use crate::cli::words::{count, grouped};
 
 /// The number of problems that are reported one by one; the rest is counted.
@@ -205,8 +205,8 @@ impl Summary {
         &mut self,
         line: u64,
         how: How,
-        screen: &mut Screen,
-    ) -> (Option<String>, Option<Trouble>) {
+        output: &mut Output,
+    ) -> (Option<String>, Option<CliError>) {
         self.lines += 1;
         self.reached.0 = self.reached.0.max(line);
         let (outcome, message) = match how {
@@ -238,20 +238,20 @@ impl Summary {
                 self.without_value += 1;
                 return (None, None);
             }
-            How::Read(read) if self.exported.is_some() => match self.print_export(&read, screen) {
+            How::Read(read) if self.exported.is_some() => match self.print_export(&read, output) {
                 Some(problem) => problem,
                 None => return (None, None),
             },
             How::Read(read) => {
                 let (key, got) = *read;
-                if screen.format == Format::Json {
-                    screen.print(show::get_json(&key, &got));
+                if output.format == Format::Json {
+                    output.print(render::get_json(&key, &got));
                 }
                 if got.is_missing() {
                     add_one(&mut self.not_found);
                     ("not found", key.to_string())
                 } else {
-                    match self.found(&key, &got, screen) {
+                    match self.found(&key, &got, output) {
                         Some(problem) => problem,
                         None => return (None, None),
                     }
@@ -265,14 +265,14 @@ impl Summary {
                 self.failed += 1;
                 ("failed", why)
             }
-            How::Unreachable(trouble) => {
+            How::Unreachable(error) => {
                 self.failed += 1;
                 self.leave(line);
-                let said = self.problem(line, "failed", trouble.what.clone(), screen.format);
-                return (said, Some(trouble));
+                let said = self.problem(line, "failed", error.what.clone(), output.format);
+                return (said, Some(error));
             }
         };
-        (self.problem(line, outcome, message, screen.format), None)
+        (self.problem(line, outcome, message, output.format), None)
     }
 
     fn leave(&mut self, line: u64) {
@@ -296,7 +296,7 @@ impl Summary {
             if last { "further lines like these are only counted".to_owned() } else { message };
         let problem = Problem { line: (!self.listed).then_some(line), outcome, message };
         let said = match format {
-            Format::Json => show::json_line(&problem),
+            Format::Json => render::json_line(&problem),
             Format::Table if last => format!("{}\n", problem.message),
             Format::Table if self.listed => format!("{outcome}: {}\n", problem.message),
             Format::Table => format!("line {line}: {outcome}: {}\n", problem.message),

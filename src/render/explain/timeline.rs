@@ -3,8 +3,8 @@
 use super::graph::{Event, Row, draw};
 use super::story::{Story, Told};
 use crate::causality::DotSet;
-use crate::show::paint::Paint;
-use crate::show::words::{list, preview, time, time_of_day, wrapped};
+use crate::render::paint::Paint;
+use crate::render::words::{list, preview, time, time_of_day, wrapped};
 
 pub(super) fn timeline(story: &Story<'_>, width: usize, paint: Paint) -> String {
     // Writes of which no member has a value any more are drawn once, above everything.

@@ -21,11 +21,11 @@ use super::ttls::{Counter, Ttls};
 use super::turns::Turns;
 use super::{AS_SAID, LineSource, NOTHING};
 use crate::cli::args::{Common, LinesArgs};
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::input::{self, Against, Entry, Record, Records, Survey, Wanted};
 use crate::cli::link::connect;
-use crate::cli::screen::Screen;
-use crate::cli::trouble::Trouble;
+use crate::cli::output::Output;
 use crate::cli::words::count;
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::rt;
@@ -48,9 +48,9 @@ impl Job<'_> {
     pub(super) async fn run(
         &self,
         text: LineSource<'_>,
-        screen: &mut Screen,
+        output: &mut Output,
         summary: &mut Summary,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CliError> {
         let file = match text {
             LineSource::Path(path) if path.as_os_str() != "-" => Some(path),
             LineSource::Path(_) | LineSource::Listed(_) => None,
@@ -58,13 +58,13 @@ impl Job<'_> {
         let name = if summary.listed { "the list of keys".to_owned() } else { input::name(file) };
         // Checks the bucket first, so that an invalid one is one error, not one for each line.
         Key::new(self.bucket.unwrap_or(DEFAULT_BUCKET), b"k")?;
-        let source = Source::open(text, screen)?;
+        let source = Source::open(text, output)?;
         let (lines, to_do) = async_channel::bounded(AHEAD);
         let (done, ended) = async_channel::bounded(AHEAD);
         let stop = Arc::new(AtomicBool::new(false));
         let (interrupted, bell) = async_channel::bounded(1);
         // The demo handles an interrupt for its whole process.
-        let watch = screen
+        let watch = output
             .reads_stdin
             .then(|| rt::spawn(watch(Arc::clone(&stop), to_do.clone(), interrupted.clone())));
 
@@ -80,10 +80,10 @@ impl Job<'_> {
             return Ok(());
         };
         let (source, survey) = looked.map_err(|error| input::unread(file, &error, NOTHING))?;
-        let source = self.usable(source, (file, &name), survey, screen)?;
+        let source = self.usable(source, (file, &name), survey, output)?;
 
         let client = connect(self.common).await?;
-        let progress = progress(source.size, screen);
+        let progress = progress(source.size, output);
         let records = source.records(form, &progress);
         let records = records.map_err(|error| input::unread(file, &error, NOTHING))?;
         let records = records.map_err(|flaw| refused(&name, &flaw.what(), AS_SAID))?;
@@ -97,7 +97,7 @@ impl Job<'_> {
                 .spawn(move || read(records, from, &lines, turns.as_ref(), &stop))
         };
         let reader =
-            reader.map_err(|error| Trouble::io("no thread for reading", &error, NOTHING))?;
+            reader.map_err(|error| CliError::io("no thread for reading", &error, NOTHING))?;
         let bucket = self.bucket.map(str::to_owned);
         let refusals = Refusals::new(self.common.timeout);
         let (stop, named) = (Arc::clone(&stop), summary.listed);
@@ -118,11 +118,11 @@ impl Job<'_> {
         drop((work, done));
 
         let started = Instant::now();
-        let stopped = collect(&ended, screen, summary, &progress).await;
+        let stopped = collect(&ended, output, summary, &progress).await;
         progress.finish_and_clear();
         summary.imported = summary.imported.map(|_| imported.get());
         summary.expired_siblings = ttls.expired_siblings.get();
-        ttls.notes().iter().for_each(|note| screen.note(note));
+        ttls.notes().iter().for_each(|note| output.note(note));
         // Lines end in any order, and are reported in the order of the file.
         summary.problems.sort_by_key(|problem| problem.line);
         summary.seconds = started.elapsed().as_secs_f64();
@@ -139,7 +139,7 @@ impl Job<'_> {
             }
             return Err(trouble);
         }
-        if summary.interrupted || screen.is_closed() {
+        if summary.interrupted || output.is_closed() {
             return Ok(());
         }
         match reader.join() {
@@ -169,17 +169,17 @@ impl Job<'_> {
         source: Source,
         (file, name): (Option<&Path>, &str),
         survey: Survey,
-        screen: &mut Screen,
-    ) -> Result<Source, Trouble> {
+        output: &mut Output,
+    ) -> Result<Source, CliError> {
         match survey.against {
             Some((_, Against::NotText(why))) => {
-                let mut trouble = input::not_text(file, &why, NOTHING);
+                let mut error = input::not_text(file, &why, NOTHING);
                 let may_be_data =
                     matches!(why, NotText::Line(_) | NotText::Binary(_) | NotText::Returns(_));
                 if self.lines.format.is_none() && may_be_data {
-                    trouble.next.push_str("\nor add --format lines to take each byte as it is");
+                    error.next.push_str("\nor add --format lines to take each byte as it is");
                 }
-                return Err(trouble);
+                return Err(error);
             }
             Some((what, Against::Form(next))) => {
                 let next = match self.request {
@@ -195,14 +195,14 @@ impl Job<'_> {
             None => {}
         }
         if self.wanted() != Wanted::Keys {
-            survey.notes.iter().for_each(|note| screen.note(note));
+            survey.notes.iter().for_each(|note| output.note(note));
         }
         Ok(source)
     }
 }
 
-fn refused(name: &str, what: &str, next: &str) -> Trouble {
-    Trouble::new(Exit::Usage, format!("{name}, {what}"), NOTHING, next)
+fn refused(name: &str, what: &str, next: &str) -> CliError {
+    CliError::new(Exit::Usage, format!("{name}, {what}"), NOTHING, next)
 }
 
 /// Reads lines until the text ends or the channel closes. Those before line `from` are skipped.

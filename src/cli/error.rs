@@ -16,7 +16,7 @@ use crate::key::KeyError;
 
 /// The reason why a command failed. Boxed, so that results stay small.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Trouble(Box<Parts>);
+pub(crate) struct CliError(Box<Parts>);
 
 /// The parts of an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,14 +35,14 @@ pub(crate) struct Parts {
     pub lines: Vec<String>,
 }
 
-impl Trouble {
+impl CliError {
     pub(crate) fn new(
         exit: Exit,
         what: impl Into<String>,
         state: impl Into<String>,
         next: impl Into<String>,
     ) -> Self {
-        Trouble(Box::new(Parts {
+        CliError(Box::new(Parts {
             exit,
             what: what.into(),
             state: state.into(),
@@ -54,7 +54,7 @@ impl Trouble {
 
     /// An error in the command line.
     pub(crate) fn usage(what: impl Into<String>, next: impl Into<String>) -> Self {
-        Trouble::new(Exit::Usage, what, "nothing was sent", next)
+        CliError::new(Exit::Usage, what, "nothing was sent", next)
     }
 
     /// A failure on this machine: of a file, a pipe.
@@ -74,7 +74,7 @@ impl Trouble {
             ErrorKind::ReadOnlyFilesystem => "write to a file system that is not read-only",
             _ => "correct that cause, then run the command again",
         };
-        Trouble::new(Exit::Error, format!("{what}: {error}"), state, next)
+        CliError::new(Exit::Error, format!("{what}: {error}"), state, next)
     }
 
     /// The text for standard error; with a width, wrapped for a terminal.
@@ -143,7 +143,7 @@ fn said(label: &str, painted: &str, text: &str, width: Option<usize>) -> String 
     all.replacen(label, painted, 1)
 }
 
-impl Deref for Trouble {
+impl Deref for CliError {
     type Target = Parts;
 
     fn deref(&self) -> &Parts {
@@ -151,19 +151,19 @@ impl Deref for Trouble {
     }
 }
 
-impl DerefMut for Trouble {
+impl DerefMut for CliError {
     fn deref_mut(&mut self) -> &mut Parts {
         &mut self.0
     }
 }
 
-impl From<KeyError> for Trouble {
+impl From<KeyError> for CliError {
     fn from(error: KeyError) -> Self {
         let next = match &error {
             KeyError::Empty | KeyError::TooLong(_) => "use a key of 1 to 4096 bytes",
             KeyError::Bucket(_) => "name another bucket with -b, or leave it out for `default`",
         };
-        Trouble::usage(error.to_string(), next)
+        CliError::usage(error.to_string(), next)
     }
 }
 
@@ -173,21 +173,21 @@ mod tests {
 
     #[test]
     fn says_what_happened_what_is_left_and_what_to_do() {
-        let trouble = Trouble::new(
+        let error = CliError::new(
             Exit::LevelNotMet,
             "2 were needed, 1 answered",
             "it may be partly written",
             "read it:\nringdove get k",
         );
-        let text = trouble.text(Paint::Plain, None);
+        let text = error.text(Paint::Plain, None);
         let expected = "error: 2 were needed, 1 answered\nstate: it may be partly written\n\
                         next:  read it:\n       ringdove get k\n";
         assert_eq!(text, expected);
-        let narrow = trouble.text(Paint::Plain, Some(40));
+        let narrow = error.text(Paint::Plain, Some(40));
         assert_eq!(narrow, expected);
         let long = "write it: ringdove put 'a key that is longer than the terminal is wide' VALUE";
-        assert!(Trouble::usage("no value", long).text(Paint::Plain, Some(40)).contains(long));
-        let json: serde_json::Value = serde_json::from_str(&trouble.json()).expect("JSON");
+        assert!(CliError::usage("no value", long).text(Paint::Plain, Some(40)).contains(long));
+        let json: serde_json::Value = serde_json::from_str(&error.json()).expect("JSON");
         assert_eq!(json["error"]["code"], "level_not_met");
         assert_eq!(json["error"]["exit"], 5);
         assert_eq!(json["error"]["state"], "it may be partly written");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::story::{Story, Told};
-use crate::show::words::{apart, list};
+use crate::render::words::{apart, list};
 use crate::wire::ReplicaShown;
 
 /// The reasons for the key's state, in sentences.

@@ -2,8 +2,8 @@
 
 use super::report::{Summary, add_one};
 use crate::cli::args::Format;
-use crate::cli::screen::Screen;
-use crate::cli::show;
+use crate::cli::output::Output;
+use crate::cli::render;
 use crate::client::GetResponse;
 use crate::key::Key;
 
@@ -13,7 +13,7 @@ impl Summary {
         &mut self,
         key: &Key,
         got: &GetResponse,
-        screen: &mut Screen,
+        output: &mut Output,
     ) -> Option<(&'static str, String)> {
         let Some(value) = got.bytes() else {
             add_one(&mut self.found);
@@ -21,21 +21,21 @@ impl Summary {
             let values = got.values.len() + usize::from(got.omitted);
             return Some(("conflict", format!("{key} has {values} conflicting values")));
         };
-        let why = match screen.format {
+        let why = match output.format {
             Format::Json => None,
             Format::Table => no_line(key.key(), value),
         };
         let Some(what) = why else {
             add_one(&mut self.found);
-            if screen.format == Format::Table {
-                screen.print([key.key(), b"\t", value, b"\n"].concat());
+            if output.format == Format::Table {
+                output.print([key.key(), b"\t", value, b"\n"].concat());
                 let expires = got.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
                 self.without_ttl += u64::from(expires);
             }
             return None;
         };
         self.failed += 1;
-        let get = screen.advice.complete(&show::key_command("get", key, ""));
+        let get = output.advice.complete(&render::key_command("get", key, ""));
         let message = format!("{key} is not printed because {what}: {get}");
         Some(("no line", message))
     }
