@@ -65,7 +65,7 @@ impl<D: Disk> Shard<D> {
         if self.core.view.is_none() {
             // The record that they were delivered may be in a part of the log that was lost.
             let known = self.core.store.dead().actors().to_vec();
-            self.hints.drop_of(&mut self.core, &known);
+            self.hints.drop_retired(&mut self.core, &known);
         }
         let (known, listed) = (self.core.store.dead().actors(), view.ring.dead.actors());
         let Some(more) = listed.strip_prefix(known) else {
@@ -83,7 +83,7 @@ impl<D: Disk> Shard<D> {
             self.take_again(again);
             // Data that a peer read before it refused these actors may still be on its way.
             self.sync.end_exchanges(&mut self.core, |_| true);
-            self.hints.drop_of(&mut self.core, &more);
+            self.hints.drop_retired(&mut self.core, &more);
             // Earlier reports do not cover these actors.
             self.sync.forget_reports();
         }

@@ -27,8 +27,8 @@ use super::Shard;
 use super::core::reply::{Head, ReplyTo};
 use super::event::{Effect, Event, Now, Origin};
 use super::get::fetch_fast;
+use super::replica_write::store_fast;
 use super::send_buffer::To;
-use super::store::store_fast;
 use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};
 use crate::rules;
@@ -157,7 +157,7 @@ impl<D: Disk> Shard<D> {
             MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),
             MessageRef::Stored => {
                 // Most writes have been answered when the last replica has them.
-                self.puts.stored_usual(core, request, from)
+                self.puts.on_stored_fast(core, request, from)
                     || !self.puts.waiting.has(request) && !self.hints.deliveries.has(request)
             }
             MessageRef::Fetched(fetched) => {

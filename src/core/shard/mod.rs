@@ -58,12 +58,12 @@ mod quorum;
 mod ready;
 mod renew;
 mod repair;
+mod replica_write;
 mod rounds;
 mod routing;
 mod scrub;
 mod send_buffer;
 mod slot_reset;
-mod store;
 mod vote;
 
 use std::collections::BTreeSet;

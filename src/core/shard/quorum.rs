@@ -11,7 +11,7 @@ use crate::rules::{Rule, holds};
 use crate::wire::{Failure, FailureCode, Level};
 
 /// How many of a key's replicas a level needs, if there are that many.
-pub(super) fn needed_of(level: Level, replicas: usize) -> Result<usize, Failure> {
+pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, Failure> {
     let needed = level.needed(replicas);
     if (1..=replicas).contains(&needed) {
         return Ok(needed);
@@ -23,7 +23,7 @@ pub(super) fn needed_of(level: Level, replicas: usize) -> Result<usize, Failure>
 }
 
 /// The problem when a level needs more replicas than can be reached.
-pub(super) fn out_of_reach(level: Level, needed: usize, up: usize) -> String {
+pub(super) fn unreachable_message(level: Level, needed: usize, up: usize) -> String {
     let replicas = if needed == 1 { "replica" } else { "replicas" };
     let reachable = match up {
         0 => "none is".to_owned(),
@@ -51,13 +51,13 @@ impl Acks {
     }
 
     /// Another write takes its place, which no node has yet.
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.replicas.clear();
         self.fallbacks.clear();
     }
 
     /// A replica has the write on its synced disk.
-    pub(super) fn owner(&mut self, member: MemberNumber) {
+    pub(super) fn add_replica(&mut self, member: MemberNumber) {
         if !self.replicas.contains(&member) || !holds(Rule::CountOnce) {
             self.replicas.push(member);
         }
@@ -65,14 +65,14 @@ impl Acks {
     }
 
     /// A fallback keeps a hint of the write on its synced disk.
-    pub(super) fn fallback(&mut self, member: MemberNumber, stands_for: Option<MemberNumber>) {
-        if stands_for.is_none_or(|replica| !self.has_one_for(replica)) {
+    pub(super) fn add_fallback(&mut self, member: MemberNumber, stands_for: Option<MemberNumber>) {
+        if stands_for.is_none_or(|replica| !self.covers(replica)) {
             self.fallbacks.insert(member, stands_for);
         }
     }
 
     /// Whether a replica has the write, or a fallback that stands for it.
-    pub(super) fn has_one_for(&self, replica: MemberNumber) -> bool {
+    pub(super) fn covers(&self, replica: MemberNumber) -> bool {
         self.replicas.contains(&replica)
             || self.fallbacks.values().any(|other| *other == Some(replica))
     }
@@ -92,28 +92,28 @@ impl Acks {
 
     /// How many replicas have the write.
     pub(super) fn replicas(&self) -> u8 {
-        small(self.replicas.len())
+        saturating_u8(self.replicas.len())
     }
 
     /// How many fallbacks keep a hint of it.
     pub(super) fn fallbacks(&self) -> u8 {
-        small(self.fallbacks.len())
+        saturating_u8(self.fallbacks.len())
     }
 
     /// How many nodes must have it.
     pub(super) fn needed(&self) -> u8 {
-        small(self.needed)
+        saturating_u8(self.needed)
     }
 
     /// Whether as many nodes have it as the level needs.
-    pub(super) fn met(&self) -> bool {
+    pub(super) fn is_met(&self) -> bool {
         let fallbacks_count = !self.strict || !holds(Rule::StrictOwners);
         let fallbacks = if fallbacks_count { self.fallbacks.len() } else { 0 };
         self.replicas.len() + fallbacks >= self.needed
     }
 }
 
-fn small(count: usize) -> u8 {
+fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
 
@@ -130,9 +130,9 @@ mod tests {
     fn a_node_counts_once() {
         let twice = || {
             let mut acks = Acks::new(2, false);
-            acks.owner(A);
-            acks.owner(A);
-            acks.met()
+            acks.add_replica(A);
+            acks.add_replica(A);
+            acks.is_met()
         };
         assert!(!twice());
         assert!(without(Rule::CountOnce, twice), "the rule is what keeps it from counting");
@@ -142,41 +142,41 @@ mod tests {
     fn strict_counts_replicas_only() {
         let with = |strict| {
             let mut acks = Acks::new(2, strict);
-            acks.owner(A);
-            acks.fallback(F, Some(B));
-            acks.met()
+            acks.add_replica(A);
+            acks.add_fallback(F, Some(B));
+            acks.is_met()
         };
         assert!(with(false));
         assert!(!with(true));
         assert!(without(Rule::StrictOwners, || with(true)));
         let mut acks = Acks::new(2, true);
-        acks.owner(A);
-        acks.owner(B);
-        assert!(acks.met());
+        acks.add_replica(A);
+        acks.add_replica(B);
+        assert!(acks.is_met());
     }
 
     #[test]
     fn two_who_stand_for_one_owner_count_once() {
         let mut acks = Acks::new(3, false);
-        acks.owner(A);
-        acks.fallback(F, Some(B));
-        acks.fallback(MemberNumber(8), Some(B));
-        assert!(!acks.met(), "both let go of their hints once the owner has it");
+        acks.add_replica(A);
+        acks.add_fallback(F, Some(B));
+        acks.add_fallback(MemberNumber(8), Some(B));
+        assert!(!acks.is_met(), "both let go of their hints once the owner has it");
     }
 
     #[test]
     fn an_owner_and_who_stands_for_it_count_once() {
         for late in [false, true] {
             let mut acks = Acks::new(3, false);
-            acks.owner(A);
+            acks.add_replica(A);
             if late {
-                acks.fallback(F, Some(B));
-                acks.owner(B);
+                acks.add_fallback(F, Some(B));
+                acks.add_replica(B);
             } else {
-                acks.owner(B);
-                acks.fallback(F, Some(B));
+                acks.add_replica(B);
+                acks.add_fallback(F, Some(B));
             }
-            assert!(!acks.met(), "the fallback lets go of its hint once the owner has it");
+            assert!(!acks.is_met(), "the fallback lets go of its hint once the owner has it");
         }
     }
 }

@@ -60,7 +60,7 @@ impl<D: Disk> Shard<D> {
         match then {
             AfterRead::Fetched(fetching) => send_fetched(core, fetching, values, whole),
             AfterRead::Get(id) => self.gets.loaded(core, id, values, whole),
-            AfterRead::Seek(id) => self.puts.seek_loaded(core, &mut self.hints, id, values),
+            AfterRead::Seek(id) => self.puts.on_lookup_loaded(core, &mut self.hints, id, values),
             AfterRead::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
             AfterRead::Mend(lacking) => mend(core, lacking, values),
             AfterRead::Deliver(id) => self.hints.deliver(core, id, values, whole),
@@ -69,7 +69,7 @@ impl<D: Disk> Shard<D> {
             AfterRead::Scrub(slot, key, places) => self.scrubbed(slot, key, places, &values),
             AfterRead::Again(slot, key) => self.values_again(slot, &key, values),
             AfterRead::Look(looked) => self.gathers.show(core, looked, values),
-            AfterRead::Uncovered(beside) => self.puts.name_uncovered(core, beside, values, whole),
+            AfterRead::Uncovered(beside) => self.puts.report_uncovered(core, beside, values, whole),
         }
     }
 
@@ -94,13 +94,13 @@ impl<D: Disk> Shard<D> {
             }
             AfterFsync::Voted(member, head) => core.post_stored(member, head),
             AfterFsync::Own(id) if durable => {
-                if !self.puts.own_synced_usual(core, id) {
-                    self.puts.own_synced(core, id);
+                if !self.puts.on_local_durable_fast(core, id) {
+                    self.puts.on_local_durable(core, id);
                 }
             }
             AfterFsync::Own(id) => {
                 self.puts.move_to_slow_path(core, id);
-                self.puts.own_failed(core, id);
+                self.puts.on_local_failed(core, id);
             }
             AfterFsync::Answer(id) => core.answer_synced(id, durable),
             AfterFsync::Closing(id) => self.sync.report_closing(core, id, durable),

@@ -13,7 +13,7 @@ use super::event::{Effect, Event, Now, Origin};
 use super::gather::{on_count, on_inspect};
 use super::get::on_fetch;
 use super::keys::on_list;
-use super::store::on_store;
+use super::replica_write::on_store;
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
@@ -25,7 +25,7 @@ macro_rules! each_list {
         [
             $shard.puts.waiting.$method($($argument)?),
             $shard.gets.waiting.$method($($argument)?),
-            $shard.puts.seeks.$method($($argument)?),
+            $shard.puts.retry_lookups.$method($($argument)?),
             $shard.forwards.waiting.$method($($argument)?),
             $shard.gathers.waiting.$method($($argument)?),
             $shard.lists.waiting.$method($($argument)?),
@@ -132,7 +132,7 @@ impl<D: Disk> Shard<D> {
             }
             PeerMessage::Kept => {
                 if let Some(put) = self.puts.waiting.take(head.request) {
-                    self.puts.kept(core, head.request, put, from);
+                    self.puts.on_hint_kept(core, head.request, put, from);
                 }
             }
             PeerMessage::Declined(Decline::OtherRing) => self.on_other_row(from, head.request),
@@ -195,7 +195,7 @@ impl<D: Disk> Shard<D> {
         self.core.recovery_view(&view);
         self.learn_seats(&view);
         self.sync.learn_view(&mut self.core, &self.old);
-        self.hints.rehome(&self.core, &view);
+        self.hints.redirect_to_replicas(&self.core, &view);
         self.reseat(&view);
         self.run_ready();
         let Some(before) = before else {
@@ -216,7 +216,7 @@ impl<D: Disk> Shard<D> {
         for id in self.waiting() {
             let core = &mut self.core;
             if let Some(put) = self.puts.waiting.take(id) {
-                self.puts.reseat(core, view, id, put);
+                self.puts.on_view(core, view, id, put);
             } else if let Some(get) = self.gets.waiting.take(id) {
                 self.gets.reseat(core, view, id, get);
             }
@@ -227,7 +227,7 @@ impl<D: Disk> Shard<D> {
     fn on_other_row(&mut self, from: MemberNumber, id: u64) {
         let core = &mut self.core;
         if let Some(put) = self.puts.waiting.take(id) {
-            self.puts.other_row(core, id, put, from);
+            self.puts.on_epoch_mismatch(core, id, put, from);
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.other_row(core, id, get, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
@@ -240,7 +240,7 @@ impl<D: Disk> Shard<D> {
     /// A replica has stored what it was sent, but does not count before it has settled.
     fn on_unsettled(&mut self, from: MemberNumber, id: u64) {
         match self.puts.waiting.take(id) {
-            Some(put) => self.puts.unsettled(&mut self.core, id, put, from),
+            Some(put) => self.puts.on_unsettled(&mut self.core, id, put, from),
             None => self.on_lost(from, id),
         }
     }
@@ -257,11 +257,11 @@ impl<D: Disk> Shard<D> {
     pub(super) fn on_lost(&mut self, from: MemberNumber, id: u64) {
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
-            self.puts.lost(core, id, put, from);
+            self.puts.on_peer_lost(core, id, put, from);
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.lost(core, id, get, from);
-        } else if let Some(seek) = self.puts.seeks.take(id) {
-            self.puts.seek_lost(core, hints, id, seek, from);
+        } else if let Some(seek) = self.puts.retry_lookups.take(id) {
+            self.puts.on_lookup_peer_lost(core, hints, id, seek, from);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.lost(core, id, forward, from);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
@@ -269,7 +269,7 @@ impl<D: Disk> Shard<D> {
         } else if let Some(draft) = self.lists.waiting.take(id) {
             self.lists.lost(core, id, draft, from);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
-            self.hints.lost(core, id, delivery, from);
+            self.hints.on_peer_lost(core, id, delivery, from);
         } else if let Some(exchange) = self.sync.exchanges.take(id) {
             self.sync.exchange_lost(core, id, exchange, from);
         } else if let Some(heal) = self.scrub.heals.take(id) {
@@ -284,8 +284,8 @@ impl<D: Disk> Shard<D> {
             self.puts.on_timer(core, id, put);
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_timer(core, id, get);
-        } else if let Some(seek) = self.puts.seeks.take(id) {
-            self.puts.end_seek(core, hints, id, seek);
+        } else if let Some(seek) = self.puts.retry_lookups.take(id) {
+            self.puts.finish_lookup(core, hints, id, seek);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_timer(core, id, forward);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
@@ -307,9 +307,9 @@ impl<D: Disk> Shard<D> {
     fn on_stored(&mut self, from: MemberNumber, id: u64, uncovered: Option<DotSet>) {
         let core = &mut self.core;
         if let Some(put) = self.puts.waiting.take(id) {
-            self.puts.stored(core, id, put, from, uncovered);
+            self.puts.on_stored(core, id, put, from, uncovered);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
-            self.hints.stored(core, id, delivery, from);
+            self.hints.on_stored(core, id, delivery, from);
         }
     }
 
@@ -317,8 +317,8 @@ impl<D: Disk> Shard<D> {
         let core = &mut self.core;
         if let Some(get) = self.gets.waiting.take(id) {
             self.gets.fetched(core, id, get, from, fetched);
-        } else if let Some(seek) = self.puts.seeks.take(id) {
-            self.puts.seek_fetched(core, &mut self.hints, id, seek, from, fetched);
+        } else if let Some(seek) = self.puts.retry_lookups.take(id) {
+            self.puts.on_lookup_fetched(core, &mut self.hints, id, seek, from, fetched);
         } else if let Some(heal) = self.scrub.heals.take(id) {
             self.scrub.heal_fetched(core, id, heal, from, fetched);
         }

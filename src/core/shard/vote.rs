@@ -148,7 +148,7 @@ fn verdict<D: Disk>(core: &Core<D>, hints: &Hints, actor: Actor, strays: bool) -
         return Verdict::Mine;
     }
     let refused = core.store.refuses(actor) || core.store.dead().contains(actor);
-    let hinted = hints.any_of(actor) && holds(Rule::NoHintsListed);
+    let hinted = hints.has_dot_of(actor) && holds(Rule::NoHintsListed);
     let strays = strays && holds(Rule::NoStraysListed);
     let may = own.is_some() && refused && !hinted && !strays;
     if may { Verdict::MayList } else { Verdict::NotYet }

@@ -11,7 +11,7 @@ use crate::shard::core::continuations::{AfterRead, FromHints};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::{without_hidden, written_with};
-use crate::shard::hints::{Hinted, Hints};
+use crate::shard::hints::{Hints, JoinedHints};
 use crate::storage::Disk;
 use crate::wire::{FailureCode, Get, GetReply, Message, Source};
 
@@ -23,14 +23,14 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
     get: Get,
 ) {
     let token = Token::of(&get.key);
-    let hinted = hints.hinted(core, &get.key);
+    let hinted = hints.joined(core, &get.key);
     let within = core.floor_of(&get).is_ok_and(|floor| floor.is_within(&hinted.context));
     if !within && holds(Rule::Floor) {
         let message = "no replica of the key is reachable, and this node's hints do not cover the floor; \
                        a read changes nothing; try another node";
         return core.refuse(reply_to, token, FailureCode::NotYet, message);
     }
-    let Hinted { values, context, renewals } = hinted;
+    let JoinedHints { values, context, renewals } = hinted;
     let from_hints = FromHints { reply_to, token, key: get.key, context, renewals };
     core.metrics.gets += 1;
     core.load(values, AfterRead::FromHints(from_hints));

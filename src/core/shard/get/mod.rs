@@ -28,7 +28,7 @@ use super::core::reply::ReplyTo;
 use super::core::transitions::readers;
 use super::core::waiting::Waiting;
 use super::core::window::Window;
-use super::quorum::{needed_of, out_of_reach};
+use super::quorum::{replicas_needed, unreachable_message};
 use super::repair::repair;
 use crate::causality::{Dot, DotSet, Entry, Seen, join};
 use crate::key::Key;
@@ -192,7 +192,7 @@ impl Gets {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let (slot, me) = (token.slot(), view.me);
         let replica_set = view.ring.replica_set(slot);
-        let needed = match needed_of(get.level, replica_set.len()) {
+        let needed = match replicas_needed(get.level, replica_set.len()) {
             Ok(needed) => needed,
             Err(failure) => return core.refuse(reply_to, token, failure.code, failure.message),
         };
@@ -203,7 +203,7 @@ impl Gets {
             let catching = if counting < up { ", but one is still catching up" } else { "" };
             let message = format!(
                 "{}{catching}; a read changes nothing; {}",
-                out_of_reach(get.level, needed, up),
+                unreachable_message(get.level, needed, up),
                 FailureCode::LevelNotMet.next()
             );
             return core.refuse(reply_to, token, FailureCode::LevelNotMet, message);

@@ -19,21 +19,21 @@ use crate::shard::core::waiting::Waiting;
 use crate::storage::{Disk, HintHead, HintId, Store as Log};
 
 /// How many bytes of hints may be on their way to a member before the next one is sent: more would block its lane.
-const IN_FLIGHT_BYTES: u64 = 8 << 20;
+const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
 /// How many idle hints are searched for one whose key has none on its way.
-const LOOK: usize = 256;
+const IDLE_SCAN_MAX: usize = 256;
 /// Bytes counted for a hint besides its key and values, and for each older write that it replaces.
 pub(super) const HINT_OVERHEAD: u64 = 128;
 const REPLACED_BYTES: u64 = 16;
 
-fn place_of(key: &Key) -> (Token, Bytes) {
+fn ring_order(key: &Key) -> (Token, Bytes) {
     (Token::of(key), key.to_bytes())
 }
 
 /// The hints of one shard.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Hints {
-    by_member: BTreeMap<MemberNumber, Owed>,
+    by_member: BTreeMap<MemberNumber, HintQueue>,
     /// By the bytes of their keys, in the order of the ring.
     by_key: BTreeMap<(Token, Bytes), BTreeSet<HintId>>,
     by_slot: BTreeMap<Slot, u64>,
@@ -41,7 +41,7 @@ pub(in crate::shard) struct Hints {
     by_actor: BTreeMap<Actor, u64>,
     /// Replicas that need a hint because the member that it was owed to is no longer a replica. It is not known which
     /// replica took over that member's copy, so each gets the hint.
-    heirs: BTreeMap<HintId, BTreeSet<MemberNumber>>,
+    redirected: BTreeMap<HintId, BTreeSet<MemberNumber>>,
     /// Since when hints cannot be read, while this node is leaving.
     pub(super) unreadable_since: BTreeMap<HintId, Duration>,
     bytes: u64,
@@ -55,23 +55,23 @@ pub(in crate::shard) struct Hints {
 
 /// The hints that one member needs.
 #[derive(Debug, Default)]
-struct Owed {
+struct HintQueue {
     /// Not on their way: the oldest first, then those that could not be read the last time.
     idle: BTreeSet<(bool, HintId)>,
     /// One of each key at most.
     in_flight: BTreeMap<Key, HintId>,
     /// Cannot be read now: later hints do not wait for them.
-    unread: BTreeSet<HintId>,
+    unreadable: BTreeSet<HintId>,
     /// No hint is sent to the member before this time.
     not_before: Duration,
 }
 
-impl Owed {
+impl HintQueue {
     /// Ends a hint's delivery. Returns whether it was under way, or unreadable.
-    fn comes_back(&mut self, id: HintId) -> bool {
+    fn end_delivery(&mut self, id: HintId) -> bool {
         let before = self.in_flight.len();
         self.in_flight.retain(|_, on_its_way| *on_its_way != id);
-        self.unread.remove(&id) || self.in_flight.len() < before
+        self.unreadable.remove(&id) || self.in_flight.len() < before
     }
 }
 
@@ -87,63 +87,63 @@ impl Hints {
 
     pub(super) fn add(&mut self, id: HintId, head: &HintHead) {
         self.by_member.entry(MemberNumber(head.owed_to)).or_default().idle.insert((false, id));
-        self.by_key.entry(place_of(&head.key)).or_default().insert(id);
+        self.by_key.entry(ring_order(&head.key)).or_default().insert(id);
         *self.by_slot.entry(head.slot).or_default() += 1;
         for actor in actors(head) {
             *self.by_actor.entry(actor).or_default() += 1;
         }
-        self.bytes += size_of(head);
+        self.bytes += stored_hint_bytes(head);
         self.count += 1;
         self.created += 1;
     }
 
     /// The members that still need a hint.
-    fn addressees(&self, id: HintId, head: &HintHead) -> BTreeSet<MemberNumber> {
-        let heirs = self.heirs.get(&id).cloned();
+    fn recipients(&self, id: HintId, head: &HintHead) -> BTreeSet<MemberNumber> {
+        let heirs = self.redirected.get(&id).cloned();
         heirs.unwrap_or_else(|| BTreeSet::from([MemberNumber(head.owed_to)]))
     }
 
     /// The replicas that inherited a hint and still need it.
-    pub(super) fn heirs(&self, id: HintId) -> Option<&BTreeSet<MemberNumber>> {
-        self.heirs.get(&id)
+    pub(super) fn redirected_to(&self, id: HintId) -> Option<&BTreeSet<MemberNumber>> {
+        self.redirected.get(&id)
     }
 
     /// Changes the members that need a hint.
-    pub(super) fn leave_to(&mut self, id: HintId, head: &HintHead, heirs: BTreeSet<MemberNumber>) {
-        let before = self.addressees(id, head);
+    pub(super) fn redirect(&mut self, id: HintId, head: &HintHead, heirs: BTreeSet<MemberNumber>) {
+        let before = self.recipients(id, head);
         for member in before.difference(&heirs) {
-            self.take_off(*member, id);
+            self.dequeue(*member, id);
         }
         for member in heirs.difference(&before) {
             self.by_member.entry(*member).or_default().idle.insert((false, id));
         }
-        self.heirs.insert(id, heirs);
+        self.redirected.insert(id, heirs);
     }
 
-    fn take_off(&mut self, member: MemberNumber, id: HintId) {
+    fn dequeue(&mut self, member: MemberNumber, id: HintId) {
         if let Some(owed) = self.by_member.get_mut(&member) {
             for late in [false, true] {
                 owed.idle.remove(&(late, id));
             }
-            owed.comes_back(id);
+            owed.end_delivery(id);
         }
     }
 
     /// A member has a hint on its disk. Returns whether no other member needs it.
-    pub(super) fn done_with(&mut self, id: HintId, member: MemberNumber) -> bool {
-        self.take_off(member, id);
-        self.heirs.get_mut(&id).is_none_or(|heirs| {
+    pub(super) fn mark_delivered(&mut self, id: HintId, member: MemberNumber) -> bool {
+        self.dequeue(member, id);
+        self.redirected.get_mut(&id).is_none_or(|heirs| {
             heirs.remove(&member);
             heirs.is_empty()
         })
     }
 
     pub(super) fn remove(&mut self, id: HintId, head: &HintHead) {
-        for member in self.addressees(id, head) {
-            self.take_off(member, id);
+        for member in self.recipients(id, head) {
+            self.dequeue(member, id);
         }
-        self.heirs.remove(&id);
-        if let Entry::Occupied(mut ids) = self.by_key.entry(place_of(&head.key)) {
+        self.redirected.remove(&id);
+        if let Entry::Occupied(mut ids) = self.by_key.entry(ring_order(&head.key)) {
             ids.get_mut().remove(&id);
             if ids.get().is_empty() {
                 ids.remove();
@@ -153,7 +153,7 @@ impl Hints {
         for actor in actors(head) {
             count_down(&mut self.by_actor, &actor);
         }
-        self.bytes -= size_of(head);
+        self.bytes -= stored_hint_bytes(head);
         self.count -= 1;
     }
 
@@ -167,14 +167,15 @@ impl Hints {
         store: &Log<D>,
     ) -> Option<HintId> {
         let owed = self.by_member.get_mut(&member)?;
-        if owed.in_flight.len() + owed.unread.len() >= most || now < owed.not_before {
+        if owed.in_flight.len() + owed.unreadable.len() >= most || now < owed.not_before {
             return None;
         }
-        let under_way = owed.in_flight.values().filter_map(|id| store.hint(*id)).map(size_of);
-        if under_way.sum::<u64>() >= IN_FLIGHT_BYTES {
+        let under_way =
+            owed.in_flight.values().filter_map(|id| store.hint(*id)).map(stored_hint_bytes);
+        if under_way.sum::<u64>() >= IN_FLIGHT_BYTES_MAX {
             return None;
         }
-        let first = owed.idle.iter().take(LOOK).find_map(|idle| {
+        let first = owed.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
             let key = &store.hint(idle.1)?.key;
             (!owed.in_flight.contains_key(key)).then(|| (key.clone(), *idle))
         });
@@ -186,26 +187,26 @@ impl Hints {
     }
 
     /// A hint could not be read for sending: later ones of its key do not wait for it.
-    pub(super) fn lets_pass(&mut self, member: MemberNumber, id: HintId) {
+    pub(super) fn mark_unreadable(&mut self, member: MemberNumber, id: HintId) {
         if let Some(owed) = self.by_member.get_mut(&member)
-            && owed.comes_back(id)
+            && owed.end_delivery(id)
         {
-            owed.unread.insert(id);
+            owed.unreadable.insert(id);
         }
     }
 
     /// Sends a member no hints before this time.
-    pub(super) fn put_off(&mut self, member: MemberNumber, not_before: Duration) {
+    pub(super) fn back_off(&mut self, member: MemberNumber, not_before: Duration) {
         if let Some(owed) = self.by_member.get_mut(&member) {
             owed.not_before = not_before;
         }
     }
 
     /// A hint on its way to a member did not arrive. Returns whether it was never sent, because it could not be read.
-    pub(super) fn came_back(&mut self, member: MemberNumber, id: HintId) -> bool {
+    pub(super) fn requeue(&mut self, member: MemberNumber, id: HintId) -> bool {
         let Some(owed) = self.by_member.get_mut(&member) else { return false };
-        let unread = owed.unread.contains(&id);
-        if owed.comes_back(id) {
+        let unread = owed.unreadable.contains(&id);
+        if owed.end_delivery(id) {
             owed.idle.insert((unread, id));
         }
         unread
@@ -218,7 +219,7 @@ impl Hints {
 
     /// The hints kept for a key, oldest first.
     pub(super) fn of_key(&self, key: &Key) -> impl DoubleEndedIterator<Item = HintId> + '_ {
-        let ids = if self.by_key.is_empty() { None } else { self.by_key.get(&place_of(key)) };
+        let ids = if self.by_key.is_empty() { None } else { self.by_key.get(&ring_order(key)) };
         ids.into_iter().flatten().copied()
     }
 
@@ -235,7 +236,7 @@ impl Hints {
     }
 
     /// Whether any hint has a dot of an actor.
-    pub(in crate::shard) fn any_of(&self, actor: Actor) -> bool {
+    pub(in crate::shard) fn has_dot_of(&self, actor: Actor) -> bool {
         self.by_actor.contains_key(&actor)
     }
 
@@ -286,7 +287,7 @@ pub(super) fn hint_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
     HINT_OVERHEAD + key.as_bytes().len() as u64 + values.sum::<u64>() + delta.renewals.bytes()
 }
 
-fn size_of(head: &HintHead) -> u64 {
+fn stored_hint_bytes(head: &HintHead) -> u64 {
     let values = head.delta.values.iter().map(|(_, place)| u64::from(place.len));
     let others = REPLACED_BYTES * head.delta.replaced.len() as u64 + head.delta.renewals.bytes();
     HINT_OVERHEAD + head.key.as_bytes().len() as u64 + values.sum::<u64>() + others

@@ -24,16 +24,16 @@ use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Rea
 use index::{HINT_OVERHEAD, hint_bytes};
 
 /// How long a leaving node tries to read a hint before it drops it, as a compaction would.
-const UNREADABLE_PATIENCE: Duration = Duration::from_secs(60);
+const UNREADABLE_HINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) use index::Hints;
 
 /// How many older hints of a key are checked for whether a new one has seen them.
-const SUPERSEDED_LOOK: usize = 16;
+const SUPERSEDE_SCAN_MAX: usize = 16;
 /// How many older writes a hint may replace: each new one names them all again.
-const REPLACED_MOST: usize = 64;
+const REPLACED_DOTS_MAX: usize = 64;
 /// Hints that this node keeps for itself are applied in small batches, so that no step takes long.
-const TAKE_IN_PAUSE: Duration = Duration::from_millis(1);
+const LOCAL_DELIVERY_PAUSE: Duration = Duration::from_millis(1);
 
 /// A hint on its way to the member that it is owed to.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) struct Delivery {
 
 /// All hints for a key, joined.
 #[derive(Debug, Default)]
-pub(super) struct Hinted {
+pub(super) struct JoinedHints {
     /// Live values by dot.
     pub(super) values: Vec<(Dot, ValuePointer)>,
     /// The context for a client that is shown these values.
@@ -62,7 +62,7 @@ impl Hints {
         hint: KeepHint,
     ) {
         let KeepHint { owed_to, key, delta } = hint;
-        if let Some(decline) = self.may_not_keep(core, head.slot, owed_to, &key, &delta) {
+        if let Some(decline) = self.reason_to_decline(core, head.slot, owed_to, &key, &delta) {
             return core.send(from, head, PeerMessage::Declined(decline));
         }
         if holds(Rule::HintIsNoCopy) {
@@ -74,7 +74,7 @@ impl Hints {
         self.deliver_to(core, owed_to);
     }
 
-    fn may_not_keep<D: Disk>(
+    fn reason_to_decline<D: Disk>(
         &self,
         core: &Core<D>,
         slot: Slot,
@@ -137,10 +137,10 @@ impl Hints {
         mut delta: Delta<Value>,
     ) {
         assert!(!core.is_me(owed_to), "nobody owes itself");
-        if self.keeps_already(core, owed_to, key, &delta) {
+        if self.is_duplicate(core, owed_to, key, &delta) {
             return;
         }
-        let (older, replaced) = self.seen_by(core, owed_to, key, &delta);
+        let (older, replaced) = self.superseded_by(core, owed_to, key, &delta);
         if holds(Rule::TellReplaced) {
             delta.replaced.extend(replaced);
         }
@@ -150,18 +150,18 @@ impl Hints {
         self.add(id, head);
         // Not earlier: the two may come into different batches, and a crash between them must leave one.
         self.superseded += older.len() as u64;
-        older.into_iter().for_each(|id| self.end(core, id));
+        older.into_iter().for_each(|id| self.delete(core, id));
     }
 
     /// Whether this very delta is kept for the member already: its frame came twice, or the write was retried.
-    fn keeps_already<D: Disk>(
+    fn is_duplicate<D: Disk>(
         &self,
         core: &Core<D>,
         owed_to: MemberNumber,
         key: &Key,
         delta: &Delta<Value>,
     ) -> bool {
-        let latest = self.of_key(key).rev().take(SUPERSEDED_LOOK);
+        let latest = self.of_key(key).rev().take(SUPERSEDE_SCAN_MAX);
         let mut heads = latest.filter_map(|id| core.store.hint(id));
         heads.any(|head| head.owed_to == owed_to.0 && head.delta.dots().eq(delta.dots()))
     }
@@ -171,7 +171,7 @@ impl Hints {
     /// were written here, because no other node may have them, and the replicas' clocks would have a gap for ever. Dots
     /// of other nodes are on other disks: a replica has its own writes, and any other node keeps them for every
     /// replica.
-    fn seen_by<D: Disk>(
+    fn superseded_by<D: Disk>(
         &self,
         core: &Core<D>,
         owed_to: MemberNumber,
@@ -179,7 +179,7 @@ impl Hints {
         new: &Delta<Value>,
     ) -> (Vec<HintId>, Vec<Dot>) {
         let (mut older, mut dots) = (Vec::new(), Vec::new());
-        for id in self.of_key(key).rev().take(SUPERSEDED_LOOK) {
+        for id in self.of_key(key).rev().take(SUPERSEDE_SCAN_MAX) {
             let Some(HintHead { delta, .. }) =
                 core.store.hint(id).filter(|head| head.owed_to == owed_to.0)
             else {
@@ -193,7 +193,7 @@ impl Hints {
             };
             let theirs = delta.dots().filter(|dot| core.is_me(MemberNumber(dot.actor.member())));
             let theirs = Vec::from_iter(theirs.chain(delta.replaced.iter().copied()));
-            let fit = dots.len() + theirs.len() <= REPLACED_MOST;
+            let fit = dots.len() + theirs.len() <= REPLACED_DOTS_MAX;
             if (all_seen || !holds(Rule::SupersedeSeen)) && fit {
                 dots.extend(theirs);
                 older.push(id);
@@ -204,16 +204,16 @@ impl Hints {
 
     /// Drops hints with writes of listed (retired) actors. No member had any when the actors were listed, so these are
     /// from an old copy of a disk, or were salvaged.
-    pub(super) fn drop_of<D: Disk>(&mut self, core: &mut Core<D>, dead: &[Actor]) {
+    pub(super) fn drop_retired<D: Disk>(&mut self, core: &mut Core<D>, dead: &[Actor]) {
         let of_theirs = |head: &HintHead| head.delta.dots().any(|dot| dead.contains(&dot.actor));
         let hints = core.store.hints().filter(|(_, head)| of_theirs(head));
         for id in hints.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.end(core, id);
+            self.delete(core, id);
             self.superseded += 1;
         }
     }
 
-    fn end<D: Disk>(&mut self, core: &mut Core<D>, id: HintId) {
+    fn delete<D: Disk>(&mut self, core: &mut Core<D>, id: HintId) {
         if let Some(head) = core.store.hint(id).cloned() {
             self.remove(id, &head);
             self.unreadable_since.remove(&id);
@@ -225,7 +225,7 @@ impl Hints {
 
     /// The disk let a hint rot, so it can never be delivered. Other nodes have the write, or it is lost.
     pub(super) fn give_up<D: Disk>(&mut self, core: &mut Core<D>, id: HintId) {
-        self.end(core, id);
+        self.delete(core, id);
         self.superseded += 1;
     }
 
@@ -250,14 +250,14 @@ impl Hints {
     }
 
     /// Joins all hints for a key: each is a delta, applied as a replica would.
-    pub(super) fn hinted<D: Disk>(&self, core: &Core<D>, key: &Key) -> Hinted {
+    pub(super) fn joined<D: Disk>(&self, core: &Core<D>, key: &Key) -> JoinedHints {
         let (mut entry, mut clock, mut context) = (Entry::default(), DotSet::EMPTY, DotSet::EMPTY);
         for head in self.hints_for(core, key) {
             context.union(&head.delta.context);
             head.delta.dots().for_each(|dot| context.insert(dot));
             entry.apply(&mut clock, head.delta);
         }
-        Hinted { values: entry.values().to_vec(), context, renewals: entry.renewals().clone() }
+        JoinedHints { values: entry.values().to_vec(), context, renewals: entry.renewals().clone() }
     }
 
     /// Sends hints to every member that is up, up to the limit for each.
@@ -284,12 +284,12 @@ impl Hints {
             core.load(wanted, AfterRead::Deliver(request));
         }
         if core.is_me(member) {
-            self.put_off(member, core.now.elapsed + TAKE_IN_PAUSE);
+            self.back_off(member, core.now.elapsed + LOCAL_DELIVERY_PAUSE);
         }
     }
 
     /// The ring has changed: hints for members that are no longer replicas go to the current replicas.
-    pub(super) fn rehome<D: Disk>(&mut self, core: &Core<D>, view: &View) {
+    pub(super) fn redirect_to_replicas<D: Disk>(&mut self, core: &Core<D>, view: &View) {
         if !holds(Rule::SeatHints) {
             return;
         }
@@ -297,7 +297,7 @@ impl Hints {
             let partition = view.ring.partition(head.slot);
             let owed_to = MemberNumber(head.owed_to);
             let seated = partition.is_sent(owed_to);
-            let heirs = self.heirs(id);
+            let heirs = self.redirected_to(id);
             let is_replica = |heir: &MemberNumber| partition.row.contains(heir);
             if seated && heirs.is_none() || heirs.is_some_and(|heirs| heirs.iter().all(is_replica))
             {
@@ -308,15 +308,15 @@ impl Hints {
             Some((id, head.clone(), heirs))
         });
         for (id, head, heirs) in wanting.collect::<Vec<_>>() {
-            self.leave_to(id, &head, heirs);
+            self.redirect(id, &head, heirs);
         }
     }
 
     /// Notes that a hint could not be read. Returns whether this node is leaving, and has waited long enough for it.
-    fn holds_up_leaving<D: Disk>(&mut self, core: &Core<D>, id: HintId) -> bool {
+    fn blocks_leaving<D: Disk>(&mut self, core: &Core<D>, id: HintId) -> bool {
         let now = core.now.elapsed;
         core.view.as_ref().is_some_and(View::leaves)
-            && now >= *self.unreadable_since.entry(id).or_insert(now) + UNREADABLE_PATIENCE
+            && now >= *self.unreadable_since.entry(id).or_insert(now) + UNREADABLE_HINT_TIMEOUT
     }
 
     /// The values of a hint are loaded: sends it.
@@ -331,7 +331,7 @@ impl Hints {
         let Some(head) = core.store.hint(delivery.hint).cloned() else {
             return self.deliveries.remove(request);
         };
-        if !whole && self.holds_up_leaving(core, delivery.hint) {
+        if !whole && self.blocks_leaving(core, delivery.hint) {
             log::error!(
                 "shard {}: a write of key {} that was kept for another node cannot be read from this disk; it is \
                  dropped, so that this node can leave",
@@ -344,7 +344,7 @@ impl Hints {
         if !whole {
             // It is retried after its timeout; later hints do not wait for that.
             let to = delivery.to;
-            self.lets_pass(to, delivery.hint);
+            self.mark_unreadable(to, delivery.hint);
             self.deliveries.restore(request, delivery);
             return self.deliver_to(core, to);
         }
@@ -363,7 +363,7 @@ impl Hints {
             if !core.is_refused(slot, &key, &delta, Reason::Hint) {
                 core.apply(slot, &key, delta);
             }
-            return self.done(core, &delivery);
+            return self.finish_delivery(core, &delivery);
         }
         let store = Store { key, delta, reason: Reason::Hint, overwrites: false };
         core.send(delivery.to, Head::key(token, request), PeerMessage::Store(store));
@@ -371,12 +371,12 @@ impl Hints {
             self.deliveries.restore(request, delivery);
         } else {
             self.deliveries.remove(request);
-            self.end(core, delivery.hint);
+            self.delete(core, delivery.hint);
         }
     }
 
     /// The member has it on its synced disk.
-    pub(super) fn stored<D: Disk>(
+    pub(super) fn on_stored<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         request: u64,
@@ -387,18 +387,18 @@ impl Hints {
             return self.deliveries.restore(request, delivery);
         }
         self.deliveries.remove(request);
-        self.done(core, &delivery);
+        self.finish_delivery(core, &delivery);
         self.deliver_to(core, delivery.to);
     }
 
-    fn done<D: Disk>(&mut self, core: &mut Core<D>, delivery: &Delivery) {
+    fn finish_delivery<D: Disk>(&mut self, core: &mut Core<D>, delivery: &Delivery) {
         if core.store.hint(delivery.hint).is_none() {
             return;
         }
         // A failed disk cannot remove the hint, but later hints must not wait for it.
-        let done = self.done_with(delivery.hint, delivery.to);
+        let done = self.mark_delivered(delivery.hint, delivery.to);
         if done && core.store.poisoned().is_none() {
-            self.end(core, delivery.hint);
+            self.delete(core, delivery.hint);
             self.delivered += 1;
         }
     }
@@ -411,15 +411,15 @@ impl Hints {
         delivery: Delivery,
     ) {
         self.deliveries.remove(request);
-        if self.came_back(delivery.to, delivery.hint) {
+        if self.requeue(delivery.to, delivery.hint) {
             // It could not be read here, which says nothing about the member.
             return self.deliver_to(core, delivery.to);
         }
-        self.put_off(delivery.to, core.now.elapsed + core.config.hint_retry);
+        self.back_off(delivery.to, core.now.elapsed + core.config.hint_retry);
     }
 
     /// The lane to the member broke.
-    pub(super) fn lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         request: u64,

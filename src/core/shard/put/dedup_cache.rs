@@ -15,64 +15,64 @@ use crate::wire::Put;
 
 /// Writes coordinated here lately.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Operations {
+pub(in crate::shard) struct DedupCache {
     /// Oldest first.
-    recent: VecDeque<Written>,
+    recent: VecDeque<CachedWrite>,
     /// The place of each operation: how many were remembered before it.
-    places: HashMap<u128, u64>,
+    positions: HashMap<u128, u64>,
     /// How many were forgotten.
-    forgotten: u64,
+    evicted: u64,
     /// Bytes of all keys and values.
     bytes: u64,
 }
 
 /// The writes of one operation. Rare parts are boxed, so that thousands of these fit into the processor's cache.
 #[derive(Debug)]
-struct Written {
+struct CachedWrite {
     operation: u128,
     bytes: u64,
-    first: First,
+    first: FirstWrite,
     /// The second write of an overwrite whose first did not cover everything.
     second: Option<Box<Delta<Value>>>,
 }
 
 /// The first write of an operation.
 #[derive(Debug)]
-enum First {
+enum FirstWrite {
     Delta(Box<(Key, Delta<Value>)>),
     /// The frame in which it was sent to the other replicas.
     Frame(Vec<u8>),
 }
 
-impl First {
+impl FirstWrite {
     fn delta(&self, dead: &RetiredActors) -> (Key, Delta<Value>) {
         match self {
-            First::Delta(both) => (**both).clone(),
-            First::Frame(frame) => stored(frame, dead),
+            FirstWrite::Delta(both) => (**both).clone(),
+            FirstWrite::Frame(frame) => stored(frame, dead),
         }
     }
 }
 
 /// The result of a search for an operation.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum EarlierAttempt {
     /// No write of it was found.
     Nothing,
     /// The write of an earlier attempt.
-    Attempt(Delta<Value>),
+    Same(Delta<Value>),
     /// Another write of the same key has the same operation ID.
-    Another,
+    Different,
 }
 
-impl Operations {
+impl DedupCache {
     /// Whether a write of this operation is remembered.
     #[inline]
-    pub(in crate::shard) fn knows(&self, operation: u128) -> bool {
-        self.places.contains_key(&operation)
+    pub(in crate::shard) fn contains(&self, operation: u128) -> bool {
+        self.positions.contains_key(&operation)
     }
 
     /// Remembers a write, and forgets the oldest when there is no room.
-    pub(in crate::shard) fn note(
+    pub(in crate::shard) fn insert(
         &mut self,
         operation: u128,
         key: &Key,
@@ -81,15 +81,15 @@ impl Operations {
     ) {
         let values = delta.values.iter().map(|(_, value)| value.bytes.len());
         let bytes = (key.as_bytes().len() + values.sum::<usize>()) as u64;
-        if operation != 0 && bytes <= room.1 && !self.knows(operation) {
-            let first = First::Delta(Box::new((key.clone(), delta.clone())));
-            self.push(Written { operation, bytes, first, second: None }, room);
+        if operation != 0 && bytes <= room.1 && !self.contains(operation) {
+            let first = FirstWrite::Delta(Box::new((key.clone(), delta.clone())));
+            self.push(CachedWrite { operation, bytes, first, second: None }, room);
         }
     }
 
     /// Remembers a write that it does not know by the frame in which it was sent. Its key and value have so many bytes.
     #[inline]
-    pub(in crate::shard) fn note_frame(
+    pub(in crate::shard) fn insert_frame(
         &mut self,
         operation: u128,
         frame: &[u8],
@@ -101,52 +101,55 @@ impl Operations {
         }
         // The memory of the write that is forgotten for it is used again.
         let full = self.recent.len() >= room.0 || self.bytes + bytes > room.1;
-        let mut copy = match full.then(|| self.forget()).flatten() {
-            Some(First::Frame(mut old)) if old.capacity() < 2 * frame.len() => {
+        let mut copy = match full.then(|| self.evict_oldest()).flatten() {
+            Some(FirstWrite::Frame(mut old)) if old.capacity() < 2 * frame.len() => {
                 old.clear();
                 old
             }
             _ => Vec::with_capacity(frame.len()),
         };
         copy.extend_from_slice(frame);
-        self.push(Written { operation, bytes, first: First::Frame(copy), second: None }, room);
+        self.push(
+            CachedWrite { operation, bytes, first: FirstWrite::Frame(copy), second: None },
+            room,
+        );
     }
 
     #[inline]
-    fn push(&mut self, written: Written, (count_max, bytes_max): (usize, u64)) {
+    fn push(&mut self, written: CachedWrite, (count_max, bytes_max): (usize, u64)) {
         self.bytes += written.bytes;
-        self.places.insert(written.operation, self.forgotten + self.recent.len() as u64);
+        self.positions.insert(written.operation, self.evicted + self.recent.len() as u64);
         self.recent.push_back(written);
         while self.recent.len() > count_max || self.bytes > bytes_max {
-            self.forget();
+            self.evict_oldest();
         }
     }
 
     #[inline]
-    fn forget(&mut self) -> Option<First> {
+    fn evict_oldest(&mut self) -> Option<FirstWrite> {
         let oldest = self.recent.pop_front()?;
-        self.places.remove(&oldest.operation);
-        self.forgotten += 1;
+        self.positions.remove(&oldest.operation);
+        self.evicted += 1;
         self.bytes -= oldest.bytes;
         Some(oldest.first)
     }
 
     /// Remembers an overwrite's second write, if the first is remembered. They share the value's bytes.
-    pub(in crate::shard) fn note_second(
+    pub(in crate::shard) fn insert_second(
         &mut self,
         (operation, first): (u128, Dot),
         second: &Delta<Value>,
         dead: &RetiredActors,
     ) {
-        let Some(place) = self.places.get(&operation) else { return };
-        let written = &mut self.recent[(place - self.forgotten) as usize];
+        let Some(place) = self.positions.get(&operation) else { return };
+        let written = &mut self.recent[(place - self.evicted) as usize];
         if written.first.delta(dead).1.dots().any(|dot| dot == first) {
             written.second = Some(Box::new(second.clone()));
         }
     }
 
     /// The writes to some slots, oldest first, as far as they are remembered.
-    pub(in crate::shard) fn about(
+    pub(in crate::shard) fn writes_in(
         &self,
         slots: &BTreeSet<Slot>,
         dead: &RetiredActors,
@@ -160,15 +163,17 @@ impl Operations {
     }
 
     /// The delta of an earlier attempt at this write.
-    pub(super) fn find(&self, put: &Put, dead: &RetiredActors) -> Found {
-        let Some(place) = self.places.get(&put.operation) else { return Found::Nothing };
-        let written = &self.recent[(place - self.forgotten) as usize];
+    pub(super) fn find(&self, put: &Put, dead: &RetiredActors) -> EarlierAttempt {
+        let Some(place) = self.positions.get(&put.operation) else {
+            return EarlierAttempt::Nothing;
+        };
+        let written = &self.recent[(place - self.evicted) as usize];
         let (key, first) = written.first.delta(dead);
         if key != put.key {
-            return Found::Nothing;
+            return EarlierAttempt::Nothing;
         }
         let delta = written.second.as_deref().cloned().unwrap_or(first);
         let same = delta.values.first().map(|(_, value)| &value.bytes) == put.value.as_ref();
-        if same { Found::Attempt(delta) } else { Found::Another }
+        if same { EarlierAttempt::Same(delta) } else { EarlierAttempt::Different }
     }
 }

@@ -23,10 +23,10 @@ use crate::storage::{Disk, Found};
 use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};
 
 /// Keys and values up to this size are copied; larger ones are shared.
-const BYTES_MAX: usize = 16 << 10;
+const FAST_PUT_BYTES_MAX: usize = 16 << 10;
 /// How many buffers of ended writes are used again, and up to which size.
-const BUFFERS: usize = 1024;
-const BUFFER_BYTES: usize = 1024;
+const POOLED_BUFFERS_MAX: usize = 1024;
+const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 
 /// A usual write under way.
 #[derive(Debug)]
@@ -44,15 +44,15 @@ pub(in crate::shard) struct FastPut {
     /// How many replicas must have it, ...
     needed: u8,
     /// ... how many do, ...
-    owners: u8,
+    ack_count: u8,
     /// ... and which, by a bit for each of `others`.
-    stored: u8,
+    acked_mask: u8,
     /// Whether the own copy is durable.
-    own: bool,
+    local_durable: bool,
     /// The frame for the replicas, then the token for the client.
     bytes: Vec<u8>,
     /// The length of the frame.
-    frame: u32,
+    frame_len: u32,
 }
 
 /// A usual write that will be carried out.
@@ -75,7 +75,7 @@ fn plan<D: Disk>(
     let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
     let needed = put.level.needed(others.copies());
     let room = !core.takes_no_new_keys() && core.check_disk(bytes as u64, true).is_ok();
-    if !(1..=others.members().len() + 1).contains(&needed) || bytes > BYTES_MAX || !room {
+    if !(1..=others.members().len() + 1).contains(&needed) || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
     let found = core.store.find(slot, token, put.key)?;
@@ -137,21 +137,21 @@ impl Puts {
         token: Token,
         put: &PutRef<'_>,
     ) -> bool {
-        if put.operation != 0 && self.operations.knows(put.operation) {
+        if put.operation != 0 && self.dedup_cache.contains(put.operation) {
             return false;
         }
         let mut seen = std::mem::take(&mut core.scratch);
         seen.clear();
         let plan = plan(core, token, put, &mut seen);
         if let Some(plan) = &plan {
-            self.carry_out_usual(core, (reply_to, token), put, plan, &seen);
+            self.execute_fast(core, (reply_to, token), put, plan, &seen);
         }
         core.scratch = seen;
         plan.is_some()
     }
 
     /// From here on there are effects.
-    fn carry_out_usual<D: Disk>(
+    fn execute_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         (reply_to, token): (ReplyTo, Token),
@@ -167,7 +167,7 @@ impl Puts {
         let frame = store(core, (id, token), put, plan, seen);
         let (written, size) = (core.posts.bytes(&frame), put.key.len() + put.value.len());
         let room = (core.config.operations_max, core.config.operation_bytes_max);
-        self.operations.note_frame(put.operation, written, size as u64, room);
+        self.dedup_cache.insert_frame(put.operation, written, size as u64, room);
 
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(written);
@@ -198,11 +198,11 @@ impl Puts {
             timeout,
             others,
             needed: plan.needed as u8,
-            owners: 0,
-            stored: 0,
-            own: false,
+            ack_count: 0,
+            acked_mask: 0,
+            local_durable: false,
             bytes,
-            frame: frame_len,
+            frame_len,
         };
         while let Some(first) = self.fast.crowded(id) {
             self.move_to_slow_path(core, first);
@@ -213,21 +213,21 @@ impl Puts {
     }
 
     /// The own copy of a usual write is durable. `false` if there is no such write.
-    pub(in crate::shard) fn own_synced_usual<D: Disk>(
+    pub(in crate::shard) fn on_local_durable_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
     ) -> bool {
         let Some(put) = self.fast.get_mut(id) else { return false };
-        if !std::mem::replace(&mut put.own, true) {
-            put.owners += 1;
-            self.settle_usual(core, id);
+        if !std::mem::replace(&mut put.local_durable, true) {
+            put.ack_count += 1;
+            self.advance_fast(core, id);
         }
         true
     }
 
     /// A replica has a usual write on its disk. `false` if there is no such write.
-    pub(in crate::shard) fn stored_usual<D: Disk>(
+    pub(in crate::shard) fn on_stored_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -235,16 +235,16 @@ impl Puts {
     ) -> bool {
         let Some(put) = self.fast.get_mut(id) else { return false };
         let bit = put.others.place(from).map_or(0, |place| 1 << place);
-        if put.stored & bit != bit {
-            put.stored |= bit;
-            put.owners += 1;
-            self.settle_usual(core, id);
+        if put.acked_mask & bit != bit {
+            put.acked_mask |= bit;
+            put.ack_count += 1;
+            self.advance_fast(core, id);
         }
         true
     }
 
-    fn settle_usual<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
-        if self.fast.get_mut(id).is_none_or(|put| put.owners < put.needed) {
+    fn advance_fast<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
+        if self.fast.get_mut(id).is_none_or(|put| put.ack_count < put.needed) {
             return;
         }
         let Some((mut put, _)) = self.fast.remove(id) else { return };
@@ -252,16 +252,18 @@ impl Puts {
         let (to, header) = core.answer_to(put.reply_to, put.token, Kind::PutReply);
         let frame = core.posts.write(header, |out| {
             // The outcome is known, and no fallback was needed.
-            out.extend_from_slice(&[0, put.owners, 0, put.needed]);
+            out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
             // One value, and its dot.
             out.extend_from_slice(&[1, 0, 1]);
             out.put_u64_le(put.dot.actor.bits());
             out.put_u64_le(put.dot.counter);
-            out.extend_from_slice(&put.bytes[put.frame as usize..]);
+            out.extend_from_slice(&put.bytes[put.frame_len as usize..]);
             Some(())
         });
         core.post(to, frame.expect("a context fits into a frame"));
-        if self.buffers.len() < BUFFERS && put.bytes.capacity() <= BUFFER_BYTES {
+        if self.buffers.len() < POOLED_BUFFERS_MAX
+            && put.bytes.capacity() <= POOLED_BUFFER_BYTES_MAX
+        {
             put.bytes.clear();
             self.buffers.push(put.bytes);
         }
@@ -271,19 +273,19 @@ impl Puts {
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((put, patience_at)) = self.fast.remove(id) else { return };
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
-        let (frame, context) = put.bytes.split_at(put.frame as usize);
+        let (frame, context) = put.bytes.split_at(put.frame_len as usize);
         let (key, delta) = stored(frame, core.store.dead());
         let mut acks = Acks::new(put.needed.into(), put.strict);
         let seat = |(place, member): (usize, &MemberNumber)| {
-            let done = put.stored & (1 << place) != 0;
+            let done = put.acked_mask & (1 << place) != 0;
             (*member, if done { AckState::Acked } else { AckState::Pending })
         };
         let down = put.others.down().iter().map(|member| (*member, AckState::Unavailable));
         let seats: BTreeMap<MemberNumber, AckState> =
             put.others.members().iter().enumerate().map(seat).chain(down).collect();
-        put.own.then(|| acks.owner(view.me));
+        put.local_durable.then(|| acks.add_replica(view.me));
         let done = seats.iter().filter(|(_, seat)| **seat == AckState::Acked);
-        done.for_each(|(member, _)| acks.owner(*member));
+        done.for_each(|(member, _)| acks.add_replica(*member));
         let spare = view.ring.fallbacks(put.token).into_iter().filter(|other| *other != view.me);
         let bytes = (key.as_bytes().len() + super::delta_bytes(&delta)) as u64;
         let request = PutRequest {
@@ -295,22 +297,22 @@ impl Puts {
             operation: put.operation,
             overwrites: put.overwrites,
             uncovered: DotSet::EMPTY,
-            looking: false,
-            came_early: false,
+            checking_uncovered: false,
+            applied_while_copying: false,
             context: context.to_vec().into(),
             siblings: 1,
             acks,
             level: put.level,
-            since: put.others.since,
+            replica_set_epoch: put.others.since,
             as_replica: true,
-            elsewhere: BTreeSet::new(),
-            patience_at,
+            to_retry: BTreeSet::new(),
+            hedge_at: patience_at,
             deadline: put.began + put.timeout,
             began: put.began,
-            own_waits: !put.own,
-            seats,
-            spare: spare.collect(),
-            standing: BTreeMap::new(),
+            local_pending: !put.local_durable,
+            ack_states: seats,
+            unused_fallbacks: spare.collect(),
+            pending_hints: BTreeMap::new(),
         };
         self.waiting.insert(id, patience_at, bytes, request);
     }

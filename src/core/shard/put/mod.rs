@@ -18,10 +18,10 @@
 
 mod dedup_cache;
 mod fast_path;
-mod operations;
 mod overwrite_round2;
 mod plan;
 mod reconfiguration;
+mod retries;
 mod send;
 mod uncovered;
 
@@ -48,13 +48,13 @@ use crate::wire::{
     Basis, FailureCode, Level, Message, Outcome, Put, PutReply, Reason, ttl_of, writer_of,
 };
 
-use dedup_cache::Operations;
-use operations::RetryLookup;
+use dedup_cache::DedupCache;
 use plan::{Plan, plan_put};
-use reconfiguration::ask_again;
-use send::{ask_for_late, send_hint, send_out};
+use reconfiguration::retry_replicas;
+use retries::RetryLookup;
+use send::{replicate, send_hint, send_hints_for_late};
 
-pub(super) use uncovered::look_beside;
+pub(super) use uncovered::check_uncovered;
 
 /// The state of one replica in a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,34 +85,34 @@ pub(super) struct PutRequest {
     /// Uncovered values named by the replicas that count, this node included.
     uncovered: DotSet,
     /// Own values that the write does not cover are being read: until then the own copy does not count.
-    looking: bool,
+    checking_uncovered: bool,
     /// The own copy was catching up when the overwrite was joined: it may since have copied values that were not
     /// covered.
-    came_early: bool,
+    applied_while_copying: bool,
     /// The token for the client.
     context: Bytes,
     siblings: u16,
     acks: Acks,
     level: Level,
     /// The epoch of the replica set that `seats` describes.
-    since: Epoch,
+    replica_set_epoch: Epoch,
     /// Whether the write was minted as a replica, not kept as hints.
     as_replica: bool,
     /// Members that know another replica set or ring than this node; they are asked again.
-    elsewhere: BTreeSet<MemberNumber>,
+    to_retry: BTreeSet<MemberNumber>,
     /// When replicas that have not answered count as late.
-    patience_at: Duration,
+    hedge_at: Duration,
     deadline: Duration,
     /// When the write arrived.
     began: Duration,
     /// The own copy, or the own hints, are not synced yet.
-    own_waits: bool,
+    local_pending: bool,
     /// The other replicas.
-    seats: BTreeMap<MemberNumber, AckState>,
+    ack_states: BTreeMap<MemberNumber, AckState>,
     /// Fallbacks not asked yet, in the ring's order.
-    spare: VecDeque<MemberNumber>,
+    unused_fallbacks: VecDeque<MemberNumber>,
     /// Fallbacks asked, and the replica that each stands for.
-    standing: BTreeMap<MemberNumber, MemberNumber>,
+    pending_hints: BTreeMap<MemberNumber, MemberNumber>,
 }
 
 /// The writes that a shard coordinates.
@@ -124,9 +124,9 @@ pub(super) struct Puts {
     /// Buffers of ended ones.
     buffers: Vec<Vec<u8>>,
     /// The latest ones, so that a retry is recognized.
-    pub(super) operations: Operations,
+    pub(super) dedup_cache: DedupCache,
     /// Writes whose earlier attempts are being searched for.
-    pub(super) seeks: Waiting<RetryLookup>,
+    pub(super) retry_lookups: Waiting<RetryLookup>,
 }
 
 impl PutRequest {
@@ -135,9 +135,9 @@ impl PutRequest {
         self.token.slot()
     }
 
-    fn hopeless(&self) -> bool {
+    fn has_nothing_pending(&self) -> bool {
         let asked = |seat: &AckState| matches!(seat, AckState::Pending | AckState::Late);
-        !self.own_waits && self.standing.is_empty() && !self.seats.values().any(asked)
+        !self.local_pending && self.pending_hints.is_empty() && !self.ack_states.values().any(asked)
     }
 }
 
@@ -164,7 +164,7 @@ impl Puts {
         };
         let earlier = earlier.filter(taken);
         match plan_put(core, hints, &put, earlier) {
-            Ok(plan) => self.carry_out(core, hints, reply_to, put, plan),
+            Ok(plan) => self.execute(core, hints, reply_to, put, plan),
             Err(failure) => core.refuse(reply_to, token, failure.code, failure.message),
         }
     }
@@ -184,14 +184,14 @@ impl Puts {
             Ok(plan) => {
                 let minted = renewals.into_iter().map(|renewal| (core.mint(token.slot()), renewal));
                 let earlier = Some(Delta::renew(minted.collect()));
-                self.carry_out(core, hints, reply_to, put, Plan { earlier, ..plan });
+                self.execute(core, hints, reply_to, put, Plan { earlier, ..plan });
             }
             Err(failure) => core.refuse(reply_to, token, failure.code, failure.message),
         }
     }
 
     /// From here on there are effects: the answer is `Ok` or `Unknown`.
-    fn carry_out<D: Disk>(
+    fn execute<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
@@ -218,7 +218,7 @@ impl Puts {
         };
         let dot = delta.dots().next().expect("a write has a dot");
         let room = (core.config.operations_max, core.config.operation_bytes_max);
-        self.operations.note(operation, &put.key, &delta, room);
+        self.dedup_cache.insert(operation, &put.key, &delta, room);
         let view = core.view.clone().expect("admitted only with a ring");
         let replica = view.is_replica(slot);
         let live = if replica {
@@ -227,7 +227,7 @@ impl Puts {
             for replica in view.ring.replica_set(slot) {
                 hints.keep(core, *replica, slot, &put.key, delta.clone());
             }
-            Live { values: hints.hinted(core, &put.key).values.len(), others: false }
+            Live { values: hints.joined(core, &put.key).values.len(), others: false }
         };
         // Only a retry of an overwrite can leave values here uncovered.
         let looking = overwrites && live.others;
@@ -242,13 +242,13 @@ impl Puts {
             operation,
             overwrites,
             uncovered: DotSet::EMPTY,
-            looking,
-            came_early: overwrites && core.is_new_here(slot),
+            checking_uncovered: looking,
+            applied_while_copying: overwrites && core.is_new_here(slot),
             level: put.level,
-            since: core.replica_set_epoch(slot),
+            replica_set_epoch: core.replica_set_epoch(slot),
             as_replica: replica,
-            elsewhere: BTreeSet::new(),
-            patience_at,
+            to_retry: BTreeSet::new(),
+            hedge_at: patience_at,
             context: context_after(core, &view, &put.key, token, &seen, dot),
             key: put.key,
             delta,
@@ -257,39 +257,39 @@ impl Puts {
             acks: Acks::new(needed, strict),
             deadline,
             began: core.now.elapsed,
-            own_waits: true,
-            seats: BTreeMap::new(),
-            spare: spare.collect(),
-            standing: BTreeMap::new(),
+            local_pending: true,
+            ack_states: BTreeMap::new(),
+            unused_fallbacks: spare.collect(),
+            pending_hints: BTreeMap::new(),
         };
         core.metrics.puts += 1;
-        send_out(core, &view, id, &mut request, replica);
+        replicate(core, &view, id, &mut request, replica);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
         self.waiting.insert(id, patience_at, bytes, request);
         match beside {
-            Some(key) => look_beside(core, slot, key, dot, Coordinator::Own(id)),
+            Some(key) => check_uncovered(core, slot, key, dot, Coordinator::Own(id)),
             None => core.when_synced(AfterFsync::Own(id)),
         }
     }
 
     /// The own copy, or the own hints, are durable.
-    pub(super) fn own_synced<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
+    pub(super) fn on_local_durable<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         let Some(mut put) = self.waiting.take(id) else { return };
-        count_own(core, &mut put);
+        count_local_ack(core, &mut put);
         self.rearm(core, id, &put);
-        self.settle(core, id, put);
+        self.advance(core, id, put);
     }
 
     /// The own copy never will be durable.
-    pub(super) fn own_failed<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
+    pub(super) fn on_local_failed<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         let Some(mut put) = self.waiting.take(id) else { return };
-        (put.own_waits, put.looking) = (false, false);
-        self.settle(core, id, put);
+        (put.local_pending, put.checking_uncovered) = (false, false);
+        self.advance(core, id, put);
     }
 
     /// A replica has the delta on its synced disk. One that has just settled may not count for such a level yet: the
     /// ring will end its step in a moment.
-    pub(super) fn stored<D: Disk>(
+    pub(super) fn on_stored<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -297,45 +297,45 @@ impl Puts {
         from: MemberNumber,
         uncovered: Option<DotSet>,
     ) {
-        if !vouches_for(core, &put, from) {
-            return self.unsettled(core, id, put, from);
+        if !ack_counts(core, &put, from) {
+            return self.on_unsettled(core, id, put, from);
         }
-        if let Some(seat) = put.seats.get_mut(&from) {
+        if let Some(seat) = put.ack_states.get_mut(&from) {
             *seat = AckState::Acked;
-            put.acks.owner(from);
+            put.acks.add_replica(from);
             if let Some(uncovered) = uncovered.filter(|_| put.overwrites) {
                 put.uncovered.union(&uncovered);
             }
         }
-        self.settle(core, id, put);
+        self.advance(core, id, put);
     }
 
     /// A fallback has a hint of the write on its synced disk. One that is now a replica of the slot stands for no
     /// other: it is asked for its own copy.
-    pub(super) fn kept<D: Disk>(
+    pub(super) fn on_hint_kept<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         mut put: PutRequest,
         from: MemberNumber,
     ) {
-        if let Some(replica) = put.standing.remove(&from) {
-            put.acks.fallback(from, Some(replica));
+        if let Some(replica) = put.pending_hints.remove(&from) {
+            put.acks.add_fallback(from, Some(replica));
         }
-        self.settle(core, id, put);
+        self.advance(core, id, put);
     }
 
     /// A member declined, or its lane broke: another node must take its place.
-    pub(super) fn lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         mut put: PutRequest,
         from: MemberNumber,
     ) {
-        if let Some(owed_to) = put.standing.remove(&from) {
+        if let Some(owed_to) = put.pending_hints.remove(&from) {
             send_hint(core, id, &mut put, owed_to);
-        } else if let Some(seat) = put.seats.get_mut(&from) {
+        } else if let Some(seat) = put.ack_states.get_mut(&from) {
             let before = *seat;
             if before != AckState::Acked {
                 *seat = AckState::Unavailable;
@@ -344,7 +344,7 @@ impl Puts {
                 send_hint(core, id, &mut put, from);
             }
         }
-        self.settle(core, id, put);
+        self.advance(core, id, put);
     }
 
     /// The patience or the whole timeout has run out.
@@ -352,30 +352,30 @@ impl Puts {
         if core.now.elapsed >= put.deadline {
             return self.finish(core, id, put, Outcome::Unknown);
         }
-        ask_again(core, id, &mut put);
-        if core.now.elapsed >= put.patience_at {
-            ask_for_late(core, id, &mut put);
+        retry_replicas(core, id, &mut put);
+        if core.now.elapsed >= put.hedge_at {
+            send_hints_for_late(core, id, &mut put);
         }
         self.rearm(core, id, &put);
-        self.settle(core, id, put);
+        self.advance(core, id, put);
     }
 
     /// Sets when the write is checked again.
     fn rearm<D: Disk>(&mut self, core: &Core<D>, id: u64, put: &PutRequest) {
         let now = core.now.elapsed;
         // Patience that has run out does not wake the request again.
-        let patience = (now < put.patience_at).then_some(put.patience_at);
-        let again = (!put.elsewhere.is_empty()).then_some(now + core.config.replica_set_retry);
+        let patience = (now < put.hedge_at).then_some(put.hedge_at);
+        let again = (!put.to_retry.is_empty()).then_some(now + core.config.replica_set_retry);
         let next = patience.into_iter().chain(again).fold(put.deadline, Duration::min);
         self.waiting.rearm(id, next);
     }
 
-    fn settle<D: Disk>(&mut self, core: &mut Core<D>, id: u64, put: PutRequest) {
-        if put.acks.met() && !put.uncovered.is_empty() {
+    fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, put: PutRequest) {
+        if put.acks.is_met() && !put.uncovered.is_empty() {
             self.write_second(core, id, put);
-        } else if put.acks.met() {
+        } else if put.acks.is_met() {
             self.finish(core, id, put, Outcome::Ok);
-        } else if put.hopeless() {
+        } else if put.has_nothing_pending() {
             self.finish(core, id, put, Outcome::Unknown);
         } else {
             self.waiting.restore(id, put);
@@ -393,7 +393,7 @@ impl Puts {
         core.pace.answered(core.now.elapsed.saturating_sub(put.began));
         if outcome == Outcome::Unknown {
             core.metrics.unknowns += 1;
-            let PutRequest { dot, token, acks, seats, .. } = &put;
+            let PutRequest { dot, token, acks, ack_states: seats, .. } = &put;
             log::debug!(
                 "{dot} in slot {}: its outcome is unknown: {acks:?} {seats:?}",
                 token.slot()
@@ -433,31 +433,31 @@ fn context_after<D: Disk>(
 }
 
 /// Counts what is durable here. The own copy waits until this node has settled, like those of other replicas.
-fn count_own<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
-    if put.looking {
+fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
+    if put.checking_uncovered {
         return;
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
     let (me, slot) = (view.me, put.token.slot());
     if !put.as_replica {
-        put.acks.fallback(me, None);
+        put.acks.add_fallback(me, None);
     } else if view.is_replica(slot) {
-        if core.unsettled(slot) || put.came_early || !vouches_for(core, put, me) {
+        if core.unsettled(slot) || put.applied_while_copying || !ack_counts(core, put, me) {
             // It counts as a hint until then.
-            put.acks.fallback(me, Some(me));
-            put.elsewhere.insert(me);
+            put.acks.add_fallback(me, Some(me));
+            put.to_retry.insert(me);
             return;
         }
-        put.acks.owner(me);
+        put.acks.add_replica(me);
     }
-    put.own_waits = false;
+    put.local_pending = false;
 }
 
-fn vouches_for<D: Disk>(core: &Core<D>, put: &PutRequest, replica: MemberNumber) -> bool {
+fn ack_counts<D: Disk>(core: &Core<D>, put: &PutRequest, replica: MemberNumber) -> bool {
     core.counts_for_level(put.token.slot(), replica, put.level, put.acks.needed().into())
 }
 
-fn size(put: &Put) -> usize {
+fn value_bytes(put: &Put) -> usize {
     put.value.as_ref().map_or(0, Bytes::len)
 }
 

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::send::send_out;
+use super::send::replicate;
 use super::{PutRequest, Puts, context_after};
 use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::ring::View;
@@ -22,7 +22,7 @@ use crate::storage::Disk;
 use crate::wire::Outcome;
 
 /// The second write, under this dot.
-fn second_of(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Value> {
+fn second_delta(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Value> {
     let mut context = first.context.clone();
     if holds(Rule::SecondCovers) {
         first.dots().for_each(|dot| context.insert(dot));
@@ -42,14 +42,14 @@ fn second_of(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Value>
 
 impl Puts {
     /// Own values that a retried overwrite may not cover were read: these are not covered.
-    pub(in crate::shard) fn looked<D: Disk>(
+    pub(in crate::shard) fn on_local_uncovered<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         uncovered: &DotSet,
     ) {
         let Some(mut put) = self.waiting.take(id) else { return };
-        put.looking = false;
+        put.checking_uncovered = false;
         put.uncovered.union(uncovered);
         self.waiting.restore(id, put);
         core.when_synced(AfterFsync::Own(id));
@@ -70,8 +70,8 @@ impl Puts {
         }
         let uncovered = std::mem::take(&mut put.uncovered);
         let dot = if holds(Rule::SecondHasDot) { core.mint(slot) } else { put.dot };
-        let delta = second_of(&put.delta, dot, &uncovered);
-        self.operations.note_second((put.operation, put.dot), &delta, core.store.dead());
+        let delta = second_delta(&put.delta, dot, &uncovered);
+        self.dedup_cache.insert_second((put.operation, put.dot), &delta, core.store.dead());
         let live = core.apply(slot, &put.key, delta.clone());
         if holds(Rule::LastContext) {
             put.context = context_after(core, &view, &put.key, put.token, &delta.context, dot);
@@ -83,8 +83,8 @@ impl Puts {
         let id =
             if holds(Rule::CountSecond) { self.waiting.renew(id, core.ids.draw()) } else { id };
         let timeout = put.deadline.saturating_sub(put.began);
-        ask_all_anew(core, &view, &mut put, timeout);
-        send_out(core, &view, id, &mut put, true);
+        reset_acks(core, &view, &mut put, timeout);
+        replicate(core, &view, id, &mut put, true);
         self.rearm(core, id, &put);
         if !holds(Rule::AwaitSecond) {
             return self.finish(core, id, put, Outcome::Ok);
@@ -107,7 +107,7 @@ impl Puts {
         };
         let until = put.deadline + (put.deadline - put.began);
         let given_up = core.now.elapsed >= until;
-        if holds(rule) || !put.overwrites || put.hopeless() || given_up {
+        if holds(rule) || !put.overwrites || put.has_nothing_pending() || given_up {
             return self.waiting.remove(id);
         }
         self.waiting.rearm(id, until);
@@ -116,19 +116,19 @@ impl Puts {
 }
 
 /// Resets a request as if no node had been asked yet. Replicas count as late after the usual share of `timeout`.
-pub(super) fn ask_all_anew<D: Disk>(
+pub(super) fn reset_acks<D: Disk>(
     core: &Core<D>,
     view: &View,
     put: &mut PutRequest,
     timeout: Duration,
 ) {
-    put.acks.begin_anew();
-    put.seats.clear();
-    put.standing.clear();
-    put.elsewhere.clear();
-    (put.own_waits, put.came_early) = (true, false);
-    put.since = core.replica_set_epoch(put.slot());
+    put.acks.clear();
+    put.ack_states.clear();
+    put.pending_hints.clear();
+    put.to_retry.clear();
+    (put.local_pending, put.applied_while_copying) = (true, false);
+    put.replica_set_epoch = core.replica_set_epoch(put.slot());
     let fallbacks = view.ring.fallbacks(put.token).into_iter();
-    put.spare = fallbacks.filter(|other| *other != view.me).collect();
-    put.patience_at = core.now.elapsed + timeout / core.config.hedge_divisor;
+    put.unused_fallbacks = fallbacks.filter(|other| *other != view.me).collect();
+    put.hedge_at = core.now.elapsed + timeout / core.config.hedge_divisor;
 }

@@ -2,13 +2,13 @@
 //!
 //! Invariant: nothing is changed here, so a refused write has no effect. Not here: the writing (the module above).
 
-use super::size;
+use super::value_bytes;
 use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::key::VALUE_BYTES_MAX;
 use crate::ring::{Token, View};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
-use crate::shard::quorum::{needed_of, out_of_reach};
+use crate::shard::quorum::{replicas_needed, unreachable_message};
 use crate::storage::Disk;
 use crate::wire::{Basis, Failure, FailureCode, Put};
 
@@ -34,16 +34,16 @@ pub(super) fn plan_put<D: Disk>(
     let view = core.view.as_ref().expect("admitted only with a ring");
     let token = Token::of(&put.key);
     let refused = |message: String| Err(Failure::new(FailureCode::Refused, message));
-    if size(put) > VALUE_BYTES_MAX {
+    if value_bytes(put) > VALUE_BYTES_MAX {
         return refused(format!(
             "the value has {} bytes; nothing was written; use at most {VALUE_BYTES_MAX}",
-            size(put)
+            value_bytes(put)
         ));
     }
     // Without a copy of its own this node keeps a hint for each replica.
     let replica = view.is_replica(token.slot());
     let records = if replica { 1 } else { view.ring.replica_set(token.slot()).len() as u64 };
-    let bytes = (put.key.as_bytes().len() + size(put)) as u64;
+    let bytes = (put.key.as_bytes().len() + value_bytes(put)) as u64;
     core.check_disk(records * bytes, put.value.is_some())?;
     if replica && put.value.is_some() {
         core.check_key_memory(&put.key)?;
@@ -51,7 +51,7 @@ pub(super) fn plan_put<D: Disk>(
     let needed = needed_for_put(view, token, put)?;
     let seen = match &earlier {
         Some(delta) => delta.context.clone(),
-        None => basis(core, hints, view, token, put)?,
+        None => replaced_dots(core, hints, view, token, put)?,
     };
     if earlier.is_none() {
         check_siblings(core, hints, view, token, put, &seen)?;
@@ -65,7 +65,7 @@ pub(super) fn plan_put<D: Disk>(
 /// How many nodes must have the write, if that many can be reached at all.
 fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure> {
     let replica_set = view.ring.replica_set(token.slot());
-    let needed = needed_of(put.level, replica_set.len())?;
+    let needed = replicas_needed(put.level, replica_set.len())?;
     let replicas = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
     if replicas >= needed {
         return Ok(needed);
@@ -76,7 +76,7 @@ fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure
     if enough && !put.strict {
         return Ok(needed);
     }
-    let mut message = out_of_reach(put.level, needed, replicas);
+    let mut message = unreachable_message(put.level, needed, replicas);
     if !put.strict && fallbacks > 0 {
         let plural = if fallbacks == 1 { "" } else { "s" };
         message.push_str(&format!(", plus {fallbacks} fallback{plural}"));
@@ -90,7 +90,7 @@ fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure
 }
 
 /// The dots that the write replaces.
-fn basis<D: Disk>(
+fn replaced_dots<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
     view: &View,
@@ -104,7 +104,7 @@ fn basis<D: Disk>(
         Basis::Overwrite if view.is_replica(slot) => {
             Ok(core.local_entry(slot, &put.key).context(core.store.clock(slot)))
         }
-        Basis::Overwrite => Ok(hints.hinted(core, &put.key).context),
+        Basis::Overwrite => Ok(hints.joined(core, &put.key).context),
     }
 }
 
@@ -119,7 +119,7 @@ fn check_siblings<D: Disk>(
     let dots: Vec<Dot> = if view.is_replica(token.slot()) {
         core.local_entry(token.slot(), &put.key).dots().collect()
     } else {
-        hints.hinted(core, &put.key).values.iter().map(|(dot, _)| *dot).collect()
+        hints.joined(core, &put.key).values.iter().map(|(dot, _)| *dot).collect()
     };
     let kept = dots.iter().filter(|dot| !seen.contains(**dot)).count();
     let after = kept + usize::from(put.value.is_some());

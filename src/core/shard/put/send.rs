@@ -10,7 +10,7 @@ use crate::storage::Disk;
 use crate::wire::{KeepHint, PeerMessage, Reason, Store};
 
 /// Sends the delta to the other replicas that are up, and hints for those that are not.
-pub(super) fn send_out<D: Disk>(
+pub(super) fn replicate<D: Disk>(
     core: &mut Core<D>,
     view: &View,
     id: u64,
@@ -21,7 +21,7 @@ pub(super) fn send_out<D: Disk>(
         view.ring.replica_set(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
     for member in &replica_set {
         let up = replica && view.is_up(*member);
-        put.seats.insert(*member, if up { AckState::Pending } else { AckState::Unavailable });
+        put.ack_states.insert(*member, if up { AckState::Pending } else { AckState::Unavailable });
         if up {
             send_delta(core, id, put, *member);
         }
@@ -30,8 +30,9 @@ pub(super) fn send_out<D: Disk>(
     // A fallback that coordinates keeps hints for all replicas itself; others are asked only for as many more disks
     // as the level needs.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
-    let away =
-        replica_set.iter().filter(|member| put.seats.get(member) == Some(&AckState::Unavailable));
+    let away = replica_set
+        .iter()
+        .filter(|member| put.ack_states.get(member) == Some(&AckState::Unavailable));
     for member in away.take(wanted).copied().collect::<Vec<_>>() {
         send_hint(core, id, put, member);
     }
@@ -50,10 +51,10 @@ pub(super) fn send_hint<D: Disk>(
     put: &mut PutRequest,
     owed_to: MemberNumber,
 ) {
-    if put.acks.has_one_for(owed_to) {
+    if put.acks.covers(owed_to) {
         return;
     }
-    while let Some(fallback) = put.spare.pop_front() {
+    while let Some(fallback) = put.unused_fallbacks.pop_front() {
         // It may be a replica of the slot by now.
         let fits = |view: &View| {
             view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
@@ -61,16 +62,16 @@ pub(super) fn send_hint<D: Disk>(
         if core.view.as_ref().is_some_and(fits) {
             let hint = KeepHint { owed_to, key: put.key.clone(), delta: put.delta.clone() };
             core.send(fallback, Head::key(put.token, id), PeerMessage::KeepHint(hint));
-            put.standing.insert(fallback, owed_to);
+            put.pending_hints.insert(fallback, owed_to);
             return;
         }
     }
 }
 
 /// Replicas that have not answered yet are late: fallbacks are asked in their place.
-pub(super) fn ask_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRequest) {
+pub(super) fn send_hints_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRequest) {
     let late: Vec<MemberNumber> = put
-        .seats
+        .ack_states
         .iter_mut()
         .filter(|(_, seat)| **seat == AckState::Pending)
         .map(|(member, seat)| {

@@ -21,7 +21,7 @@ use crate::storage::Disk;
 use crate::wire::{Decline, PeerMessage};
 
 /// An overwrite was joined, and other values are live beside it: checks what their writers had seen.
-pub(in crate::shard) fn look_beside<D: Disk>(
+pub(in crate::shard) fn check_uncovered<D: Disk>(
     core: &mut Core<D>,
     slot: Slot,
     key: Key,
@@ -39,7 +39,7 @@ pub(in crate::shard) fn look_beside<D: Disk>(
 
 impl Puts {
     /// The values are loaded: names those written before the overwrite, or concurrently.
-    pub(in crate::shard) fn name_uncovered<D: Disk>(
+    pub(in crate::shard) fn report_uncovered<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         beside: Beside,
@@ -51,7 +51,7 @@ impl Puts {
             // An unreadable value cannot be named: this replica does not count.
             core.rotten(slot, &key);
             return match to {
-                Coordinator::Own(id) => self.own_failed(core, id),
+                Coordinator::Own(id) => self.on_local_failed(core, id),
                 Coordinator::Member(from, head) => {
                     core.send(from, head, PeerMessage::Declined(Decline::Damaged));
                 }
@@ -59,7 +59,7 @@ impl Puts {
         }
         let uncovered = uncovered(dot, &values);
         match to {
-            Coordinator::Own(id) => self.looked(core, id, &uncovered),
+            Coordinator::Own(id) => self.on_local_uncovered(core, id, &uncovered),
             Coordinator::Member(from, head) if uncovered.is_empty() => {
                 core.when_synced(AfterFsync::Voted(from, head));
             }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Puts;
-use super::dedup_cache::Found;
+use super::dedup_cache::EarlierAttempt;
 use crate::causality::{Dot, Value};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
@@ -40,21 +40,24 @@ pub(in crate::shard) struct RetryLookup {
     /// When the client stops waiting.
     deadline: Duration,
     /// Replicas whose answer may still come.
-    asked: BTreeSet<MemberNumber>,
+    pending: BTreeSet<MemberNumber>,
     /// Whether own values are on their way from the disk.
     loading: bool,
-    found: Found,
+    found: EarlierAttempt,
 }
 
 impl RetryLookup {
-    fn look(&mut self, values: impl IntoIterator<Item = (Dot, Value)>) {
+    fn examine(&mut self, values: impl IntoIterator<Item = (Dot, Value)>) {
         for (dot, value) in values {
             // If an overwrite wrote twice, the second write counts.
-            let has_last = matches!(&self.found, Found::Attempt(delta) if is_second(delta));
+            let has_last = matches!(&self.found, EarlierAttempt::Same(delta) if is_second(delta));
             if value.meta.operation == self.put.operation && !has_last {
                 let same = Some(&value.bytes) == self.put.value.as_ref();
-                self.found =
-                    if same { Found::Attempt(as_written(dot, value)) } else { Found::Another };
+                self.found = if same {
+                    EarlierAttempt::Same(as_written(dot, value))
+                } else {
+                    EarlierAttempt::Different
+                };
             }
         }
     }
@@ -70,41 +73,49 @@ impl Puts {
         put: Put,
     ) {
         let found = if put.operation == 0 {
-            Found::Nothing
+            EarlierAttempt::Nothing
         } else {
-            self.operations.find(&put, core.store.dead())
+            self.dedup_cache.find(&put, core.store.dead())
         };
         match found {
-            Found::Nothing if put.again && put.operation != 0 && put.value.is_some() => {
-                self.seek(core, hints, reply_to, put);
+            EarlierAttempt::Nothing if put.again && put.operation != 0 && put.value.is_some() => {
+                self.start_lookup(core, hints, reply_to, put);
             }
-            found => self.go_on(core, hints, reply_to, put, found),
+            found => self.write_or_repeat(core, hints, reply_to, put, found),
         }
     }
 
-    fn go_on<D: Disk>(
+    fn write_or_repeat<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
         put: Put,
-        found: Found,
+        found: EarlierAttempt,
     ) {
         match found {
-            Found::Attempt(delta) => {
+            EarlierAttempt::Same(delta) => {
                 core.metrics.attempts_found += 1;
                 self.write(core, hints, reply_to, put, Some(delta));
             }
-            Found::Another if put.again => {
+            EarlierAttempt::Different if put.again => {
                 let message = "another write of this key used the same operation ID; nothing was written; \
                                repeat the first write exactly, or use a new ID";
                 core.refuse(reply_to, Token::of(&put.key), FailureCode::Refused, message);
             }
-            Found::Another | Found::Nothing => self.write(core, hints, reply_to, put, None),
+            EarlierAttempt::Different | EarlierAttempt::Nothing => {
+                self.write(core, hints, reply_to, put, None)
+            }
         }
     }
 
-    fn seek<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, reply_to: ReplyTo, put: Put) {
+    fn start_lookup<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &Hints,
+        reply_to: ReplyTo,
+        put: Put,
+    ) {
         let view = core.view.clone().expect("admitted only with a ring");
         let (token, id) = (Token::of(&put.key), core.ids.draw());
         let others = view.ring.replica_set(token.slot()).iter().copied();
@@ -117,34 +128,40 @@ impl Puts {
         let here = if view.is_replica(token.slot()) {
             core.local_entry(token.slot(), &put.key).values().to_vec()
         } else {
-            hints.hinted(core, &put.key).values
+            hints.joined(core, &put.key).values
         };
         let timeout = core.config.timeout(put.timeout_ms);
         let bytes = put.key.as_bytes().len() + put.value.as_ref().map_or(0, |value| value.len());
         let deadline = core.now.elapsed + timeout;
-        let seek =
-            RetryLookup { reply_to, put, deadline, asked, loading: true, found: Found::Nothing };
+        let seek = RetryLookup {
+            reply_to,
+            put,
+            deadline,
+            pending: asked,
+            loading: true,
+            found: EarlierAttempt::Nothing,
+        };
         let wake = core.now.elapsed + timeout / core.config.hedge_divisor;
-        self.seeks.insert(id, wake, bytes as u64, seek);
+        self.retry_lookups.insert(id, wake, bytes as u64, seek);
         core.load(here, AfterRead::Seek(id));
     }
 
     /// Own values came from the disk, as far as they are readable.
-    pub(in crate::shard) fn seek_loaded<D: Disk>(
+    pub(in crate::shard) fn on_lookup_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
         values: Values,
     ) {
-        let Some(mut seek) = self.seeks.take(id) else { return };
+        let Some(mut seek) = self.retry_lookups.take(id) else { return };
         seek.loading = false;
-        seek.look(values);
-        self.settle_seek(core, hints, id, seek);
+        seek.examine(values);
+        self.advance_lookup(core, hints, id, seek);
     }
 
     /// A replica answered with its copy.
-    pub(in crate::shard) fn seek_fetched<D: Disk>(
+    pub(in crate::shard) fn on_lookup_fetched<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
@@ -153,16 +170,16 @@ impl Puts {
         from: MemberNumber,
         fetched: Fetched,
     ) {
-        if seek.asked.remove(&from) {
+        if seek.pending.remove(&from) {
             let mut values = Vec::new();
             fetched.entry.map(|dot, value| values.extend(value.map(|value| (dot, value))));
-            seek.look(values);
+            seek.examine(values);
         }
-        self.settle_seek(core, hints, id, seek);
+        self.advance_lookup(core, hints, id, seek);
     }
 
     /// A replica will not answer.
-    pub(in crate::shard) fn seek_lost<D: Disk>(
+    pub(in crate::shard) fn on_lookup_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
@@ -170,36 +187,36 @@ impl Puts {
         mut seek: RetryLookup,
         from: MemberNumber,
     ) {
-        seek.asked.remove(&from);
-        self.settle_seek(core, hints, id, seek);
+        seek.pending.remove(&from);
+        self.advance_lookup(core, hints, id, seek);
     }
 
-    fn settle_seek<D: Disk>(
+    fn advance_lookup<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
         seek: RetryLookup,
     ) {
-        if seek.asked.is_empty() && !seek.loading {
-            self.end_seek(core, hints, id, seek);
+        if seek.pending.is_empty() && !seek.loading {
+            self.finish_lookup(core, hints, id, seek);
         } else {
-            self.seeks.restore(id, seek);
+            self.retry_lookups.restore(id, seek);
         }
     }
 
     /// All replicas have answered, or took too long.
-    pub(in crate::shard) fn end_seek<D: Disk>(
+    pub(in crate::shard) fn finish_lookup<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
         seek: RetryLookup,
     ) {
-        self.seeks.remove(id);
+        self.retry_lookups.remove(id);
         let RetryLookup { reply_to, put, deadline, found, .. } = seek;
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let put = Put { timeout_ms: u32::try_from(left).unwrap_or(u32::MAX).max(1), ..put };
-        self.go_on(core, hints, reply_to, put, found);
+        self.write_or_repeat(core, hints, reply_to, put, found);
     }
 }

@@ -6,7 +6,7 @@
 use super::core::Core;
 use super::core::continuations::{AfterFsync, Coordinator};
 use super::core::reply::{Head, ReplyTo};
-use super::put::look_beside;
+use super::put::check_uncovered;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::MemberNumber;
@@ -14,7 +14,7 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Disk, Found};
 use crate::wire::{Decline, PeerMessage, Reason, Store, StoreRef};
 
-fn values_of(key: &Key, delta: &Delta<Value>) -> u64 {
+fn payload_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
     let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
     key.as_bytes().len() as u64 + values.sum::<u64>()
 }
@@ -22,14 +22,14 @@ fn values_of(key: &Key, delta: &Delta<Value>) -> u64 {
 /// A member sends a delta: a write, a repair, or a hint that it kept.
 pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: Head, store: Store) {
     let Store { key, delta, reason, overwrites } = store;
-    if let Some(decline) = may_not_store(core, head, &key, &delta, reason) {
+    if let Some(decline) = reason_to_decline(core, head, &key, &delta, reason) {
         return core.send(from, head, PeerMessage::Declined(decline));
     }
     match reason {
-        Reason::Repair if !holds(Rule::RepairPasses) && is_full(core, head, &key) => {
+        Reason::Repair if !holds(Rule::RepairPasses) && is_at_sibling_limit(core, head, &key) => {
             return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
-        Reason::Sync => core.metrics.bytes_copied += values_of(&key, &delta),
+        Reason::Sync => core.metrics.bytes_copied += payload_bytes(&key, &delta),
         Reason::Write | Reason::Repair | Reason::Hint => {}
     }
     let dot = delta.dots().next();
@@ -44,7 +44,7 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
         );
     }
     if let (true, true, Some(dot)) = (overwrites, live.others, dot) {
-        return look_beside(core, head.slot, key, dot, Coordinator::Member(from, head));
+        return check_uncovered(core, head.slot, key, dot, Coordinator::Member(from, head));
     }
     let voted = reason == Reason::Write;
     core.when_synced(if voted {
@@ -82,7 +82,7 @@ pub(super) fn store_fast<D: Disk>(
     true
 }
 
-fn may_not_store<D: Disk>(
+fn reason_to_decline<D: Disk>(
     core: &Core<D>,
     head: Head,
     key: &Key,
@@ -100,6 +100,6 @@ fn may_not_store<D: Disk>(
     }
 }
 
-fn is_full<D: Disk>(core: &Core<D>, head: Head, key: &Key) -> bool {
+fn is_at_sibling_limit<D: Disk>(core: &Core<D>, head: Head, key: &Key) -> bool {
     core.local_entry(head.slot, key).values().len() >= core.config.siblings_max
 }
