@@ -156,7 +156,7 @@ impl<D: Disk> Shard<D> {
         let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
         match (replica, get.forwarded) {
             (true, _) => {
-                self.gets.read_as_owner(&mut self.core, reply_to, token, get, floor, Purpose::Show);
+                self.gets.coordinate(&mut self.core, reply_to, token, get, floor, Purpose::Show);
             }
             (false, false) => self.forwards.get(&mut self.core, reply_to, get),
             (false, true) => {

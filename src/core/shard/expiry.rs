@@ -132,14 +132,7 @@ impl Removals {
         self.own += 1;
         let get =
             Get { key, floor: Bytes::new(), level: Level::Quorum, timeout_ms: 0, forwarded: false };
-        gets.read_as_owner(
-            core,
-            ReplyTo::Shard(id),
-            token,
-            get,
-            DotSet::EMPTY,
-            Purpose::Remove(id),
-        );
+        gets.coordinate(core, ReplyTo::Shard(id), token, get, DotSet::EMPTY, Purpose::Remove(id));
     }
 
     /// Whether removals are in flight.

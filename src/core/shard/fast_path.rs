@@ -102,7 +102,7 @@ impl<D: Disk> Shard<D> {
             match header.kind {
                 Kind::Stored => {}
                 Kind::Fetched => {
-                    *place = self.gets.fast.get(header.request).and_then(|get| get.place())
+                    *place = self.gets.fast.get(header.request).and_then(|get| get.value_pointer())
                 }
                 // The token of a client's frame may be wrong, and then this was of no use.
                 _ => (tokens[keys], keys) = (header.token, keys + 1),
@@ -164,7 +164,7 @@ impl<D: Disk> Shard<D> {
                 let folded = |(actor, _)| core.store.clock(slot).covers_all_of(actor);
                 let is_behind =
                     epoch < newest || epoch < core.epoch() && fetched.clock.rows().any(folded);
-                !is_behind && self.gets.fetched_usual(core, request, from, &fetched)
+                !is_behind && self.gets.on_fetched_fast(core, request, from, &fetched)
             }
         }
     }

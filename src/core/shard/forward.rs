@@ -23,13 +23,13 @@ use crate::wire::{Failure, FailureCode, Get, Message, Outcome, Put, PutReply};
 pub(super) struct Forward {
     reply_to: ReplyTo,
     token: Token,
-    what: Request,
+    request: Request,
     /// Replicas asked whose answer may still come.
-    asked: BTreeSet<MemberNumber>,
+    pending: BTreeSet<MemberNumber>,
     /// Replicas not asked yet.
-    spare: VecDeque<MemberNumber>,
+    untried: VecDeque<MemberNumber>,
     deadline: Duration,
-    patience: Duration,
+    hedge_delay: Duration,
     /// Why the last replica did nothing.
     failure: Option<Failure>,
 }
@@ -70,18 +70,18 @@ impl Forwards {
         let forward = Forward {
             reply_to,
             token,
-            what,
-            asked: BTreeSet::new(),
-            spare: replicas,
+            request: what,
+            pending: BTreeSet::new(),
+            untried: replicas,
             deadline: core.now.elapsed + timeout,
-            patience,
+            hedge_delay: patience,
             failure: None,
         };
         core.metrics.forwards += 1;
         let id = core.ids.draw();
         let wake = core.now.elapsed + patience;
         self.waiting.begin(id, wake, bytes);
-        self.next_owner(core, id, forward);
+        self.try_next_replica(core, id, forward);
     }
 
     /// The replicas that are up, in the order in which they will be asked. A request goes where the one before it for the same
@@ -93,7 +93,7 @@ impl Forwards {
         let now = core.now.elapsed;
         let has_silent = up.clone().any(|owner| core.silent.has(owner, now));
         let mut replicas: VecDeque<MemberNumber> = core.silent.last(now, up);
-        let same = |other: &Forward| (other.token == token).then(|| other.asked.last().copied());
+        let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
         if has_silent
             && let Some(before) = self.waiting.latest(same).flatten()
             && let Some(place) = replicas.iter().position(|replica| *replica == before)
@@ -105,18 +105,18 @@ impl Forwards {
     }
 
     /// Sends the request to the next replica that is up, or ends without one.
-    fn next_owner<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
-        while let Some(replica) = forward.spare.pop_front() {
+    fn try_next_replica<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
+        while let Some(replica) = forward.untried.pop_front() {
             if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
-                let message = sent_on(core, &forward);
+                let message = forwarded_message(core, &forward);
                 core.send(replica, Head::key(forward.token, id), message);
                 core.silent.asked(replica, core.now.elapsed);
-                forward.asked.insert(replica);
+                forward.pending.insert(replica);
                 self.waiting.restore(id, forward);
                 return;
             }
         }
-        if forward.asked.is_empty() {
+        if forward.pending.is_empty() {
             self.give_up_on_replicas(core, id, forward);
         } else {
             self.waiting.restore(id, forward);
@@ -125,11 +125,11 @@ impl Forwards {
 
     fn give_up_on_replicas<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
         self.waiting.remove(id);
-        core.ready.push_back(Ready::NoReplica(forward.reply_to, forward.what, forward.failure));
+        core.ready.push_back(Ready::NoReplica(forward.reply_to, forward.request, forward.failure));
     }
 
     /// A replica answered.
-    pub(super) fn answered<D: Disk>(
+    pub(super) fn on_answer<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -137,14 +137,14 @@ impl Forwards {
         from: MemberNumber,
         message: Message,
     ) {
-        if !forward.asked.remove(&from) {
+        if !forward.pending.remove(&from) {
             return self.waiting.restore(id, forward);
         }
         match message {
             // It did nothing, for a reason that may not apply to another replica.
-            Message::Failure(failure) if another_may_do(failure.code) => {
+            Message::Failure(failure) if is_node_specific(failure.code) => {
                 forward.failure = Some(failure);
-                self.next_owner(core, id, forward);
+                self.try_next_replica(core, id, forward);
             }
             answer => {
                 self.waiting.remove(id);
@@ -154,28 +154,28 @@ impl Forwards {
     }
 
     /// The connection to a member was lost.
-    pub(super) fn lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         mut forward: Forward,
         from: MemberNumber,
     ) {
-        if !forward.asked.remove(&from) {
+        if !forward.pending.remove(&from) {
             return self.waiting.restore(id, forward);
         }
-        match forward.what {
-            Request::Put(_) => self.unknown(core, id, forward),
-            Request::Get(_) => self.next_owner(core, id, forward),
+        match forward.request {
+            Request::Put(_) => self.reply_unknown(core, id, forward),
+            Request::Get(_) => self.try_next_replica(core, id, forward),
         }
     }
 
     /// The patience or the whole timeout has run out.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
-        core.silent.waited_for(&forward.asked);
+        core.silent.waited_for(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
-        match forward.what {
-            Request::Put(_) if over => self.unknown(core, id, forward),
+        match forward.request {
+            Request::Put(_) if over => self.reply_unknown(core, id, forward),
             Request::Get(_) if over => {
                 forward.failure = Some(Failure::new(
                     FailureCode::LevelNotMet,
@@ -188,18 +188,18 @@ impl Forwards {
                 self.waiting.restore(id, forward);
             }
             Request::Get(_) => {
-                let wake = (core.now.elapsed + forward.patience).min(forward.deadline);
+                let wake = (core.now.elapsed + forward.hedge_delay).min(forward.deadline);
                 self.waiting.rearm(id, wake);
-                self.next_owner(core, id, forward);
+                self.try_next_replica(core, id, forward);
             }
         }
     }
 
     /// A replica may have applied the write, and no answer will come any more.
-    fn unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
+    fn reply_unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
         self.waiting.remove(id);
         core.metrics.unknowns += 1;
-        let Request::Put(put) = forward.what else { return };
+        let Request::Put(put) = forward.request else { return };
         let replica_set =
             core.view.as_ref().map_or(0, |view| view.ring.replica_set(forward.token.slot()).len());
         let reply = PutReply {
@@ -216,17 +216,17 @@ impl Forwards {
 }
 
 /// The request as a replica gets it. It must answer a little before this node's own deadline.
-fn sent_on<D: Disk>(core: &Core<D>, forward: &Forward) -> Message {
+fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Message {
     let left = forward.deadline.saturating_sub(core.now.elapsed) * 9 / 10;
     let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
-    match &forward.what {
+    match &forward.request {
         Request::Put(put) => Message::Put(Put { timeout_ms, forwarded: true, ..put.clone() }),
         Request::Get(get) => Message::Get(Get { timeout_ms, forwarded: true, ..get.clone() }),
     }
 }
 
 /// Whether a failure is about the node and not about the request.
-fn another_may_do(code: FailureCode) -> bool {
+fn is_node_specific(code: FailureCode) -> bool {
     match code {
         FailureCode::NotReady
         | FailureCode::Overloaded

@@ -11,7 +11,7 @@ use super::core::loads::{Load, Values};
 use super::core::reply::ReplyTo;
 use super::expiry::note_expiries;
 use super::get::{get_from_hints, reply_from_hints, send_fetched};
-use super::repair::mend;
+use super::read_repair::send_repairs;
 use crate::causality::Dot;
 use crate::key::Key;
 use crate::ring::Slot;
@@ -41,7 +41,7 @@ impl<D: Disk> Shard<D> {
                 }
                 Ready::Ended(id, is_met) => {
                     if let Some(read) = self.removals.ended(id) {
-                        self.gets.hidden(&mut self.core, read, is_met);
+                        self.gets.on_expired_deleted(&mut self.core, read, is_met);
                     }
                 }
                 Ready::Renew(renewing) => self.write_renewal(*renewing),
@@ -59,10 +59,10 @@ impl<D: Disk> Shard<D> {
         let core = &mut self.core;
         match then {
             AfterRead::Fetched(fetching) => send_fetched(core, fetching, values, whole),
-            AfterRead::Get(id) => self.gets.loaded(core, id, values, whole),
+            AfterRead::Get(id) => self.gets.on_loaded(core, id, values, whole),
             AfterRead::Seek(id) => self.puts.on_lookup_loaded(core, &mut self.hints, id, values),
             AfterRead::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
-            AfterRead::Mend(lacking) => mend(core, lacking, values),
+            AfterRead::Mend(lacking) => send_repairs(core, lacking, values),
             AfterRead::Deliver(id) => self.hints.deliver(core, id, values, whole),
             AfterRead::Page(drafted) => send_page(core, drafted, values, whole),
             AfterRead::Push(pushed) => push(core, pushed, values),

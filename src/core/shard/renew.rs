@@ -21,7 +21,7 @@ use crate::storage::Disk;
 use crate::wire::{Basis, Failure, FailureCode, Get, Message, Outcome, Put, PutReply, Renew};
 
 /// The error when the replica set has changed during the read.
-const NOT_MINE: &str = "this node has no replica of the key any more, because data is rebalancing; the TTL is unchanged; try again";
+const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is rebalancing; the TTL is unchanged; try again";
 
 impl<D: Disk> Shard<D> {
     /// The cluster as this shard sees it, once it has one.
@@ -48,7 +48,7 @@ impl<D: Disk> Shard<D> {
             }
         };
         let purpose = Purpose::Renew(Box::new(Requested { put, renew, only }));
-        self.gets.read_as_owner(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
+        self.gets.coordinate(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
     }
 
     /// The read has ended: writes the renewals, if the conditions hold.
@@ -58,7 +58,7 @@ impl<D: Disk> Shard<D> {
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
         if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
-            return core.refuse(reply_to, token, FailureCode::NotReady, NOT_MINE);
+            return core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA);
         }
         // Another renewal may have been minted here during the read. This one must replace it, so that renewals through
         // one node are ordered, and a value has at most one of each actor.

@@ -112,7 +112,7 @@ impl<D: Disk> Shard<D> {
             Message::Get(get) => self.on_get(ReplyTo::Member(from, head.request), get),
             answer @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
                 if let Some(forward) = self.forwards.waiting.take(head.request) {
-                    self.forwards.answered(core, head.request, forward, from, answer);
+                    self.forwards.on_answer(core, head.request, forward, from, answer);
                 }
             }
             Message::Peer(message) => self.on_peer_message(from, head, message),
@@ -218,7 +218,7 @@ impl<D: Disk> Shard<D> {
             if let Some(put) = self.puts.waiting.take(id) {
                 self.puts.on_view(core, view, id, put);
             } else if let Some(get) = self.gets.waiting.take(id) {
-                self.gets.reseat(core, view, id, get);
+                self.gets.on_view(core, view, id, get);
             }
         }
     }
@@ -229,7 +229,7 @@ impl<D: Disk> Shard<D> {
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_epoch_mismatch(core, id, put, from);
         } else if let Some(get) = self.gets.waiting.take(id) {
-            self.gets.other_row(core, id, get, from);
+            self.gets.on_epoch_mismatch(core, id, get, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
             self.lists.other_ring(core, id, draft, from);
         } else {
@@ -259,11 +259,11 @@ impl<D: Disk> Shard<D> {
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_peer_lost(core, id, put, from);
         } else if let Some(get) = self.gets.waiting.take(id) {
-            self.gets.lost(core, id, get, from);
+            self.gets.on_peer_lost(core, id, get, from);
         } else if let Some(seek) = self.puts.retry_lookups.take(id) {
             self.puts.on_lookup_peer_lost(core, hints, id, seek, from);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
-            self.forwards.lost(core, id, forward, from);
+            self.forwards.on_peer_lost(core, id, forward, from);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
             self.gathers.lost(core, id, gather, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
@@ -316,7 +316,7 @@ impl<D: Disk> Shard<D> {
     fn on_fetched(&mut self, from: MemberNumber, id: u64, fetched: Fetched) {
         let core = &mut self.core;
         if let Some(get) = self.gets.waiting.take(id) {
-            self.gets.fetched(core, id, get, from, fetched);
+            self.gets.on_fetched(core, id, get, from, fetched);
         } else if let Some(seek) = self.puts.retry_lookups.take(id) {
             self.puts.on_lookup_fetched(core, &mut self.hints, id, seek, from, fetched);
         } else if let Some(heal) = self.scrub.heals.take(id) {
@@ -341,7 +341,7 @@ impl<D: Disk> Shard<D> {
         self.look_for_retired_actors();
         self.sync.pull_more(&mut self.core);
         let gets = &self.gets;
-        let corrupt = self.compactor.go_on(&mut self.core, |going| gets.read_from(going));
+        let corrupt = self.compactor.go_on(&mut self.core, |going| gets.needs_segments(going));
         if let Some(hint) = corrupt {
             self.give_up_hint(hint);
         }

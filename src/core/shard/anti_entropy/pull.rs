@@ -40,7 +40,7 @@ impl AntiEntropy {
         slot: Slot,
     ) {
         self.end_exchanges(core, |other| other == slot);
-        gets.end_reads(core, slot);
+        gets.abort_reads(core, slot);
         core.store.stage_start_over(slot);
         core.staged();
         core.counts.forget(slot);

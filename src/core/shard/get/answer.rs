@@ -13,22 +13,22 @@ use crate::storage::ValuePointer;
 use crate::wire::{FailureCode, GetReply, Message, Source};
 
 /// The part of a joined answer that can be shown, as far as the bytes are known.
-pub(super) enum Showable {
+pub(super) enum Readiness {
     /// These dots can be shown, and this many more are left out.
-    Dots(Vec<Dot>, usize),
+    Ready(Vec<Dot>, usize),
     /// First these bytes must be read from the own disk.
     Load(Vec<(Dot, ValuePointer)>),
     /// First this member must be asked for bytes again.
     Refetch(MemberNumber),
     /// No replica that answered has the bytes of this dot.
-    Nowhere(Dot),
+    Unavailable(Dot),
 }
 
 /// Which of the joined values can be shown now, or what is missing first.
-pub(super) fn showable<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<()>) -> Showable {
-    let own = |dot: &Dot| get.own.value(*dot).filter(|_| !get.unreadable.contains(dot));
+pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<()>) -> Readiness {
+    let own = |dot: &Dot| get.local.value(*dot).filter(|_| !get.unreadable.contains(dot));
     let (mut room, mut shown, mut wanted) = (core.config.frame_values_max, vec![], vec![]);
-    let dots = get.wanted(core, joined);
+    let dots = get.values_to_load(core, joined);
     for (index, dot) in dots.iter().copied().enumerate() {
         let size = match (get.values.get(&dot), own(&dot)) {
             (Some(value), _) => value.bytes.len() as u64,
@@ -40,8 +40,9 @@ pub(super) fn showable<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<
                 let holder = get.answers.iter().find(|(member, seen)| {
                     !core.is_me(**member) && seen.dots().any(|theirs| theirs == dot)
                 });
-                return holder
-                    .map_or(Showable::Nowhere(dot), |(member, _)| Showable::Refetch(*member));
+                return holder.map_or(Readiness::Unavailable(dot), |(member, _)| {
+                    Readiness::Refetch(*member)
+                });
             }
         };
         if size > room && index > 0 {
@@ -53,9 +54,9 @@ pub(super) fn showable<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<
     }
     if wanted.is_empty() {
         let omitted = dots.len() - shown.len();
-        Showable::Dots(shown, omitted)
+        Readiness::Ready(shown, omitted)
     } else {
-        Showable::Load(wanted)
+        Readiness::Load(wanted)
     }
 }
 
@@ -72,7 +73,8 @@ pub(super) fn reply_get<D: Disk>(
         Purpose::Show => {}
         Purpose::Remove(id) => return core.ready.push_back(Ready::Ended(id, true)),
         Purpose::Renew(requested) => {
-            let deadlines = joined.dots().map(|dot| (dot, get.own_deadline(core, dot))).collect();
+            let deadlines =
+                joined.dots().map(|dot| (dot, get.original_deadline(core, dot))).collect();
             let (seen, began_ms, deadline) = (joined.clone(), get.began_ms, get.deadline);
             let renewing =
                 Renewing { reply_to, requested: *requested, seen, deadlines, began_ms, deadline };
@@ -85,7 +87,7 @@ pub(super) fn reply_get<D: Disk>(
     let context = if omitted == 0 { joined.context.clone() } else { written_with(&values) };
     let hidden = values.extract_if(.., |(dot, _)| get.hides(core, joined, *dot));
     let hidden: Vec<Dot> =
-        hidden.map(|(dot, _)| dot).filter(|dot| !get.hiding.has_deleted(*dot)).collect();
+        hidden.map(|(dot, _)| dot).filter(|dot| !get.expiry.has_deleted(*dot)).collect();
     let context = without_hidden(context, &hidden, &values);
     let reply = GetReply {
         values: as_shown(values, &joined.renewals),

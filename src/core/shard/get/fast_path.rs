@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::hide::Hiding;
+use super::expired::ExpiryState;
 use super::{GetRequest, Gets, Purpose};
 use crate::causality::{Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_token};
 use crate::fields::{Reader, WriteFields};
@@ -24,26 +24,26 @@ use crate::storage::{Disk, ValuePointer, VictimSegments};
 use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level};
 
 /// How many buffers of ended reads are used again, and up to which size.
-const BUFFERS: usize = 1024;
-const BUFFER_BYTES: usize = 1024;
+const POOLED_BUFFERS_MAX: usize = 1024;
+const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 
 /// A usual read that waits for the other replica.
 #[derive(Debug)]
 pub(in crate::shard) struct FastGet {
-    read: Read,
+    read: LocalRead,
     level: Level,
     timeout: Duration,
     others: Others,
-    late: Duration,
+    hedge_delay: Duration,
     /// The key, then the clock of its slot here.
     bytes: Vec<u8>,
     /// The length of the key.
-    key: u32,
+    key_len: u32,
 }
 
 /// A read, and this node's answer to it.
 #[derive(Debug)]
-struct Read {
+struct LocalRead {
     reply_to: ReplyTo,
     token: Token,
     began: Duration,
@@ -59,18 +59,18 @@ struct Read {
 impl FastGet {
     #[inline]
     fn key_and_clock(&self) -> (&[u8], VersionVectorRef<'_>) {
-        let (key, clock) = self.bytes.split_at(self.key as usize);
+        let (key, clock) = self.bytes.split_at(self.key_len as usize);
         (key, VersionVectorRef::read(&mut Reader::new(clock)).expect("it was written without gaps"))
     }
 
     /// The place of the value that will be the answer.
-    pub(in crate::shard) fn place(&self) -> Option<ValuePointer> {
+    pub(in crate::shard) fn value_pointer(&self) -> Option<ValuePointer> {
         self.read.value.map(|(_, place)| place)
     }
 
     /// Whether the value must be read from one of these segments.
-    pub(in crate::shard) fn reads_from(&self, going: &VictimSegments) -> bool {
-        self.place().is_some_and(|place| going.has(place.segment))
+    pub(in crate::shard) fn needs_segments(&self, going: &VictimSegments) -> bool {
+        self.value_pointer().is_some_and(|place| going.has(place.segment))
     }
 }
 
@@ -100,14 +100,21 @@ impl Gets {
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(get.key);
         if !core.store.clock(slot).put_without_gaps(&mut bytes) {
-            self.keep(bytes);
+            self.recycle(bytes);
             return false;
         }
         let (began, answered, value) = (core.now.elapsed, needed as u8, found.value);
-        let read =
-            Read { reply_to, token, began, began_ms: core.now.wall_ms, answered, value, renewal };
+        let read = LocalRead {
+            reply_to,
+            token,
+            began,
+            began_ms: core.now.wall_ms,
+            answered,
+            value,
+            renewal,
+        };
         if needed == 2 {
-            self.ask(core, read, get, others, bytes);
+            self.fetch_fast(core, read, get, others, bytes);
             return true;
         }
         let (key, clock) = bytes.split_at(get.key.len());
@@ -120,15 +127,15 @@ impl Gets {
             // Nothing will be asked under this ID, but each read draws one.
             core.ids.draw();
         }
-        self.keep(bytes);
+        self.recycle(bytes);
         answered
     }
 
     /// Asks the first of the other replicas.
-    fn ask<D: Disk>(
+    fn fetch_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        read: Read,
+        read: LocalRead,
         get: &GetRef<'_>,
         others: Others,
         bytes: Vec<u8>,
@@ -147,17 +154,17 @@ impl Gets {
         core.silent.asked(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
-        let late = self.late(core, timeout / core.config.hedge_divisor);
+        let late = self.hedge_delay(core, timeout / core.config.hedge_divisor);
         while let Some(first) = self.fast.crowded(id) {
             self.move_to_slow_path(core, first);
         }
         let (level, key, wake) = (get.level, key.len() as u32, read.began + late);
-        let fast = FastGet { read, level, timeout, others, late, bytes, key };
+        let fast = FastGet { read, level, timeout, others, hedge_delay: late, bytes, key_len: key };
         self.fast.insert(id, wake, key, fast);
     }
 
     /// The other replica answers a usual read. `false` if it has another value, or there is no such read.
-    pub(in crate::shard) fn fetched_usual<D: Disk>(
+    pub(in crate::shard) fn on_fetched_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -177,13 +184,13 @@ impl Gets {
             return false;
         }
         if let Some((get, _)) = self.fast.remove(id) {
-            self.keep(get.bytes);
+            self.recycle(get.bytes);
         }
         true
     }
 
-    fn keep(&mut self, mut bytes: Vec<u8>) {
-        if self.buffers.len() < BUFFERS && bytes.capacity() <= BUFFER_BYTES {
+    fn recycle(&mut self, mut bytes: Vec<u8>) {
+        if self.buffers.len() < POOLED_BUFFERS_MAX && bytes.capacity() <= POOLED_BUFFER_BYTES_MAX {
             bytes.clear();
             self.buffers.push(bytes);
         }
@@ -192,9 +199,9 @@ impl Gets {
     /// Goes on with a usual read as with any other. Nothing happens if there is no such read.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((get, wake)) = self.fast.remove(id) else { return };
-        let (me, Read { reply_to, token, began, began_ms, answered, value, renewal }) =
+        let (me, LocalRead { reply_to, token, began, began_ms, answered, value, renewal }) =
             (core.me(), get.read);
-        let (key, clock) = get.bytes.split_at(get.key as usize);
+        let (key, clock) = get.bytes.split_at(get.key_len as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
         let mut clock = DotSet::decode(&mut Reader::new(clock)).expect("it was written as a set");
         clock.resolve(core.store.dead()).expect("the list of retired actors only grows");
@@ -211,25 +218,25 @@ impl Gets {
             key,
             level: get.level,
             needed: answered.into(),
-            since: get.others.since,
+            replica_set_epoch: get.others.since,
             replica_set: replica_set.unwrap_or_default(),
-            elsewhere: BTreeSet::new(),
+            to_retry: BTreeSet::new(),
             floor: DotSet::EMPTY,
-            each: get.level == Level::All,
+            floor_on_each: get.level == Level::All,
             deadline: began + get.timeout,
             began,
             began_ms,
-            patience: get.timeout / core.config.hedge_divisor,
-            late: get.late,
+            hedge_delay_max: get.timeout / core.config.hedge_divisor,
+            hedge_delay: get.hedge_delay,
             answers: BTreeMap::from([(me, Seen::of(&own.clone().map(|_, _| ()), &clock))]),
-            own,
+            local: own,
             unreadable: BTreeSet::new(),
-            asked: asked.iter().copied().collect(),
-            spare: others.iter().copied().collect(),
+            pending: asked.iter().copied().collect(),
+            untried: others.iter().copied().collect(),
             recovering: BTreeSet::new(),
             values: Values::new(),
             loading: false,
-            hiding: Hiding::default(),
+            expiry: ExpiryState::default(),
         };
         self.waiting.insert(id, wake, bytes, request);
     }
@@ -239,7 +246,7 @@ impl Gets {
 /// be read at once: then nothing was sent.
 fn answer<D: Disk>(
     core: &mut Core<D>,
-    read: &Read,
+    read: &LocalRead,
     key: &[u8],
     put_seen: impl FnOnce(&mut Vec<u8>) -> bool,
 ) -> bool {

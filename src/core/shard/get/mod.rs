@@ -11,11 +11,11 @@
 //! that have expired (`hide`).
 
 mod answer;
-mod ask;
+mod expired;
+mod fan_out;
 mod fast_path;
 mod fetch;
 mod from_hints;
-mod hide;
 mod reconfiguration;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,7 +29,7 @@ use super::core::transitions::readers;
 use super::core::waiting::Waiting;
 use super::core::window::Window;
 use super::quorum::{replicas_needed, unreachable_message};
-use super::repair::repair;
+use super::read_repair::repair;
 use crate::causality::{Dot, DotSet, Entry, Seen, join};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
@@ -37,10 +37,10 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer, VictimSegments};
 use crate::wire::{FailureCode, Fetched, Get, Level, Source};
 
-use answer::{Showable, fail_get, reply_get, showable};
-use ask::{ask_another, fetch_from, look_again, look_here, wanted_ahead};
-use hide::{Hiding, Verdict};
-use reconfiguration::{ask_elsewhere, may_settle};
+use answer::{Readiness, fail_get, readiness, reply_get};
+use expired::{ExpiryState, ExpiryVerdict};
+use fan_out::{fetch_from, fetch_from_next, poll_for_floor, read_local, values_to_read_ahead};
+use reconfiguration::{awaits_settling_replica, retry_replicas};
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
@@ -68,30 +68,30 @@ pub(super) struct GetRequest {
     level: Level,
     needed: usize,
     /// The epoch of its replica set, and the replicas that answer reads.
-    since: Epoch,
+    replica_set_epoch: Epoch,
     replica_set: Vec<MemberNumber>,
     /// Replicas to ask again: they know another replica set, or do not count yet.
-    elsewhere: BTreeSet<MemberNumber>,
+    to_retry: BTreeSet<MemberNumber>,
     /// The dots that the answer must have seen.
     floor: DotSet,
     /// Whether each replica must have seen them, and not just all of them together.
-    each: bool,
+    floor_on_each: bool,
     deadline: Duration,
     /// When the read arrived.
     began: Duration,
     /// The node's clock then. Values are judged by it.
     began_ms: u64,
-    patience: Duration,
+    hedge_delay_max: Duration,
     /// How long until a replica that was asked is late and the next one is asked. Doubles up to the patience.
-    late: Duration,
+    hedge_delay: Duration,
     /// The own entry as it was last read.
-    own: Entry<ValuePointer>,
+    local: Entry<ValuePointer>,
     /// Own dots whose bytes cannot be read from the disk.
     unreadable: BTreeSet<Dot>,
     /// Replicas asked that have not answered yet.
-    asked: BTreeSet<MemberNumber>,
+    pending: BTreeSet<MemberNumber>,
     /// Replicas not asked yet.
-    spare: VecDeque<MemberNumber>,
+    untried: VecDeque<MemberNumber>,
     /// The answer of each replica, this one included.
     answers: BTreeMap<MemberNumber, Seen<()>>,
     /// Those among them that lost synced data and are catching up.
@@ -100,7 +100,7 @@ pub(super) struct GetRequest {
     values: Values,
     /// Whether own bytes are on their way from the disk.
     loading: bool,
-    hiding: Hiding,
+    expiry: ExpiryState,
 }
 
 /// The reads that a shard coordinates.
@@ -130,15 +130,15 @@ impl GetRequest {
     /// Drops the replicas' answers, and stops waiting for any. Bytes that came stay, and so do the replicas not asked
     /// yet.
     fn forget_answers(&mut self) {
-        self.asked.clear();
-        self.elsewhere.clear();
+        self.pending.clear();
+        self.to_retry.clear();
         self.answers.clear();
         self.recovering.clear();
         self.loading = false;
     }
 
     /// Notes whether a replica's answer counts.
-    fn note(&mut self, replica: MemberNumber, recovering: bool) {
+    fn set_recovering(&mut self, replica: MemberNumber, recovering: bool) {
         if recovering {
             self.recovering.insert(replica);
         } else {
@@ -149,7 +149,8 @@ impl GetRequest {
     /// Where the answer comes from, if there are enough answers. A replica that is catching up answers a read at level
     /// one when no other is left to ask.
     fn source(&self) -> Option<Source> {
-        let left = !self.asked.is_empty() || !self.spare.is_empty() || !self.elsewhere.is_empty();
+        let left =
+            !self.pending.is_empty() || !self.untried.is_empty() || !self.to_retry.is_empty();
         if self.counted() >= self.needed {
             Some(Source::Owners)
         } else if self.needed == 1 && !left && !self.answers.is_empty() {
@@ -163,12 +164,12 @@ impl GetRequest {
 impl GetRequest {
     /// Whether each replica must have on its disk what the floor covers.
     fn wants_synced(&self) -> bool {
-        self.each && !self.floor.is_empty()
+        self.floor_on_each && !self.floor.is_empty()
     }
 
     /// Whether the replicas that answered have seen all that the floor covers. At level all each one must have.
     fn has_floor(&self, joined: &Seen<()>) -> bool {
-        if self.each {
+        if self.floor_on_each {
             self.answers.values().all(|seen| self.floor.is_within(&seen.covered))
         } else {
             self.floor.is_within(&joined.covered)
@@ -177,10 +178,10 @@ impl GetRequest {
 }
 
 /// A read that waits for its floor asks again after a part of its patience.
-const LOOKS_PER_PATIENCE: u32 = 4;
+const FLOOR_POLL_DIVISOR: u32 = 4;
 
 impl Gets {
-    pub(super) fn read_as_owner<D: Disk>(
+    pub(super) fn coordinate<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         reply_to: ReplyTo,
@@ -214,7 +215,7 @@ impl Gets {
             core.silent.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.hedge_divisor;
-        let late = self.late(core, patience);
+        let late = self.hedge_delay(core, patience);
         core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
             reply_to: Some(reply_to),
@@ -223,30 +224,30 @@ impl Gets {
             key: get.key,
             level: get.level,
             needed,
-            since: view.ring.partition(slot).since,
+            replica_set_epoch: view.ring.partition(slot).since,
             replica_set: answering,
-            elsewhere: BTreeSet::new(),
+            to_retry: BTreeSet::new(),
             floor,
-            each: get.level == Level::All,
+            floor_on_each: get.level == Level::All,
             deadline: core.now.elapsed + timeout,
             began: core.now.elapsed,
             began_ms: core.now.wall_ms,
-            patience,
-            late,
-            own: Entry::default(),
+            hedge_delay_max: patience,
+            hedge_delay: late,
+            local: Entry::default(),
             unreadable: BTreeSet::new(),
-            asked: BTreeSet::new(),
-            spare,
+            pending: BTreeSet::new(),
+            untried: spare,
             answers: BTreeMap::new(),
             recovering: BTreeSet::new(),
             values: Values::new(),
             loading: false,
-            hiding: Hiding::default(),
+            expiry: ExpiryState::default(),
         };
         let id = core.ids.draw();
-        look_here(core, &mut request);
+        read_local(core, &mut request);
         for _ in request.counted()..needed {
-            ask_another(core, id, &mut request);
+            fetch_from_next(core, id, &mut request);
         }
         let bytes = request.key.as_bytes().len() as u64;
         let wake = core.now.elapsed + late;
@@ -255,12 +256,12 @@ impl Gets {
     }
 
     /// When the replica that a new read asks will be late.
-    fn late<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
+    fn hedge_delay<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
         core.pace.late(self.fast.len() + self.waiting.len(), patience)
     }
 
     /// A replica answered with its copy.
-    pub(super) fn fetched<D: Disk>(
+    pub(super) fn on_fetched<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -268,7 +269,7 @@ impl Gets {
         from: MemberNumber,
         fetched: Fetched,
     ) {
-        if !get.asked.remove(&from) {
+        if !get.pending.remove(&from) {
             return self.waiting.restore(id, get);
         }
         let Fetched { recovering, clock, entry } = fetched;
@@ -279,14 +280,14 @@ impl Gets {
             recovering || !core.counts_for_level(get.slot(), from, get.level, get.needed);
         let mut seen = Seen::of(&entry.clone().map(|_, _| ()), &clock);
         // It left out the renewals that are here. Its clock tells which of them it need not be sent.
-        seen.renewals.join(&get.own.renewals().only(|dot| clock.contains(dot)));
+        seen.renewals.join(&get.local.renewals().only(|dot| clock.contains(dot)));
         get.answers.insert(from, seen);
-        get.note(from, recovering);
-        if recovering && may_settle(core, &get) {
-            self.ask_again_soon(core, id, &mut get, from);
+        get.set_recovering(from, recovering);
+        if recovering && awaits_settling_replica(core, &get) {
+            self.schedule_retry(core, id, &mut get, from);
         }
         if recovering && get.reply_to.is_some() {
-            ask_another(core, id, &mut get);
+            fetch_from_next(core, id, &mut get);
         }
         let mut bytes = 0;
         entry.map(|dot, value| {
@@ -300,14 +301,14 @@ impl Gets {
     }
 
     /// Whether a read may still need values from these segments.
-    pub(super) fn read_from(&self, going: &VictimSegments) -> bool {
+    pub(super) fn needs_segments(&self, going: &VictimSegments) -> bool {
         let old =
-            |get: &GetRequest| get.own.values().iter().any(|(_, place)| going.has(place.segment));
-        self.fast.any(|get| get.reads_from(going)) || !self.waiting.ids(old).is_empty()
+            |get: &GetRequest| get.local.values().iter().any(|(_, place)| going.has(place.segment));
+        self.fast.any(|get| get.needs_segments(going)) || !self.waiting.ids(old).is_empty()
     }
 
     /// The own copy of a slot starts over: reads that used it end.
-    pub(super) fn end_reads<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot) {
+    pub(super) fn abort_reads<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot) {
         for id in self.waiting.ids(|get| get.slot() == slot) {
             if let Some(mut get) = self.waiting.take(id) {
                 let message = "this node's copy is out of date and is catching up; a read changes nothing; \
@@ -319,21 +320,21 @@ impl Gets {
     }
 
     /// A member declined, or its lane broke.
-    pub(super) fn lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         mut get: GetRequest,
         from: MemberNumber,
     ) {
-        if get.asked.remove(&from) && get.reply_to.is_some() {
-            ask_another(core, id, &mut get);
+        if get.pending.remove(&from) && get.reply_to.is_some() {
+            fetch_from_next(core, id, &mut get);
         }
         self.advance(core, id, get);
     }
 
     /// Own bytes came from the disk.
-    pub(super) fn loaded<D: Disk>(
+    pub(super) fn on_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -344,7 +345,7 @@ impl Gets {
         get.loading = false;
         if !whole {
             core.rotten(get.token.slot(), &get.key);
-            let missing = get.own.dots().filter(|dot| !values.contains_key(dot));
+            let missing = get.local.dots().filter(|dot| !values.contains_key(dot));
             get.unreadable.extend(missing.filter(|dot| !get.values.contains_key(dot)));
         }
         let bytes = values.values().map(|value| value.bytes.len() as u64).sum();
@@ -355,26 +356,26 @@ impl Gets {
 
     /// The patience or the whole timeout has run out.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
-        core.silent.waited_for(&get.asked);
+        core.silent.waited_for(&get.pending);
         if core.now.elapsed >= get.deadline {
-            get.asked.clear();
-            get.spare.clear();
-            get.elsewhere.clear();
+            get.pending.clear();
+            get.untried.clear();
+            get.to_retry.clear();
             get.loading = false;
             return self.advance(core, id, get);
         }
         if get.reply_to.is_some() {
-            ask_elsewhere(core, &mut get);
+            retry_replicas(core, &mut get);
             if get.recovering.contains(&core.me()) && !get.loading {
-                look_here(core, &mut get);
+                read_local(core, &mut get);
             }
-            look_again(core, &mut get);
-            ask_another(core, id, &mut get);
+            poll_for_floor(core, &mut get);
+            fetch_from_next(core, id, &mut get);
         }
-        get.late = (get.late * 2).min(get.patience);
-        let wake = (core.now.elapsed + get.late).min(get.deadline);
+        get.hedge_delay = (get.hedge_delay * 2).min(get.hedge_delay_max);
+        let wake = (core.now.elapsed + get.hedge_delay).min(get.deadline);
         self.waiting.rearm(id, wake);
-        let ahead = wanted_ahead(core, &get);
+        let ahead = values_to_read_ahead(core, &get);
         if ahead.is_empty() {
             return self.advance(core, id, get);
         }
@@ -390,66 +391,67 @@ impl Gets {
         }
         // Whichever event comes last, the floor is compared with the own copy as it is now.
         if get.reply_to.is_some() && !get.floor.is_empty() && core.now.elapsed >= get.deadline {
-            look_here(core, &mut get);
+            read_local(core, &mut get);
         }
         if let (Some(_), Some(source)) = (get.reply_to, get.source()) {
             let joined = join(&get.answers.values().cloned().collect::<Vec<_>>());
             if !get.has_floor(&joined) && holds(Rule::Floor) {
                 return self.wait_for_floor(core, id, get);
             }
-            match showable(core, &get, &joined) {
-                Showable::Dots(dots, omitted) => {
-                    match get.judge_expired(core, id, &joined, &dots) {
-                        Verdict::Answer => {
+            match readiness(core, &get, &joined) {
+                Readiness::Ready(dots, omitted) => {
+                    match get.handle_expired(core, id, &joined, &dots) {
+                        ExpiryVerdict::Answer => {
                             reply_get(core, &mut get, &joined, (&dots, omitted), source)
                         }
-                        Verdict::Wait(until) => {
+                        ExpiryVerdict::Wait(until) => {
                             // Until then a late replica is still replaced by another one.
-                            let late = (!get.asked.is_empty()).then(|| core.now.elapsed + get.late);
+                            let late = (!get.pending.is_empty())
+                                .then(|| core.now.elapsed + get.hedge_delay);
                             self.waiting.rearm(id, late.map_or(until, |late| late.min(until)));
                             return self.waiting.restore(id, get);
                         }
-                        Verdict::Fail => {
+                        ExpiryVerdict::Fail => {
                             let message = "the value has expired, but too few replicas confirmed its delete; try again, or use a lower level";
                             fail_get(core, &mut get, FailureCode::LevelNotMet, message.to_owned());
                         }
                     }
                 }
                 // The timeout has run out: values that are still on the disk come too late.
-                Showable::Load(_) if core.now.elapsed >= get.deadline => {
-                    if get.asked.is_empty() {
+                Readiness::Load(_) if core.now.elapsed >= get.deadline => {
+                    if get.pending.is_empty() {
                         let message = "this node's disk did not deliver the values in time; a read changes \
                                        nothing; try again, or try another node";
                         fail_get(core, &mut get, FailureCode::Overloaded, message.to_owned());
                     }
                 }
-                Showable::Load(wanted) => {
+                Readiness::Load(wanted) => {
                     get.loading = true;
                     self.waiting.restore(id, get);
                     return core.load(wanted, AfterRead::Get(id));
                 }
-                Showable::Refetch(member) => {
-                    if !get.asked.contains(&member) && core.now.elapsed < get.deadline {
+                Readiness::Refetch(member) => {
+                    if !get.pending.contains(&member) && core.now.elapsed < get.deadline {
                         fetch_from(core, id, &mut get, member);
                     }
                 }
-                Showable::Nowhere(_) if !holds(Rule::DamageIsSaid) => {
+                Readiness::Unavailable(_) if !holds(Rule::DamageIsSaid) => {
                     reply_get(core, &mut get, &joined, (&[], 0), source);
                 }
-                Showable::Nowhere(dot) if get.spare.is_empty() && get.asked.is_empty() => {
+                Readiness::Unavailable(dot) if get.untried.is_empty() && get.pending.is_empty() => {
                     let message = format!(
                         "value {dot} cannot be read from this node's disk, and no replica that answered has \
                          it; see the node's log"
                     );
                     fail_get(core, &mut get, FailureCode::Damaged, message);
                 }
-                Showable::Nowhere(_) => ask_another(core, id, &mut get),
+                Readiness::Unavailable(_) => fetch_from_next(core, id, &mut get),
             }
         }
-        if !get.asked.is_empty() || get.reply_to.is_some() && !get.elsewhere.is_empty() {
+        if !get.pending.is_empty() || get.reply_to.is_some() && !get.to_retry.is_empty() {
             return self.waiting.restore(id, get);
         }
-        if may_settle(core, &get) {
+        if awaits_settling_replica(core, &get) {
             return self.wait_to_settle(core, id, get);
         }
         if get.reply_to.is_some() {
@@ -467,16 +469,16 @@ impl Gets {
             fail_get(core, &mut get, FailureCode::LevelNotMet, message);
         }
         self.waiting.remove(id);
-        repair(core, get.token, get.key, get.answers, get.own, get.values);
+        repair(core, get.token, get.key, get.answers, get.local, get.values);
     }
 
     /// Enough replicas answered, but what they have seen does not cover the floor.
     fn wait_for_floor<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
-        if get.asked.is_empty() {
-            ask_another(core, id, &mut get);
+        if get.pending.is_empty() {
+            fetch_from_next(core, id, &mut get);
         }
         if core.now.elapsed >= get.deadline {
-            let message = if get.each {
+            let message = if get.floor_on_each {
                 "not every replica caught up with the floor in time; a read changes nothing; try again, or \
                  use a lower level"
             } else {
@@ -485,9 +487,9 @@ impl Gets {
             };
             fail_get(core, &mut get, FailureCode::NotYet, message.to_owned());
             self.waiting.remove(id);
-            return repair(core, get.token, get.key, get.answers, get.own, get.values);
+            return repair(core, get.token, get.key, get.answers, get.local, get.values);
         }
-        let wake = core.now.elapsed + get.patience / LOOKS_PER_PATIENCE;
+        let wake = core.now.elapsed + get.hedge_delay_max / FLOOR_POLL_DIVISOR;
         self.waiting.rearm(id, wake.min(get.deadline));
         self.waiting.restore(id, get);
     }

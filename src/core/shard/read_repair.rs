@@ -55,8 +55,8 @@ pub(super) fn repair<D: Disk>(
 }
 
 /// The values are loaded: sends the repairs.
-pub(super) fn mend<D: Disk>(core: &mut Core<D>, mend: Mend, loaded: Values) {
-    let Mend { token, key, lacking, covered, mut values } = mend;
+pub(super) fn send_repairs<D: Disk>(core: &mut Core<D>, send_repairs: Mend, loaded: Values) {
+    let Mend { token, key, lacking, covered, mut values } = send_repairs;
     values.extend(loaded);
     for (member, dots) in lacking {
         let found = dots.iter().filter_map(|dot| Some((*dot, values.get(dot)?.clone())));
@@ -79,14 +79,14 @@ fn send_repair<D: Disk>(
 ) {
     core.metrics.repairs += 1;
     if core.is_me(to) {
-        return mend_own(core, token, key, delta);
+        return repair_local(core, token, key, delta);
     }
     let store = Store { key: key.clone(), delta, reason: Reason::Repair, overwrites: false };
     let id = core.ids.draw();
     core.send(to, Head::key(token, id), PeerMessage::Store(store));
 }
 
-fn mend_own<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Delta<Value>) {
+fn repair_local<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Delta<Value>) {
     let slot = token.slot();
     // If this node is no replica any more, its copy stays as it is.
     let takes = core.view.as_ref().is_some_and(|view| view.takes(slot));

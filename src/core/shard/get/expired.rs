@@ -18,7 +18,7 @@
 
 use std::time::Duration;
 
-use super::ask::ask_another;
+use super::fan_out::fetch_from_next;
 use super::{GetRequest, Gets, Purpose};
 use crate::causality::{Dot, DotSet, Seen, Value};
 use crate::rules::{Rule, holds};
@@ -30,15 +30,15 @@ use crate::wire::Level;
 
 /// How far a read is with the expired values that it met.
 #[derive(Debug, Default)]
-pub(super) struct Hiding {
+pub(super) struct ExpiryState {
     /// The values that it had deleted. A renewal in a late answer does not bring them back.
     deleted: Vec<Dot>,
-    delete: Delete,
+    delete: DeleteState,
 }
 
 /// The state of the last delete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Delete {
+enum DeleteState {
     /// There was none, or a majority has it.
     #[default]
     Done,
@@ -49,7 +49,7 @@ enum Delete {
 
 /// What the expired values mean for a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ExpiryVerdict {
     /// It may be answered without them.
     Answer,
     /// It waits for more replicas, or for the delete, until then at most.
@@ -58,21 +58,21 @@ pub(super) enum Verdict {
     Fail,
 }
 
-impl Hiding {
+impl ExpiryState {
     /// Whether the read has this value deleted, and that has not failed.
     pub(super) fn has_deleted(&self, dot: Dot) -> bool {
-        self.deleted.contains(&dot) && self.delete != Delete::Failed
+        self.deleted.contains(&dot) && self.delete != DeleteState::Failed
     }
 
     /// The request has a new ID, so the end of a delete in flight will not reach it.
     pub(super) fn forget_delete(&mut self) {
-        self.delete = Delete::Done;
+        self.delete = DeleteState::Done;
     }
 }
 
 impl GetRequest {
     /// When a value expires unless it is renewed: as its bytes say, or else as the index does.
-    pub(super) fn own_deadline<D: Disk>(&self, core: &Core<D>, dot: Dot) -> Option<u64> {
+    pub(super) fn original_deadline<D: Disk>(&self, core: &Core<D>, dot: Dot) -> Option<u64> {
         match self.values.get(&dot) {
             Some(value) => value.meta.expires_at(),
             None => core.store.expires(self.token, dot),
@@ -82,12 +82,12 @@ impl GetRequest {
     /// Whether the read hides a value.
     pub(super) fn hides<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>, dot: Dot) -> bool {
         let now_ms = if holds(Rule::TimeFirst) { self.began_ms } else { core.now.wall_ms };
-        let deadline = joined.renewals.deadline(dot, self.own_deadline(core, dot));
-        deadline.is_some_and(|at| at <= now_ms) || self.hiding.deleted.contains(&dot)
+        let deadline = joined.renewals.deadline(dot, self.original_deadline(core, dot));
+        deadline.is_some_and(|at| at <= now_ms) || self.expiry.deleted.contains(&dot)
     }
 
     /// The values whose bytes the read needs. One that shows no values needs few.
-    pub(super) fn wanted<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> Vec<Dot> {
+    pub(super) fn values_to_load<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> Vec<Dot> {
         if matches!(self.purpose, Purpose::Show) {
             return joined.dots().collect();
         }
@@ -96,51 +96,53 @@ impl GetRequest {
             // To delete some values and not others takes the contexts that they were written with.
             true => !hides_all,
             // The index of a log of the first release does not know that a value expires.
-            false => !joined.renewals.renews(*dot) && self.own_deadline(core, *dot).is_none(),
+            false => !joined.renewals.renews(*dot) && self.original_deadline(core, *dot).is_none(),
         };
         joined.dots().filter(is_wanted).collect()
     }
 
     /// Takes the next step about expired values. The bytes of `loaded` are here.
-    pub(super) fn judge_expired<D: Disk>(
+    pub(super) fn handle_expired<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         joined: &Seen<()>,
         loaded: &[Dot],
-    ) -> Verdict {
+    ) -> ExpiryVerdict {
         let is_new =
-            |dot: &Dot| self.hides(core, joined, *dot) && !self.hiding.deleted.contains(dot);
+            |dot: &Dot| self.hides(core, joined, *dot) && !self.expiry.deleted.contains(dot);
         let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
         let of_key = hides_all && !matches!(self.purpose, Purpose::Show);
         let expired: Vec<Dot> = match of_key {
             true => joined.dots().filter(is_new).collect(),
             false => loaded.iter().copied().filter(is_new).collect(),
         };
-        if expired.is_empty() && self.hiding.delete == Delete::Done {
-            return Verdict::Answer;
+        if expired.is_empty() && self.expiry.delete == DeleteState::Done {
+            return ExpiryVerdict::Answer;
         }
         let replicas =
             core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
         let majority = Level::Quorum.needed(replicas);
         let (until, otherwise) = match self.needed >= majority {
-            true => (self.deadline, Verdict::Fail),
-            false => ((self.began + self.patience).min(self.deadline), Verdict::Answer),
+            true => (self.deadline, ExpiryVerdict::Fail),
+            false => {
+                ((self.began + self.hedge_delay_max).min(self.deadline), ExpiryVerdict::Answer)
+            }
         };
-        let wait = if core.now.elapsed < until { Verdict::Wait(until) } else { otherwise };
-        match self.hiding.delete {
-            Delete::InFlight => return wait,
-            Delete::Failed => return otherwise,
-            Delete::Done => {}
+        let wait = if core.now.elapsed < until { ExpiryVerdict::Wait(until) } else { otherwise };
+        match self.expiry.delete {
+            DeleteState::InFlight => return wait,
+            DeleteState::Failed => return otherwise,
+            DeleteState::Done => {}
         }
         if self.counted() < majority && holds(Rule::QuorumLook) {
-            for _ in self.counted() + self.asked.len()..majority {
-                ask_another(core, id, self);
+            for _ in self.counted() + self.pending.len()..majority {
+                fetch_from_next(core, id, self);
             }
-            return if self.asked.is_empty() { otherwise } else { wait };
+            return if self.pending.is_empty() { otherwise } else { wait };
         }
         if matches!(self.purpose, Purpose::Show) && !holds(Rule::HiddenIsGone) {
-            return Verdict::Answer;
+            return ExpiryVerdict::Answer;
         }
         let context = if of_key || !holds(Rule::OthersStay) {
             // A client that reads these copies and deletes what it sees would send the same context.
@@ -149,8 +151,8 @@ impl GetRequest {
             self.written_with(&expired)
         };
         core.ready.push_back(Ready::Hidden(Hidden { read: id, key: self.key.clone(), context }));
-        self.hiding.deleted.extend(expired);
-        self.hiding.delete = Delete::InFlight;
+        self.expiry.deleted.extend(expired);
+        self.expiry.delete = DeleteState::InFlight;
         wait
     }
 
@@ -163,7 +165,7 @@ impl GetRequest {
 
 impl Gets {
     /// The delete of a read's expired values has ended.
-    pub(in crate::shard) fn hidden<D: Disk>(
+    pub(in crate::shard) fn on_expired_deleted<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -171,7 +173,7 @@ impl Gets {
     ) {
         let Some(mut get) = self.waiting.take(id) else { return };
         let is_done = is_stored || !holds(Rule::DeleteFirst);
-        get.hiding.delete = if is_done { Delete::Done } else { Delete::Failed };
+        get.expiry.delete = if is_done { DeleteState::Done } else { DeleteState::Failed };
         self.advance(core, id, get);
     }
 }
