@@ -19,7 +19,7 @@ use crate::wire::{
 /// The error for a request that would have to wait for too long.
 const BUSY: &str = "this node is overloaded; nothing was done; try later, or another node";
 /// The error when a forwarded request reaches no replica.
-const NOT_MINE: &str = "this node has no replica of the key any more, because data is \
+const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is \
                                    rebalancing; nothing was done; try again";
 /// The error for a renewal before the ring is switched.
 const NOT_SWITCHED: &str = "the cluster cannot renew a TTL yet; nothing was written; `ringdove status` shows who holds the upgrade back";
@@ -58,29 +58,29 @@ impl<D: Disk> Shard<D> {
                  {unsynced} acknowledgements wait for its disk; nothing was done; try again later, or try \
                  another node"
             );
-            return Err(self.too_much(message));
+            return Err(self.overloaded(message));
         }
-        if !self.has_time(requests) {
-            return Err(self.too_much(BUSY));
+        if !self.is_below_request_limit(requests) {
+            return Err(self.overloaded(BUSY));
         }
         Ok(())
     }
 
     /// Whether one more request can be answered soon, when so many are under way.
-    fn has_time(&mut self, requests: usize) -> bool {
+    fn is_below_request_limit(&mut self, requests: usize) -> bool {
         let Metrics { puts, gets, forwards, .. } = self.core.metrics;
-        self.core.overload.admits(self.core.now.elapsed, puts + gets + forwards, requests)
+        self.core.load_shedder.admits(self.core.now.elapsed, puts + gets + forwards, requests)
     }
 
     /// Whether the next request would be refused, because it would have to wait for long.
     pub fn is_full(&mut self, now: Now) -> bool {
         self.is_overloaded() && {
             self.core.now = now;
-            !self.has_time(self.held().0)
+            !self.is_below_request_limit(self.held().0)
         }
     }
 
-    fn too_much(&mut self, message: impl Into<String>) -> Failure {
+    fn overloaded(&mut self, message: impl Into<String>) -> Failure {
         self.core.metrics.overloads += 1;
         Failure::new(FailureCode::Overloaded, message)
     }
@@ -88,7 +88,7 @@ impl<D: Disk> Shard<D> {
     /// Whether requests are refused that would have to wait for long. Then those of a client that has many under way are
     /// refused, too, instead of left in its socket.
     pub fn is_overloaded(&self) -> bool {
-        self.core.overload.is_on()
+        self.core.load_shedder.is_shedding()
     }
 
     /// Appends the frame that refuses a client's request because of that. A node without time must spend little on it.
@@ -100,7 +100,7 @@ impl<D: Disk> Shard<D> {
         });
         self.core.metrics.overloads += 1;
         self.core.metrics.failures += 1;
-        self.core.overload.refused();
+        self.core.load_shedder.record_rejection();
         let (request, token, epoch) = (asked.request, asked.token, self.core.epoch());
         let header =
             Header { slot: token.slot(), epoch, request, token, ..Header::new(Kind::Failure) };
@@ -111,7 +111,7 @@ impl<D: Disk> Shard<D> {
     /// The driver has worked for so long since it last waited for anything. `left` says whether it left requests in its
     /// sockets because their clients have as many under way as they may.
     pub fn worked(&mut self, time: Duration, left: bool) {
-        self.core.overload.worked(time, left);
+        self.core.load_shedder.record_round(time, left);
     }
 
     /// A client's write, from the client or forwarded by a member.
@@ -137,7 +137,9 @@ impl<D: Disk> Shard<D> {
                 None => self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put),
             },
             (false, false) => self.forwards.put(&mut self.core, reply_to, put),
-            (false, true) => self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_MINE),
+            (false, true) => {
+                self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA)
+            }
         }
     }
 
@@ -160,7 +162,7 @@ impl<D: Disk> Shard<D> {
             }
             (false, false) => self.forwards.get(&mut self.core, reply_to, get),
             (false, true) => {
-                self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_MINE);
+                self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA);
             }
         }
     }

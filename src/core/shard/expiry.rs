@@ -97,8 +97,8 @@ impl Removals {
         if self.due(core).is_none_or(|due| due > now.elapsed) {
             return;
         }
-        if !core.pace.may_pull(now.elapsed, 0) {
-            self.next = core.pace.due();
+        if !core.pacer.may_pull(now.elapsed, 0) {
+            self.next = core.pacer.next_pull_at();
             return;
         }
         self.next = now.elapsed + PAUSE;
@@ -116,8 +116,8 @@ impl Removals {
             self.last = Some(next);
             if has_turn(core, next) {
                 self.remove(core, gets, next);
-                core.pace.pulled(now.elapsed, COST);
-                if self.own >= AT_ONCE || !core.pace.may_pull(now.elapsed, 0) {
+                core.pacer.record_pulled(now.elapsed, COST);
+                if self.own >= AT_ONCE || !core.pacer.may_pull(now.elapsed, 0) {
                     return;
                 }
             }
@@ -175,7 +175,7 @@ impl Removals {
 
 /// Notes which of a key's values expire, as their own bytes say: the log of an earlier release does not tell.
 pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, values: &Values) {
-    if !core.disk_takes_pages() {
+    if !core.can_accept_pages() {
         return;
     }
     let (token, entry) = (Token::of(key), core.local_entry(slot, key));

@@ -146,7 +146,7 @@ impl<D: Disk> Shard<D> {
         if !self.core.known(from) || !self.core.mine(slot) || !fits {
             return false;
         }
-        self.core.silent.heard(from);
+        self.core.silent.on_message(from);
         let newest = self.newest_ring_of(from, slot, epoch);
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
         match message {

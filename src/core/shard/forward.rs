@@ -91,8 +91,8 @@ impl Forwards {
         let up =
             view.ring.replica_set(token.slot()).iter().copied().filter(|owner| view.is_up(*owner));
         let now = core.now.elapsed;
-        let has_silent = up.clone().any(|owner| core.silent.has(owner, now));
-        let mut replicas: VecDeque<MemberNumber> = core.silent.last(now, up);
+        let has_silent = up.clone().any(|owner| core.silent.is_slow(owner, now));
+        let mut replicas: VecDeque<MemberNumber> = core.silent.slow_last(now, up);
         let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
         if has_silent
             && let Some(before) = self.waiting.latest(same).flatten()
@@ -110,7 +110,7 @@ impl Forwards {
             if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
                 let message = forwarded_message(core, &forward);
                 core.send(replica, Head::key(forward.token, id), message);
-                core.silent.asked(replica, core.now.elapsed);
+                core.silent.on_request_sent(replica, core.now.elapsed);
                 forward.pending.insert(replica);
                 self.waiting.restore(id, forward);
                 return;
@@ -172,7 +172,7 @@ impl Forwards {
 
     /// The patience or the whole timeout has run out.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
-        core.silent.waited_for(&forward.pending);
+        core.silent.mark_late(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
         match forward.request {
             Request::Put(_) if over => self.reply_unknown(core, id, forward),

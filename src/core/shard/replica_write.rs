@@ -66,7 +66,7 @@ pub(super) fn store_fast<D: Disk>(
     let bytes = (key.len() + value.as_bytes().len()) as u64;
     let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
         && core.unsynced.len() < core.config.unsynced_max
-        && !core.takes_no_new_keys()
+        && !core.is_key_memory_full()
         && core.check_disk(bytes, true).is_ok()
         && !core.is_retired(dot.actor);
     let clock = core.store.clock(slot);

@@ -17,7 +17,7 @@ impl<D: Disk> Shard<D> {
         let held_back = self.old.held_back(&self.core, &view);
         self.drop_old_copies(&view, held_back);
         let Some(peer) = self.round_peer(&view) else { return };
-        if self.core.disk_takes_pages() {
+        if self.core.can_accept_pages() {
             self.sync.begin_rounds(&mut self.core, &view, peer);
         }
         self.old.ask_going(&mut self.core, &view, peer);

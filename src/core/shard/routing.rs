@@ -72,7 +72,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.run_ready();
-        self.core.pace.copying = self.sync.pulls() || self.removals.is_busy();
+        self.core.pacer.copying = self.sync.pulls() || self.removals.is_busy();
         effects.append(&mut self.core.effects);
     }
 
@@ -99,7 +99,7 @@ impl<D: Disk> Shard<D> {
             log::debug!("shard {}: a misplaced frame of member {from}", self.core.config.shard);
             return;
         }
-        self.core.silent.heard(from);
+        self.core.silent.on_message(from);
         if !self.usable(from, &mut frame) {
             return;
         }

@@ -196,7 +196,7 @@ impl Scrub {
             }
         });
         // Staged even if nothing in it is new: the repaired bytes are synced with the next batch.
-        if healed > 0 && count > 0 && core.disk_takes_pages() {
+        if healed > 0 && count > 0 && core.can_accept_pages() {
             core.put_entry(heal.slot, &heal.key, count, &[], &[], entry);
             core.metrics.healed += healed;
             log::warn!(
@@ -250,7 +250,7 @@ fn is_former(view: &View, slot: Slot) -> bool {
 /// Has a former replica drop the unreadable values that a replica has seen deleted or replaced.
 fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &Heal, fetched: &Fetched) {
     if !core.view.as_ref().is_some_and(|view| is_former(view, heal.slot))
-        || !core.disk_takes_pages()
+        || !core.can_accept_pages()
     {
         return;
     }

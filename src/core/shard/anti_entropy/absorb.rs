@@ -36,7 +36,7 @@ pub(super) fn fits<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> bool
         && page.deletes.iter().all(|(_, key)| listed.contains(key))
         && in_order
         && page.began.is_within(&page.clock)
-        && core.disk_takes_pages()
+        && core.can_accept_pages()
         && (left_out_known || !holds(Rule::AnswerNonce))
 }
 

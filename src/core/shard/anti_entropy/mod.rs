@@ -118,7 +118,7 @@ impl AntiEntropy {
 
     /// When more slots are copied, if they wait only because copying is paced.
     pub(super) fn next_pull<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
-        let paced = || self.under_way.is_empty().then(|| core.pace.due());
+        let paced = || self.under_way.is_empty().then(|| core.pacer.next_pull_at());
         if self.queue.is_empty() { None } else { self.bursts.awaited().or_else(paced) }
     }
 

@@ -114,7 +114,7 @@ impl AntiEntropy {
         }
         let fit = fits(core, head.slot, &page);
         let bytes = bytes_of(&page);
-        core.pace.pulled(core.now.elapsed, bytes);
+        core.pacer.record_pulled(core.now.elapsed, bytes);
         self.learn_page(bytes);
         core.metrics.bytes_copied += bytes;
         if fit {

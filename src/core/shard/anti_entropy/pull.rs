@@ -84,13 +84,13 @@ impl AntiEntropy {
     /// Begins exchanges for queued slots, as many as may be under way.
     pub(in crate::shard) fn pull_more<D: Disk>(&mut self, core: &mut Core<D>) {
         let mut at_once = self.at_once(core.config.asks_max, core.config.page_bytes);
-        if core.overload.is_busy() {
+        if core.load_shedder.is_busy() {
             at_once = at_once.min(core.config.asks_max * SMALL_WHEN_BUSY);
         }
         self.bursts.begin(core.now.elapsed);
         while self.under_way.len() < at_once && !self.queue.is_empty() {
             let coming = self.under_way.len() as u64 * self.usual_page.unwrap_or(0);
-            if !core.pace.may_pull(core.now.elapsed, coming) {
+            if !core.pacer.may_pull(core.now.elapsed, coming) {
                 return;
             }
             let page = self.usual_page.unwrap_or(core.config.page_bytes);
@@ -100,7 +100,7 @@ impl AntiEntropy {
             }
             let Some((slot, peer)) = self.queue.pop_first() else { return };
             let up = core.view.as_ref().is_some_and(|view| view.is_up(peer));
-            if !up || !core.disk_takes_pages() {
+            if !up || !core.can_accept_pages() {
                 continue;
             }
             self.under_way.insert(slot);

@@ -28,7 +28,7 @@ impl<D: Disk> Core<D> {
             );
             return Err(Failure::new(FailureCode::ReadOnly, message));
         }
-        if let Some(why) = self.full(bytes, brings_values) {
+        if let Some(why) = self.why_full(bytes, brings_values) {
             let message = format!(
                 "this node is read-only, because its disk has no room for the log: {why}; nothing was \
                  written; free some space, or write through another node"
@@ -47,11 +47,11 @@ impl<D: Disk> Core<D> {
     }
 
     fn lacks_key_memory(&self, key: &Key) -> bool {
-        self.takes_no_new_keys() && self.store.entry(Token::of(key).slot(), key).is_none()
+        self.is_key_memory_full() && self.store.entry(Token::of(key).slot(), key).is_none()
     }
 
     /// Whether the keys fill the memory for them.
-    pub(in crate::shard) fn takes_no_new_keys(&self) -> bool {
+    pub(in crate::shard) fn is_key_memory_full(&self) -> bool {
         self.store.memory() >= self.config.key_memory_max
     }
 
@@ -68,21 +68,21 @@ impl<D: Disk> Core<D> {
         let bytes = key.as_bytes().len() as u64 + values.sum::<u64>();
         // Renewals free nothing, so like values they leave the reserve to deletes.
         let brings_values = !delta.values.is_empty() || !delta.renewals.is_empty();
-        let full = self.full(bytes, brings_values).is_some();
+        let full = self.why_full(bytes, brings_values).is_some();
         (full || brings_values && self.lacks_key_memory(key)).then_some(Decline::Full)
     }
 
     /// Whether the next page of a slot may be copied here.
-    pub(in crate::shard) fn disk_takes_pages(&self) -> bool {
-        self.disk_has_room() && !self.takes_no_new_keys()
+    pub(in crate::shard) fn can_accept_pages(&self) -> bool {
+        self.disk_has_room() && !self.is_key_memory_full()
     }
 
     /// Whether the own disk has room for as much as a page.
     pub(in crate::shard) fn disk_has_room(&self) -> bool {
-        self.store.poisoned().is_none() && self.full(self.config.page_bytes, true).is_none()
+        self.store.poisoned().is_none() && self.why_full(self.config.page_bytes, true).is_none()
     }
 
-    fn full(&self, bytes: u64, brings_values: bool) -> Option<&str> {
+    fn why_full(&self, bytes: u64, brings_values: bool) -> Option<&str> {
         if brings_values && let Some(why) = self.store.low() {
             return Some(why);
         }

@@ -46,8 +46,8 @@ use continuations::{AfterRead, Ready};
 use counters::Counters;
 use counts::EntryCounts;
 use loads::Loads;
-use overload::Overload;
-use pace::Pace;
+use overload::LoadShedder;
+use pace::Pacer;
 use recovery::Recovery;
 use replicas::Replicas;
 use slow_peers::SlowPeers;
@@ -79,8 +79,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
     pub(super) unreadable: Unreadable,
-    pub(super) pace: Pace,
-    pub(super) overload: Overload,
+    pub(super) pacer: Pacer,
+    pub(super) load_shedder: LoadShedder,
     pub(super) silent: SlowPeers,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
@@ -110,8 +110,8 @@ impl<D: Disk> Core<D> {
             transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: Unreadable::new(),
-            pace: Pace::new(config.copy_rate_least, config.copy_rate_most),
-            overload: Overload::default(),
+            pacer: Pacer::new(config.copy_rate_least, config.copy_rate_most),
+            load_shedder: LoadShedder::default(),
             silent: SlowPeers::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),

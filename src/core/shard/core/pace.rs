@@ -11,126 +11,132 @@
 use std::time::Duration;
 
 /// How often the rate is adjusted.
-const LOOK: Duration = Duration::from_millis(250);
+const ADJUST_INTERVAL: Duration = Duration::from_millis(250);
 /// How much of a second's budget may be saved up.
-const SAVED: f64 = 0.25;
+const BURST_SECONDS: f64 = 0.25;
 /// How much longer requests may take during copying: a factor, and this many seconds on top.
-const BEARABLE: (f64, f64) = (2.0, 0.002);
+const TOLERATED_SLOWDOWN: (f64, f64) = (2.0, 0.002);
 /// A member is late after this many times the usual wait, and at least this long. One needless extra request costs
 /// little, but many at once, when all nodes are busy, would be a burden: then the usual wait is longer, too.
-const LATE: (f64, Duration) = (4.0, Duration::from_millis(5));
+const HEDGE_DELAY: (f64, Duration) = (4.0, Duration::from_millis(5));
 /// For so many reads under way a member has so much longer. When it stalls, all of them are late together, and to ask others
 /// would take about that long: a node with much to do would only fall further behind.
-const CROWD: (usize, Duration) = (8, Duration::from_millis(1));
+const HEDGE_DELAY_PER_READS: (usize, Duration) = (8, Duration::from_millis(1));
 /// How fast averages follow: of the usual waits, and of those during copying.
-const FOLLOWS: (f64, f64) = (1.0 / 64.0, 1.0 / 8.0);
+const SMOOTHING: (f64, f64) = (1.0 / 64.0, 1.0 / 8.0);
 /// The factors for the rate: when clients are slowed, and when they are not.
-const STEPS: (f64, f64) = (0.5, 1.25);
+const RATE_FACTORS: (f64, f64) = (0.5, 1.25);
 
 /// The budget of bytes to be copied.
 #[derive(Debug)]
-pub(in crate::shard) struct Pace {
+pub(in crate::shard) struct Pacer {
     /// Bytes a second, at least and at most.
     bounds: (f64, f64),
     rate: f64,
     /// Bytes that may be copied now; negative is debt.
-    room: f64,
+    budget: f64,
     filled_at: Duration,
-    next_look: Duration,
+    next_adjustment: Duration,
     /// The usual wait of requests, in seconds.
     typical: Option<f64>,
     /// The usual wait of reads.
-    reads: Option<f64>,
+    read_latency: Option<f64>,
     /// The recent wait of requests during copying; `None` when there were none.
-    lately: Option<f64>,
+    copying_latency: Option<f64>,
     /// Whether slots are being copied, or wait to be.
     pub(in crate::shard) copying: bool,
 }
 
-impl Pace {
+impl Pacer {
     /// A budget that fills at `least` to `most` bytes per second.
     pub(in crate::shard) fn new(least: u64, most: u64) -> Self {
         let bounds = (least as f64, most as f64);
         let rate = bounds.1 / 4.0;
-        Pace {
+        Pacer {
             bounds,
             rate: rate.max(bounds.0),
-            room: rate * SAVED,
+            budget: rate * BURST_SECONDS,
             filled_at: Duration::ZERO,
-            next_look: Duration::ZERO,
+            next_adjustment: Duration::ZERO,
             typical: None,
-            reads: None,
-            lately: None,
+            read_latency: None,
+            copying_latency: None,
             copying: false,
         }
     }
 
     /// A client's request was answered after this time.
     #[inline]
-    pub(in crate::shard) fn answered(&mut self, waited: Duration) {
+    pub(in crate::shard) fn record_latency(&mut self, waited: Duration) {
         let waited = waited.as_secs_f64();
         let follow = |average: Option<f64>, part: f64| {
             Some(average.map_or(waited, |average| average + (waited - average) * part))
         };
         if self.copying {
-            self.lately = follow(self.lately, FOLLOWS.1);
+            self.copying_latency = follow(self.copying_latency, SMOOTHING.1);
         } else {
-            self.typical = follow(self.typical, FOLLOWS.0);
+            self.typical = follow(self.typical, SMOOTHING.0);
         }
     }
 
     /// The same for a read.
     #[inline]
-    pub(in crate::shard) fn read(&mut self, waited: Duration) {
-        self.answered(waited);
+    pub(in crate::shard) fn record_read_latency(&mut self, waited: Duration) {
+        self.record_latency(waited);
         let waited = waited.as_secs_f64();
-        self.reads = Some(self.reads.map_or(waited, |reads| reads + (waited - reads) * FOLLOWS.0));
+        self.read_latency =
+            Some(self.read_latency.map_or(waited, |reads| reads + (waited - reads) * SMOOTHING.0));
     }
 
     /// When a replica that was asked to read is late: after a few times the usual wait for a read, later if many are under
     /// way, and after `patience` at the latest.
     #[inline]
-    pub(in crate::shard) fn late(&self, under_way: usize, patience: Duration) -> Duration {
-        let crowd = CROWD.1.saturating_mul(u32::try_from(under_way / CROWD.0).unwrap_or(u32::MAX));
-        let typical =
-            self.reads.map(|typical| Duration::from_secs_f64(typical * LATE.0).max(LATE.1));
+    pub(in crate::shard) fn hedge_delay(&self, in_flight: usize, patience: Duration) -> Duration {
+        let crowd = HEDGE_DELAY_PER_READS
+            .1
+            .saturating_mul(u32::try_from(in_flight / HEDGE_DELAY_PER_READS.0).unwrap_or(u32::MAX));
+        let typical = self
+            .read_latency
+            .map(|typical| Duration::from_secs_f64(typical * HEDGE_DELAY.0).max(HEDGE_DELAY.1));
         typical.map_or(patience, |typical| (typical + crowd).min(patience))
     }
 
     /// Whether more may be copied now, when so many bytes are on their way.
     pub(in crate::shard) fn may_pull(&mut self, now: Duration, coming: u64) -> bool {
-        self.fill(now);
-        self.room > coming as f64
+        self.refill(now);
+        self.budget > coming as f64
     }
 
     /// This many bytes were copied.
-    pub(in crate::shard) fn pulled(&mut self, now: Duration, bytes: u64) {
-        self.fill(now);
-        self.room -= bytes as f64;
+    pub(in crate::shard) fn record_pulled(&mut self, now: Duration, bytes: u64) {
+        self.refill(now);
+        self.budget -= bytes as f64;
     }
 
     /// When more may be copied again.
-    pub(in crate::shard) fn due(&self) -> Duration {
-        let wait = Duration::from_secs_f64((1.0 - self.room).max(0.0) / self.rate);
+    pub(in crate::shard) fn next_pull_at(&self) -> Duration {
+        let wait = Duration::from_secs_f64((1.0 - self.budget).max(0.0) / self.rate);
         // At least a moment later, so that the caller does not spin.
         self.filled_at + wait.max(Duration::from_millis(1))
     }
 
-    fn fill(&mut self, now: Duration) {
-        if now >= self.next_look {
-            self.next_look = now + LOOK;
-            self.look();
+    fn refill(&mut self, now: Duration) {
+        if now >= self.next_adjustment {
+            self.next_adjustment = now + ADJUST_INTERVAL;
+            self.adjust_rate();
         }
         let passed = now.saturating_sub(self.filled_at).as_secs_f64();
         self.filled_at = self.filled_at.max(now);
-        self.room = (self.room + self.rate * passed).min(self.rate * SAVED);
+        self.budget = (self.budget + self.rate * passed).min(self.rate * BURST_SECONDS);
     }
 
     /// Slows down when clients are slowed, else speeds up.
-    fn look(&mut self) {
-        let bearable = self.typical.map(|typical| typical * BEARABLE.0 + BEARABLE.1);
-        let noticed = self.lately.take().zip(bearable).is_some_and(|(lately, most)| lately > most);
-        let step = if noticed { STEPS.0 } else { STEPS.1 };
+    fn adjust_rate(&mut self) {
+        let bearable =
+            self.typical.map(|typical| typical * TOLERATED_SLOWDOWN.0 + TOLERATED_SLOWDOWN.1);
+        let noticed =
+            self.copying_latency.take().zip(bearable).is_some_and(|(lately, most)| lately > most);
+        let step = if noticed { RATE_FACTORS.0 } else { RATE_FACTORS.1 };
         self.rate = (self.rate * step).clamp(self.bounds.0, self.bounds.1);
     }
 }
@@ -142,26 +148,26 @@ mod tests {
     const MB: u64 = 1_000_000;
 
     /// Copies pages as fast as the pace allows, while each client request takes `wait`. Returns bytes per second.
-    fn pull(pace: &mut Pace, from: Duration, seconds: u64, wait: Duration) -> f64 {
+    fn pull(pace: &mut Pacer, from: Duration, seconds: u64, wait: Duration) -> f64 {
         let (end, mut pulled) = (from + Duration::from_secs(seconds), 0);
         let mut now = from;
         while now < end {
             pace.copying = true;
-            pace.answered(wait);
+            pace.record_latency(wait);
             if pace.may_pull(now, 0) {
-                pace.pulled(now, MB / 4);
+                pace.record_pulled(now, MB / 4);
                 pulled += MB / 4;
             }
-            now = (now + Duration::from_millis(10)).max(pace.due().min(end));
+            now = (now + Duration::from_millis(10)).max(pace.next_pull_at().min(end));
         }
         pulled as f64 / seconds as f64
     }
 
     #[test]
     fn copies_make_way_for_clients_and_take_what_is_left() {
-        let mut pace = Pace::new(MB, 64 * MB);
+        let mut pace = Pacer::new(MB, 64 * MB);
         let typical = Duration::from_millis(3);
-        (0..200).for_each(|_| pace.answered(typical));
+        (0..200).for_each(|_| pace.record_latency(typical));
         let free = pull(&mut pace, Duration::ZERO, 20, typical);
         assert!(free > 20e6, "{free}");
         let noticed = pull(&mut pace, Duration::from_secs(20), 20, typical * 10);
@@ -174,11 +180,11 @@ mod tests {
     fn who_takes_many_times_as_long_as_usual_is_late() {
         let patience = Duration::from_secs(2);
         let after = |typical: Duration| {
-            let mut pace = Pace::new(MB, MB);
-            (0..200).for_each(|_| pace.read(typical));
-            pace.late(0, patience)
+            let mut pace = Pacer::new(MB, MB);
+            (0..200).for_each(|_| pace.record_read_latency(typical));
+            pace.hedge_delay(0, patience)
         };
-        assert_eq!(Pace::new(MB, MB).late(0, patience), patience, "nothing is known yet");
+        assert_eq!(Pacer::new(MB, MB).hedge_delay(0, patience), patience, "nothing is known yet");
         assert_eq!(after(Duration::from_millis(1)), Duration::from_millis(5));
         let slow = after(Duration::from_millis(20));
         assert!(slow > Duration::from_millis(75) && slow < Duration::from_millis(85), "{slow:?}");
@@ -187,19 +193,19 @@ mod tests {
 
     #[test]
     fn many_reads_under_way_wait_longer_before_others_are_asked() {
-        let (ms, mut pace) = (Duration::from_millis, Pace::new(MB, MB));
-        pace.read(ms(1));
-        let late = [7, 80, 2_000, 60_000].map(|under_way| pace.late(under_way, ms(2_000)));
+        let (ms, mut pace) = (Duration::from_millis, Pacer::new(MB, MB));
+        pace.record_read_latency(ms(1));
+        let late = [7, 80, 2_000, 60_000].map(|in_flight| pace.hedge_delay(in_flight, ms(2_000)));
         assert_eq!(late, [5, 15, 255, 2_000].map(ms));
     }
 
     #[test]
     fn a_page_beyond_the_budget_is_paid_for() {
-        let mut pace = Pace::new(MB, MB);
+        let mut pace = Pacer::new(MB, MB);
         assert!(pace.may_pull(Duration::ZERO, 0));
-        pace.pulled(Duration::ZERO, 5 * MB);
+        pace.record_pulled(Duration::ZERO, 5 * MB);
         assert!(!pace.may_pull(Duration::from_secs(4), 0));
-        assert!(pace.due() > Duration::from_secs(4));
+        assert!(pace.next_pull_at() > Duration::from_secs(4));
         assert!(pace.may_pull(Duration::from_secs(6), 0));
     }
 }

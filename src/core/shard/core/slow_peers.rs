@@ -14,63 +14,63 @@ use std::time::Duration;
 use crate::ring::MemberNumber;
 
 /// A member that was asked and sends nothing for so long is silent.
-const QUIET: Duration = Duration::from_millis(3);
+const SLOW_AFTER: Duration = Duration::from_millis(3);
 /// A member that has missed writes is spared for so long. Then a read shows whether it has caught up.
-const SPARED: Duration = Duration::from_millis(100);
+const LAGGING_FOR: Duration = Duration::from_millis(100);
 
 /// The members that are asked last. There are few.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct SlowPeers {
     /// Those that were asked and have not been heard since, each with the time from which it is silent.
-    asked: Vec<(MemberNumber, Duration)>,
+    awaited: Vec<(MemberNumber, Duration)>,
     /// Those that have missed writes, each with the time until which it is spared.
-    behind: Vec<(MemberNumber, Duration)>,
+    lagging: Vec<(MemberNumber, Duration)>,
 }
 
 impl SlowPeers {
     /// This member was asked for something that it can answer at once.
     #[inline]
-    pub(in crate::shard) fn asked(&mut self, member: MemberNumber, now: Duration) {
-        if self.asked.iter().all(|(other, _)| *other != member) {
-            self.asked.push((member, now + QUIET));
+    pub(in crate::shard) fn on_request_sent(&mut self, member: MemberNumber, now: Duration) {
+        if self.awaited.iter().all(|(other, _)| *other != member) {
+            self.awaited.push((member, now + SLOW_AFTER));
         }
     }
 
     /// These members are late with an answer.
-    pub(in crate::shard) fn waited_for(&mut self, members: &BTreeSet<MemberNumber>) {
+    pub(in crate::shard) fn mark_late(&mut self, members: &BTreeSet<MemberNumber>) {
         for member in members {
-            self.heard(*member);
-            self.asked.push((*member, Duration::ZERO));
+            self.on_message(*member);
+            self.awaited.push((*member, Duration::ZERO));
         }
     }
 
     /// A message from this member arrived.
     #[inline]
-    pub(in crate::shard) fn heard(&mut self, member: MemberNumber) {
-        if let Some(place) = self.asked.iter().position(|(other, _)| *other == member) {
-            self.asked.swap_remove(place);
+    pub(in crate::shard) fn on_message(&mut self, member: MemberNumber) {
+        if let Some(place) = self.awaited.iter().position(|(other, _)| *other == member) {
+            self.awaited.swap_remove(place);
         }
     }
 
     /// Whether this member is silent.
-    pub(in crate::shard) fn has(&self, member: MemberNumber, now: Duration) -> bool {
-        self.asked.iter().any(|(other, from)| *other == member && *from <= now)
+    pub(in crate::shard) fn is_slow(&self, member: MemberNumber, now: Duration) -> bool {
+        self.awaited.iter().any(|(other, from)| *other == member && *from <= now)
     }
 
     /// This member's answer showed that it has missed writes.
-    pub(in crate::shard) fn found_behind(&mut self, member: MemberNumber, now: Duration) {
-        self.behind.retain(|(other, until)| *other != member && now < *until);
-        self.behind.push((member, now + SPARED));
+    pub(in crate::shard) fn mark_lagging(&mut self, member: MemberNumber, now: Duration) {
+        self.lagging.retain(|(other, until)| *other != member && now < *until);
+        self.lagging.push((member, now + LAGGING_FOR));
     }
 
     /// Members are asked in the order of this number, which is 0 for most. One that is behind comes before a silent one only
     /// once a request has waited for that one in vain.
     #[inline]
     pub(in crate::shard) fn rank(&self, member: MemberNumber, now: Duration) -> u8 {
-        if self.behind.iter().any(|(other, until)| *other == member && now < *until) {
-            return 2 + u8::from(self.has(member, now));
+        if self.lagging.iter().any(|(other, until)| *other == member && now < *until) {
+            return 2 + u8::from(self.is_slow(member, now));
         }
-        match self.asked.iter().find(|(other, from)| *other == member && *from <= now) {
+        match self.awaited.iter().find(|(other, from)| *other == member && *from <= now) {
             None => 0,
             Some((_, Duration::ZERO)) => 3,
             Some(_) => 1,
@@ -90,12 +90,13 @@ impl SlowPeers {
 
     /// The members in their order, but silent ones last. Forwarded requests change their way no more often than that, because
     /// they must not overtake each other.
-    pub(in crate::shard) fn last<C: FromIterator<MemberNumber>>(
+    pub(in crate::shard) fn slow_last<C: FromIterator<MemberNumber>>(
         &self,
         now: Duration,
         members: impl Iterator<Item = MemberNumber>,
     ) -> C {
-        let (silent, heard): (Vec<_>, Vec<_>) = members.partition(|member| self.has(*member, now));
+        let (silent, heard): (Vec<_>, Vec<_>) =
+            members.partition(|member| self.is_slow(*member, now));
         heard.into_iter().chain(silent).collect()
     }
 }
@@ -108,18 +109,18 @@ mod tests {
     fn a_member_is_asked_last_from_when_it_is_silent_until_it_is_heard() {
         let members = [1, 2, 3].map(MemberNumber);
         let [first, second, _] = members;
-        let order = |silent: &SlowPeers, now| silent.last::<Vec<_>>(now, members.into_iter());
+        let order = |silent: &SlowPeers, now| silent.slow_last::<Vec<_>>(now, members.into_iter());
         let mut silent = SlowPeers::default();
-        silent.asked(first, QUIET);
-        silent.asked(first, QUIET * 2);
-        assert_eq!(order(&silent, QUIET), members, "it has some time");
-        assert_eq!(order(&silent, QUIET * 2), [2, 3, 1].map(MemberNumber));
-        silent.waited_for(&BTreeSet::from([second]));
-        assert_eq!(order(&silent, QUIET * 2), [3, 1, 2].map(MemberNumber));
-        silent.heard(first);
-        assert_eq!(order(&silent, QUIET * 9), [1, 3, 2].map(MemberNumber));
-        silent.heard(second);
-        assert_eq!(order(&silent, QUIET * 9), members);
+        silent.on_request_sent(first, SLOW_AFTER);
+        silent.on_request_sent(first, SLOW_AFTER * 2);
+        assert_eq!(order(&silent, SLOW_AFTER), members, "it has some time");
+        assert_eq!(order(&silent, SLOW_AFTER * 2), [2, 3, 1].map(MemberNumber));
+        silent.mark_late(&BTreeSet::from([second]));
+        assert_eq!(order(&silent, SLOW_AFTER * 2), [3, 1, 2].map(MemberNumber));
+        silent.on_message(first);
+        assert_eq!(order(&silent, SLOW_AFTER * 9), [1, 3, 2].map(MemberNumber));
+        silent.on_message(second);
+        assert_eq!(order(&silent, SLOW_AFTER * 9), members);
     }
 
     #[test]
@@ -128,12 +129,15 @@ mod tests {
         let first =
             |silent: &SlowPeers, now| silent.ranked::<Vec<_>>(now, [behind, other].into_iter())[0];
         let mut silent = SlowPeers::default();
-        silent.found_behind(behind, QUIET);
-        silent.heard(behind);
-        assert_eq!([SPARED, SPARED + QUIET].map(|now| first(&silent, now)), [other, behind]);
-        silent.asked(other, QUIET);
-        assert_eq!(first(&silent, SPARED), other);
-        silent.waited_for(&BTreeSet::from([other]));
-        assert_eq!(first(&silent, SPARED), behind);
+        silent.mark_lagging(behind, SLOW_AFTER);
+        silent.on_message(behind);
+        assert_eq!(
+            [LAGGING_FOR, LAGGING_FOR + SLOW_AFTER].map(|now| first(&silent, now)),
+            [other, behind]
+        );
+        silent.on_request_sent(other, SLOW_AFTER);
+        assert_eq!(first(&silent, LAGGING_FOR), other);
+        silent.mark_late(&BTreeSet::from([other]));
+        assert_eq!(first(&silent, LAGGING_FOR), behind);
     }
 }

@@ -93,7 +93,7 @@ pub(in crate::shard) fn counted<D: Disk>(
     if count.limit > 0 {
         (counted.siblings, counted.more) = list_siblings(core, count);
     } else {
-        counted.more = core.takes_no_new_keys();
+        counted.more = core.is_key_memory_full();
         counted.siblings = UnreadableKey::to_list(&core.unreadable_keys(class, classes));
     }
     counted

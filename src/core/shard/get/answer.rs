@@ -81,7 +81,7 @@ pub(super) fn reply_get<D: Disk>(
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));
         }
     }
-    core.pace.read(core.now.elapsed.saturating_sub(get.began));
+    core.pacer.record_read_latency(core.now.elapsed.saturating_sub(get.began));
     let mut values: Vec<(Dot, Value)> =
         dots.iter().filter_map(|dot| Some((*dot, get.values.get(dot)?.clone()))).collect();
     let context = if omitted == 0 { joined.context.clone() } else { written_with(&values) };

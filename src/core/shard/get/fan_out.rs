@@ -34,7 +34,7 @@ pub(super) fn fetch_from<D: Disk>(
     let synced = get.wants_synced();
     let fetch = Fetch { key: get.key.clone(), have, synced };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
-    core.silent.asked(replica, core.now.elapsed);
+    core.silent.on_request_sent(replica, core.now.elapsed);
     get.pending.insert(replica);
 }
 

@@ -151,7 +151,7 @@ impl Gets {
         });
         let first = others.members()[0];
         core.post(To::Member(first), frame.expect("a key fits into a frame"));
-        core.silent.asked(first, core.now.elapsed);
+        core.silent.on_request_sent(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
         let late = self.hedge_delay(core, timeout / core.config.hedge_divisor);
@@ -270,7 +270,7 @@ fn answer<D: Disk>(
     });
     core.scratch = context;
     let Some(frame) = frame else { return false };
-    core.pace.read(core.now.elapsed.saturating_sub(read.began));
+    core.pacer.record_read_latency(core.now.elapsed.saturating_sub(read.began));
     core.post(to, frame);
     true
 }

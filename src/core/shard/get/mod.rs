@@ -257,7 +257,7 @@ impl Gets {
 
     /// When the replica that a new read asks will be late.
     fn hedge_delay<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
-        core.pace.late(self.fast.len() + self.waiting.len(), patience)
+        core.pacer.hedge_delay(self.fast.len() + self.waiting.len(), patience)
     }
 
     /// A replica answered with its copy.
@@ -274,7 +274,7 @@ impl Gets {
         }
         let Fetched { recovering, clock, entry } = fetched;
         if clock.has_gap_in(core.store.clock(get.slot())) {
-            core.silent.found_behind(from, core.now.elapsed);
+            core.silent.mark_lagging(from, core.now.elapsed);
         }
         let recovering =
             recovering || !core.counts_for_level(get.slot(), from, get.level, get.needed);
@@ -356,7 +356,7 @@ impl Gets {
 
     /// The patience or the whole timeout has run out.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
-        core.silent.waited_for(&get.pending);
+        core.silent.mark_late(&get.pending);
         if core.now.elapsed >= get.deadline {
             get.pending.clear();
             get.untried.clear();

@@ -74,7 +74,7 @@ fn plan<D: Disk>(
     let others = core.replicas.others(slot).copied();
     let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
     let needed = put.level.needed(others.copies());
-    let room = !core.takes_no_new_keys() && core.check_disk(bytes as u64, true).is_ok();
+    let room = !core.is_key_memory_full() && core.check_disk(bytes as u64, true).is_ok();
     if !(1..=others.members().len() + 1).contains(&needed) || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
@@ -248,7 +248,7 @@ impl Puts {
             return;
         }
         let Some((mut put, _)) = self.fast.remove(id) else { return };
-        core.pace.answered(core.now.elapsed.saturating_sub(put.began));
+        core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
         let (to, header) = core.answer_to(put.reply_to, put.token, Kind::PutReply);
         let frame = core.posts.write(header, |out| {
             // The outcome is known, and no fallback was needed.

@@ -390,7 +390,7 @@ impl Puts {
         outcome: Outcome,
     ) {
         let Some(reply_to) = put.reply_to.take() else { return self.end(core, id, put, outcome) };
-        core.pace.answered(core.now.elapsed.saturating_sub(put.began));
+        core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
         if outcome == Outcome::Unknown {
             core.metrics.unknowns += 1;
             let PutRequest { dot, token, acks, ack_states: seats, .. } = &put;
