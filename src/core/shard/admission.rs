@@ -27,7 +27,7 @@ const NOT_SWITCHED: &str = "the cluster cannot renew a TTL yet; nothing was writ
 impl<D: Disk> Shard<D> {
     /// Whether there is room for a request about a key, and it came to the right shard.
     pub(super) fn admit(&mut self, token: Token, bytes: usize) -> Result<(), Failure> {
-        if !self.core.mine(token.slot()) {
+        if !self.core.is_in_shard(token.slot()) {
             return Err(Failure::new(FailureCode::Refused, WRONG_SHARD));
         }
         self.admit_work(bytes)
@@ -47,7 +47,7 @@ impl<D: Disk> Shard<D> {
         if let Some(message) = not_ready {
             return Err(Failure::new(FailureCode::NotReady, message));
         }
-        let (requests, held) = self.held();
+        let (requests, held) = self.in_flight();
         let unsynced = self.core.unsynced.len();
         if requests >= self.core.config.requests_max
             || held + bytes as u64 > self.core.config.request_bytes_max
@@ -76,7 +76,7 @@ impl<D: Disk> Shard<D> {
     pub fn is_full(&mut self, now: Now) -> bool {
         self.is_overloaded() && {
             self.core.now = now;
-            !self.is_below_request_limit(self.held().0)
+            !self.is_below_request_limit(self.in_flight().0)
         }
     }
 
@@ -178,6 +178,6 @@ impl<D: Disk> Shard<D> {
             let wanted = KeysWanted { bucket, prefix };
             return self.lists.on_question(core, &self.hints, origin, wanted, (&after, limit));
         }
-        gathers.on_question(core, &self.hints, &self.sync, origin, head, question);
+        gathers.on_question(core, &self.hints, &self.anti_entropy, origin, head, question);
     }
 }

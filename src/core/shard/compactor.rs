@@ -50,7 +50,7 @@ impl Compactor {
         if self.due(core).is_none_or(|due| due > now) {
             return None;
         }
-        let Core { store, config, counters, retired, rng, .. } = core;
+        let Core { store, config, counters, retired_counters: retired, rng, .. } = core;
         if store.begins_pass() {
             self.next_pass = now + PASS.mul_f64(rng.random_range(1.0..1.5));
         }
@@ -77,7 +77,7 @@ impl Compactor {
                     value.key,
                     value.why
                 );
-                core.rotten(value.slot, &value.key);
+                core.report_corrupt(value.slot, &value.key);
                 READ_AGAIN
             }
         };

@@ -63,10 +63,10 @@ pub struct ShardConfig {
     pub replica_set_retry: Duration,
 
     /// The mean time between two rounds of slot sync. Each is drawn between half and one and a half.
-    pub sync_interval: Duration,
+    pub anti_entropy_interval: Duration,
     /// The same while a ring step waits for this node to copy or drop data: such rounds go to the members that it waits
     /// for.
-    pub seat_interval: Duration,
+    pub transition_interval: Duration,
     /// Clocks of slots compared in a round with one peer. Requests wait meanwhile, about two microseconds for each.
     pub clocks_max: usize,
     /// Deletes kept in the log for replicas that may not have heard of them. Beyond that the oldest slots are trimmed:
@@ -79,9 +79,9 @@ pub struct ShardConfig {
     /// The aim for a page, in bytes. One entry may make it larger.
     pub page_bytes: u64,
     /// Bytes per second that are copied from peers: at least, even if clients wait longer for it,
-    pub copy_rate_least: u64,
+    pub copy_rate_min: u64,
     /// and at most.
-    pub copy_rate_most: u64,
+    pub copy_rate_max: u64,
     /// Keys looked at per round for residual contexts that the clock has come to cover.
     pub strips_per_round: usize,
 
@@ -100,7 +100,7 @@ pub struct ShardConfig {
     /// Keys and slots looked at for one answer. A list of which few keys are wanted then goes on with another page.
     pub list_steps: usize,
     /// Bytes of values read to explain one key. Values beyond that are shown by their dots alone.
-    pub look_bytes_max: u64,
+    pub inspect_bytes_max: u64,
 }
 
 impl Default for ShardConfig {
@@ -129,15 +129,15 @@ impl Default for ShardConfig {
             hint_timeout: Duration::from_secs(5),
             hint_retry: Duration::from_secs(1),
             replica_set_retry: Duration::from_millis(100),
-            sync_interval: Duration::from_secs(1),
-            seat_interval: Duration::from_millis(200),
+            anti_entropy_interval: Duration::from_secs(1),
+            transition_interval: Duration::from_millis(200),
             clocks_max: 1_024,
             delete_log_max: 1 << 18,
             asks_max: 8,
             ask_timeout: Duration::from_secs(5),
             page_bytes: 1 << 20,
-            copy_rate_least: 1 << 20,
-            copy_rate_most: 128 << 20,
+            copy_rate_min: 1 << 20,
+            copy_rate_max: 128 << 20,
             strips_per_round: 4_096,
             scrub_interval: Duration::from_secs(24 * 3600),
             scrub_bytes: 1 << 20,
@@ -145,7 +145,7 @@ impl Default for ShardConfig {
             list_max: 10_000,
             list_bytes_max: 4 << 20,
             list_steps: 20_000,
-            look_bytes_max: 64 << 20,
+            inspect_bytes_max: 64 << 20,
         }
     }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::core::continuations::Hidden;
+use super::core::continuations::ExpiredValues;
 use super::core::loads::Values;
 use super::core::reply::ReplyTo;
 use super::get::{Gets, Purpose};
@@ -146,12 +146,12 @@ impl Removals {
         core: &mut Core<D>,
         puts: &mut Puts,
         hints: &mut Hints,
-        hidden: Hidden,
+        hidden: ExpiredValues,
     ) {
         let id = core.ids.draw();
         self.under_way.insert(id, Some(hidden.read));
         let delete = Put {
-            basis: Basis::Context(core.seal(&hidden.key, &hidden.context)),
+            basis: Basis::Context(core.seal_context(&hidden.key, &hidden.context)),
             key: hidden.key,
             value: None,
             level: Level::Quorum,
@@ -189,7 +189,7 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
         }
     }
     if new {
-        core.write_again(slot, key, entry);
+        core.rewrite_entry(slot, key, entry);
     }
 }
 

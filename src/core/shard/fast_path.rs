@@ -45,16 +45,16 @@ pub enum Sender {
 }
 
 /// Frames that are prepared for at a time: with more, the first would be forgotten again.
-const FRAMES_AHEAD: usize = 32;
+const PREFETCH_FRAMES: usize = 32;
 /// Most frames fit into so many bytes.
 const FRAME_BYTES: usize = 512;
 
 /// Whether usual requests are handled here at all. Always, but for tests: they break rules of the general path, or compare
 /// the two.
 #[inline]
-fn is_on() -> bool {
+fn is_enabled() -> bool {
     #[cfg(test)]
-    if GENERAL_ONLY.get() {
+    if SLOW_PATH_ONLY.get() {
         return false;
     }
     rules::all_hold()
@@ -63,7 +63,7 @@ fn is_on() -> bool {
 #[cfg(test)]
 thread_local! {
     /// Whether this thread handles all requests as messages.
-    pub(super) static GENERAL_ONLY: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    pub(super) static SLOW_PATH_ONLY: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
 impl<D: Disk> Shard<D> {
@@ -75,12 +75,12 @@ impl<D: Disk> Shard<D> {
         }
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
-        let message = MessageRef::read(header.kind, body).filter(|_| is_on());
+        let message = MessageRef::read(header.kind, body).filter(|_| is_enabled());
         let taken = message.is_some_and(|message| match from {
             Sender::Client(origin) => message
                 .token()
-                .is_some_and(|token| self.request(ReplyTo::Client(origin), token, message)),
-            Sender::Member(member) => self.member_frame(member, header, message),
+                .is_some_and(|token| self.try_request(ReplyTo::Client(origin), token, message)),
+            Sender::Member(member) => self.try_peer_frame(member, header, message),
         });
         if taken {
             self.core.metrics.fast += 1;
@@ -92,7 +92,7 @@ impl<D: Disk> Shard<D> {
     /// Prepares for the frames at the front of `bytes`, which will be handled next. Returns how many bytes they have.
     pub fn prefetch(&self, bytes: &[u8]) -> usize {
         let (mut end, mut keys) = (0, 0);
-        let (mut tokens, mut places) = ([Token(0); FRAMES_AHEAD], [None; FRAMES_AHEAD]);
+        let (mut tokens, mut places) = ([Token(0); PREFETCH_FRAMES], [None; PREFETCH_FRAMES]);
         for place in &mut places {
             let whole = |header: &Header| header.frame_bytes() <= bytes.len() - end;
             let Some(header) = wire::peek(&bytes[end..]).ok().flatten().filter(whole) else {
@@ -113,7 +113,7 @@ impl<D: Disk> Shard<D> {
         end
     }
 
-    fn request(&mut self, reply_to: ReplyTo, token: Token, message: MessageRef<'_>) -> bool {
+    fn try_request(&mut self, reply_to: ReplyTo, token: Token, message: MessageRef<'_>) -> bool {
         let (key, value) = match &message {
             MessageRef::Put(put) => (put.key, put.value),
             MessageRef::Get(get) => (get.key, &[][..]),
@@ -122,7 +122,7 @@ impl<D: Disk> Shard<D> {
         match self.admit(token, key.len() + value.len()) {
             Ok(()) => {}
             Err(failure) if failure.code == FailureCode::Overloaded => {
-                self.core.post_refusal(reply_to, token, &failure);
+                self.core.send_refusal(reply_to, token, &failure);
                 return true;
             }
             Err(_) => return false,
@@ -135,7 +135,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    fn member_frame(
+    fn try_peer_frame(
         &mut self,
         from: MemberNumber,
         header: &Header,
@@ -143,7 +143,7 @@ impl<D: Disk> Shard<D> {
     ) -> bool {
         let Header { slot, token, request, epoch, .. } = *header;
         let fits = message.token().is_none_or(|found| found == token && token.slot() == slot);
-        if !self.core.known(from) || !self.core.mine(slot) || !fits {
+        if !self.core.is_peer(from) || !self.core.is_in_shard(slot) || !fits {
             return false;
         }
         self.core.silent.on_message(from);
@@ -151,7 +151,7 @@ impl<D: Disk> Shard<D> {
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
         match message {
             MessageRef::Put(_) | MessageRef::Get(_) => {
-                self.request(ReplyTo::Member(from, request), token, message)
+                self.try_request(ReplyTo::Member(from, request), token, message)
             }
             MessageRef::Store(store) => store_fast(core, from, head, &store),
             MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),
@@ -176,21 +176,21 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The same for all usual requests.
-    pub(super) fn make_all_general(&mut self) {
+    pub(super) fn move_all_to_slow_path(&mut self) {
         let ids = [self.puts.fast.all(), self.gets.fast.all()].concat();
         ids.into_iter().for_each(|id| self.move_to_slow_path(id));
     }
 
     /// The same for those that have waited too long. Returns whether there are any.
-    pub(super) fn make_late_general(&mut self) -> bool {
+    pub(super) fn move_late_to_slow_path(&mut self) -> bool {
         let now = self.core.now.elapsed;
-        let late = [self.puts.fast.due(now), self.gets.fast.due(now)].concat();
+        let late = [self.puts.fast.take_due(now), self.gets.fast.take_due(now)].concat();
         late.iter().for_each(|id| self.move_to_slow_path(*id));
         !late.is_empty()
     }
 
     /// When a usual request may have waited too long.
-    pub(super) fn next_late(&self) -> Option<Duration> {
+    pub(super) fn next_fast_path_timer(&self) -> Option<Duration> {
         [self.puts.fast.next(), self.gets.fast.next()].into_iter().flatten().min()
     }
 

@@ -116,7 +116,7 @@ impl OutgoingSlots {
         core: &Core<D>,
         view: &View,
     ) -> BTreeSet<MemberNumber> {
-        let mut peers = core.copied_from(view);
+        let mut peers = core.pending_sources(view);
         for (slot, going) in &self.slots {
             let partition = view.ring.partition(*slot);
             let waits = partition.former.contains(&view.me) && partition.settling().is_none();
@@ -204,7 +204,7 @@ impl OutgoingSlots {
         let all = view.ring.partitions.iter().enumerate();
         let lost = all.clone().filter(|(_, partition)| partition.former.contains(&view.me));
         let lost = lost.flat_map(|(index, _)| view.ring.slots_of(index));
-        let lost = lost.filter(|slot| core.mine(*slot) && !core.has_step(*slot));
+        let lost = lost.filter(|slot| core.is_in_shard(*slot) && !core.has_step(*slot));
         let foreign = all.filter(|(_, it)| !it.is_sent(view.me) && !it.former.contains(&view.me));
         let strays = foreign.flat_map(|(index, partition)| {
             let is_in = move |slot: &Slot| view.ring.partition_index(*slot) == index;

@@ -39,7 +39,7 @@
 
 mod admission;
 mod anti_entropy;
-mod changes;
+mod anti_entropy_rounds;
 mod compactor;
 mod config;
 mod core;
@@ -59,7 +59,7 @@ mod read_repair;
 mod ready;
 mod renew;
 mod replica_write;
-mod rounds;
+mod ring_changes;
 mod routing;
 mod scrub;
 mod send_buffer;
@@ -114,9 +114,9 @@ pub struct Shard<D: Disk> {
     /// Writes that are kept for other members.
     hints: Hints,
     /// Copies that will be dropped.
-    old: OutgoingSlots,
+    outgoing: OutgoingSlots,
     /// Slots that are made equal to their copies elsewhere.
-    sync: AntiEntropy,
+    anti_entropy: AntiEntropy,
     /// Values that are read to see whether they have rotted.
     scrub: Scrub,
     /// Actor IDs that may be listed as retired.
@@ -140,8 +140,8 @@ impl<D: Disk> Shard<D> {
             gathers: Gathers::default(),
             lists: Lists::default(),
             hints: Hints::of(&store),
-            old: OutgoingSlots::default(),
-            sync: AntiEntropy::default(),
+            outgoing: OutgoingSlots::default(),
+            anti_entropy: AntiEntropy::default(),
             scrub: Scrub::default(),
             listing: Listing::default(),
             compactor: Compactor::default(),
@@ -169,18 +169,20 @@ impl<D: Disk> Shard<D> {
     pub fn next_deadline(&self) -> Option<Duration> {
         let view = self.core.view.as_ref()?;
         let hints = self.hints.next_retry(view, self.core.now.elapsed);
-        let pull = self.sync.next_pull(&self.core);
-        let (round, look) = (self.sync.next_round(self.old.goes()), self.listing.due());
+        let pull = self.anti_entropy.next_pull(&self.core);
+        let (round, look) =
+            (self.anti_entropy.next_round(self.outgoing.goes()), self.listing.due());
         let wake = self.next_wake().map(|(wake, _)| wake);
         let compaction = self.compactor.due(&self.core);
         let removal = self.removals.due(&self.core);
-        let next = [wake, self.next_late(), round, hints, pull, look, compaction, removal];
+        let next =
+            [wake, self.next_fast_path_timer(), round, hints, pull, look, compaction, removal];
         next.into_iter().flatten().min()
     }
 
     /// The counters so far.
     pub fn metrics(&self) -> Metrics {
-        let (requests, request_bytes) = self.held();
+        let (requests, request_bytes) = self.in_flight();
         Metrics {
             hints_created: self.hints.created,
             hints_delivered: self.hints.delivered,
@@ -189,7 +191,7 @@ impl<D: Disk> Shard<D> {
             hint_bytes: self.hints.bytes(),
             requests: requests as u64,
             request_bytes,
-            conflicts: self.core.counts.all_conflicts(),
+            conflicts: self.core.entry_counts.all_conflicts(),
             deletes_logged: self.core.store.delete_count(),
             recovering: self.core.recovery.len(),
             dead_listed: self.core.store.dead().count().into(),

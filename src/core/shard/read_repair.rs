@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::core::Core;
-use super::core::continuations::{AfterRead, Mend};
+use super::core::continuations::{AfterRead, PendingRepair};
 use super::core::loads::Values;
 use super::core::reply::Head;
 use super::core::written::as_written;
@@ -51,12 +51,19 @@ pub(super) fn repair<D: Disk>(
     let wanted = own.values().iter().copied();
     let wanted = wanted.filter(|(dot, _)| lacked(dot) && !values.contains_key(dot)).collect();
     let covered = joined.covered;
-    core.load(wanted, AfterRead::Mend(Mend { token, key, lacking, covered, values }));
+    core.load(
+        wanted,
+        AfterRead::ReadRepair(PendingRepair { token, key, lacking, covered, values }),
+    );
 }
 
 /// The values are loaded: sends the repairs.
-pub(super) fn send_repairs<D: Disk>(core: &mut Core<D>, send_repairs: Mend, loaded: Values) {
-    let Mend { token, key, lacking, covered, mut values } = send_repairs;
+pub(super) fn send_repairs<D: Disk>(
+    core: &mut Core<D>,
+    send_repairs: PendingRepair,
+    loaded: Values,
+) {
+    let PendingRepair { token, key, lacking, covered, mut values } = send_repairs;
     values.extend(loaded);
     for (member, dots) in lacking {
         let found = dots.iter().filter_map(|dot| Some((*dot, values.get(dot)?.clone())));
@@ -91,7 +98,7 @@ fn repair_local<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Del
     // If this node is no replica any more, its copy stays as it is.
     let takes = core.view.as_ref().is_some_and(|view| view.takes(slot));
     if takes
-        && !core.is_refused(slot, key, &delta, Reason::Repair)
+        && !core.is_fenced(slot, key, &delta, Reason::Repair)
         && core.disk_declines(key, &delta).is_none()
     {
         core.apply(slot, key, delta);

@@ -25,21 +25,21 @@ impl<D: Disk> Shard<D> {
     pub(super) fn run_ready(&mut self) {
         while let Some(ready) = self.core.ready.pop_front() {
             match ready {
-                Ready::Loaded(load) => self.loaded(load),
-                Ready::Durable(due, durable) => self.durable(due, durable),
+                Ready::Loaded(load) => self.after_read(load),
+                Ready::Durable(due, durable) => self.after_fsync(due, durable),
                 Ready::AllDurable(dues, durable) => {
-                    dues.into_iter().for_each(|due| self.durable(due, durable));
+                    dues.into_iter().for_each(|due| self.after_fsync(due, durable));
                 }
                 Ready::Corrupt(slot, key) => self.scrub.read_again(&mut self.core, slot, &key),
                 Ready::NoReplica(reply_to, request, failure) => {
-                    self.without_owners(reply_to, request, failure);
+                    self.on_no_replica(reply_to, request, failure);
                 }
-                Ready::KeepsLess => self.old.report_delivered(&mut self.core, &self.hints),
-                Ready::Hidden(hidden) => {
+                Ready::HintRemoved => self.outgoing.report_delivered(&mut self.core, &self.hints),
+                Ready::Expired(hidden) => {
                     let (core, puts, hints) = (&mut self.core, &mut self.puts, &mut self.hints);
                     self.removals.remove_hidden(core, puts, hints, hidden);
                 }
-                Ready::Ended(id, is_met) => {
+                Ready::InternalRequestEnded(id, is_met) => {
                     if let Some(read) = self.removals.ended(id) {
                         self.gets.on_expired_deleted(&mut self.core, read, is_met);
                     }
@@ -50,7 +50,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// One line per step that waits for values. Values that could not be read are missing in `values`.
-    pub(super) fn loaded(&mut self, load: Load<AfterRead>) {
+    pub(super) fn after_read(&mut self, load: Load<AfterRead>) {
         let Load { values, failed, then, .. } = load;
         if let Some(why) = &failed {
             log::error!("shard {}: a value cannot be read: {why}", self.core.config.shard);
@@ -60,59 +60,61 @@ impl<D: Disk> Shard<D> {
         match then {
             AfterRead::Fetched(fetching) => send_fetched(core, fetching, values, whole),
             AfterRead::Get(id) => self.gets.on_loaded(core, id, values, whole),
-            AfterRead::Seek(id) => self.puts.on_lookup_loaded(core, &mut self.hints, id, values),
+            AfterRead::RetryLookup(id) => {
+                self.puts.on_lookup_loaded(core, &mut self.hints, id, values)
+            }
             AfterRead::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
-            AfterRead::Mend(lacking) => send_repairs(core, lacking, values),
-            AfterRead::Deliver(id) => self.hints.deliver(core, id, values, whole),
+            AfterRead::ReadRepair(lacking) => send_repairs(core, lacking, values),
+            AfterRead::DeliverHint(id) => self.hints.deliver(core, id, values, whole),
             AfterRead::Page(drafted) => send_page(core, drafted, values, whole),
             AfterRead::Push(pushed) => push(core, pushed, values),
-            AfterRead::Scrub(slot, key, places) => self.scrubbed(slot, key, places, &values),
-            AfterRead::Again(slot, key) => self.values_again(slot, &key, values),
-            AfterRead::Look(looked) => self.gathers.show(core, looked, values),
+            AfterRead::Scrub(slot, key, places) => self.on_scrubbed(slot, key, places, &values),
+            AfterRead::Reapply(slot, key) => self.values_again(slot, &key, values),
+            AfterRead::Inspect(looked) => self.gathers.show(core, looked, values),
             AfterRead::Uncovered(beside) => self.puts.report_uncovered(core, beside, values, whole),
         }
     }
 
     /// The data that a step waited for are durable, or never will be.
-    pub(super) fn durable(&mut self, due: AfterFsync, durable: bool) {
-        let durable = durable || !holds(Rule::FailureIsSaid);
+    pub(super) fn after_fsync(&mut self, due: AfterFsync, after_fsync: bool) {
+        let durable = after_fsync || !holds(Rule::FailureIsSaid);
         let core = &mut self.core;
         match due {
             AfterFsync::Stored(member, head)
-            | AfterFsync::Kept(member, head)
+            | AfterFsync::HintKept(member, head)
             | AfterFsync::Voted(member, head)
                 if !durable =>
             {
                 core.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
             }
-            AfterFsync::Stored(member, head) => core.post_stored(member, head),
-            AfterFsync::Kept(member, head) => core.send(member, head, PeerMessage::Kept),
+            AfterFsync::Stored(member, head) => core.send_stored(member, head),
+            AfterFsync::HintKept(member, head) => core.send(member, head, PeerMessage::Kept),
             // This node has the delta, but may lack writes that the old replicas acknowledged. Or it does not count at
             // all, but may do so in the coordinator's ring by the time the answer arrives.
             AfterFsync::Voted(member, head) if core.has_no_vote(head.slot) => {
                 core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
-            AfterFsync::Voted(member, head) => core.post_stored(member, head),
-            AfterFsync::Own(id) if durable => {
+            AfterFsync::Voted(member, head) => core.send_stored(member, head),
+            AfterFsync::LocalAck(id) if durable => {
                 if !self.puts.on_local_durable_fast(core, id) {
                     self.puts.on_local_durable(core, id);
                 }
             }
-            AfterFsync::Own(id) => {
+            AfterFsync::LocalAck(id) => {
                 self.puts.move_to_slow_path(core, id);
                 self.puts.on_local_failed(core, id);
             }
-            AfterFsync::Answer(id) => core.answer_synced(id, durable),
-            AfterFsync::Closing(id) => self.sync.report_closing(core, id, durable),
-            AfterFsync::Refused(id) => self.listing.answer_refused(core, id, durable),
-            AfterFsync::Clocks(id) => self.old.clocks_durable(core, id, durable),
-            AfterFsync::Report(report) if durable => core.seat_reported(report),
+            AfterFsync::Answer(id) => core.on_answer_durable(id, durable),
+            AfterFsync::FoldReport(id) => self.anti_entropy.report_closing(core, id, durable),
+            AfterFsync::FenceVerdict(id) => self.listing.answer_refused(core, id, durable),
+            AfterFsync::Clocks(id) => self.outgoing.clocks_durable(core, id, durable),
+            AfterFsync::Report(report) if durable => core.on_report_durable(report),
             AfterFsync::Report(_) => {}
         }
     }
 
     /// No replica can be reached, or all that can did nothing.
-    pub(super) fn without_owners(
+    pub(super) fn on_no_replica(
         &mut self,
         reply_to: ReplyTo,
         request: Request,
@@ -145,7 +147,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The values of a key were read, as far as they are readable.
-    fn scrubbed(
+    fn on_scrubbed(
         &mut self,
         slot: Slot,
         key: Key,
@@ -157,7 +159,7 @@ impl<D: Disk> Shard<D> {
         let corrupt = places.into_iter().filter(|(dot, _)| !values.contains_key(dot));
         let corrupt: BTreeMap<Dot, ValuePointer> = corrupt.collect();
         let view = self.core.view.clone().filter(|_| !corrupt.is_empty());
-        if let Some(view) = view.filter(|_| self.old.is_stray(&self.core, slot)) {
+        if let Some(view) = view.filter(|_| self.outgoing.is_stray(&self.core, slot)) {
             // The replicas copy nothing of it as long as a value is missing, and it could never be dropped.
             log::error!(
                 "slot {slot}: some values of an old copy cannot be read; it will be deleted without them"

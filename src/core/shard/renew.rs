@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::Shard;
 use super::core::Core;
-use super::core::continuations::{Renewing, Requested};
+use super::core::continuations::{PendingRenewal, RenewRequest};
 use super::core::reply::ReplyTo;
 use super::get::Purpose;
 use crate::causality::{Dot, DotSet, Renewal, Seen};
@@ -47,14 +47,15 @@ impl<D: Disk> Shard<D> {
                 return self.core.refuse(reply_to, token, code, message);
             }
         };
-        let purpose = Purpose::Renew(Box::new(Requested { put, renew, only }));
+        let purpose = Purpose::Renew(Box::new(RenewRequest { put, renew, only }));
         self.gets.coordinate(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
     }
 
     /// The read has ended: writes the renewals, if the conditions hold.
-    pub(super) fn write_renewal(&mut self, renewing: Renewing) {
-        let Renewing { reply_to, requested, mut seen, deadlines, began_ms, deadline } = renewing;
-        let Requested { put, renew, only } = requested;
+    pub(super) fn write_renewal(&mut self, renewing: PendingRenewal) {
+        let PendingRenewal { reply_to, requested, mut seen, deadlines, began_ms, deadline } =
+            renewing;
+        let RenewRequest { put, renew, only } = requested;
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
         if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
@@ -82,7 +83,8 @@ impl<D: Disk> Shard<D> {
         // Without an operation ID: a retry reads again, and is not compared with an earlier attempt.
         let put = Put { basis: Basis::Blind, operation: 0, timeout_ms, ..put };
         if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
-            let basis = Basis::Context(core.seal(&put.key, only.as_ref().unwrap_or(&seen.context)));
+            let basis =
+                Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
             return self.puts.coordinate(core, &mut self.hints, reply_to, Put { basis, ..put });
         }
         let renewals = renewals_of(core, &seen, &values, renew.deadline);

@@ -34,7 +34,7 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     }
     let dot = delta.dots().next();
     let live = core.apply(head.slot, &key, delta);
-    if overwrites && core.is_new_here(head.slot) {
+    if overwrites && core.is_still_copying(head.slot) {
         // When this copy counts it will have more values than it could name now: it must be asked again then.
         let reply_to = ReplyTo::Member(from, head.request);
         return core.reply_when_synced(
@@ -64,7 +64,7 @@ pub(super) fn store_fast<D: Disk>(
     let Head { slot, token, epoch, .. } = head;
     let StoreRef { key, seen, dot, value } = *store;
     let bytes = (key.len() + value.as_bytes().len()) as u64;
-    let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
+    let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.unsynced.len() < core.config.unsynced_max
         && !core.is_key_memory_full()
         && core.check_disk(bytes, true).is_ok()
@@ -91,7 +91,7 @@ fn reason_to_decline<D: Disk>(
 ) -> Option<Decline> {
     if !core.view.as_ref().is_some_and(|view| view.takes(head.slot)) {
         Some(Decline::NotMine)
-    } else if core.is_refused(head.slot, key, delta, reason) {
+    } else if core.is_fenced(head.slot, key, delta, reason) {
         Some(Decline::OtherRing)
     } else if core.unsynced.len() >= core.config.unsynced_max {
         Some(Decline::Overloaded)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::Shard;
 use super::core::continuations::Ready;
-use super::core::replicas::Replicas;
+use super::core::replicas::ReplicaTable;
 use super::core::reply::{Head, ReplyTo};
 use super::event::{Effect, Event, Now, Origin};
 use super::gather::{on_count, on_inspect};
@@ -53,7 +53,7 @@ impl<D: Disk> Shard<D> {
             Event::Synced(upto) => self.core.on_synced(upto),
             Event::SyncFailed(why) => self.core.on_sync_failed(why),
             Event::Refuse(actors) => {
-                let strays = self.old.stray_actors(&self.core);
+                let strays = self.outgoing.stray_actors(&self.core);
                 self.listing.on_refuse(&mut self.core, &self.hints, &strays, actors);
             }
             Event::Retire(old, new) => self.core.on_retire(old, new),
@@ -63,8 +63,8 @@ impl<D: Disk> Shard<D> {
             }
             Event::Tick => {
                 // Perhaps only a usual request would have been late that has ended.
-                let none = self.next_late().is_some_and(|due| due <= now.elapsed)
-                    && !self.make_late_general()
+                let none = self.next_fast_path_timer().is_some_and(|due| due <= now.elapsed)
+                    && !self.move_late_to_slow_path()
                     && self.next_deadline().is_none_or(|due| due > now.elapsed);
                 if !none {
                     self.on_tick();
@@ -72,7 +72,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.run_ready();
-        self.core.pacer.copying = self.sync.pulls() || self.removals.is_busy();
+        self.core.pacer.copying = self.anti_entropy.pulls() || self.removals.is_busy();
         effects.append(&mut self.core.effects);
     }
 
@@ -95,7 +95,7 @@ impl<D: Disk> Shard<D> {
             self.move_to_slow_path(head.request);
         }
         let fits = frame.message.key().is_none_or(|key| Token::of(key).slot() == head.slot);
-        if !self.core.known(from) || !self.core.mine(head.slot) || !fits {
+        if !self.core.is_peer(from) || !self.core.is_in_shard(head.slot) || !fits {
             log::debug!("shard {}: a misplaced frame of member {from}", self.core.config.shard);
             return;
         }
@@ -135,25 +135,30 @@ impl<D: Disk> Shard<D> {
                     self.puts.on_hint_kept(core, head.request, put, from);
                 }
             }
-            PeerMessage::Declined(Decline::OtherRing) => self.on_other_row(from, head.request),
+            PeerMessage::Declined(Decline::OtherRing) => self.on_epoch_mismatch(from, head.request),
             PeerMessage::Declined(Decline::Unsettled) => self.on_unsettled(from, head.request),
             PeerMessage::Declined(Decline::Damaged) => {
                 if !self.scrub.heal_declined(core, head.request, from) {
-                    self.on_lost(from, head.request);
+                    self.on_peer_lost(from, head.request);
                 }
             }
             PeerMessage::Declined(
                 Decline::Overloaded | Decline::ReadOnly | Decline::Full | Decline::NotMine,
-            ) => self.on_lost(from, head.request),
+            ) => self.on_peer_lost(from, head.request),
             PeerMessage::Fetch(fetch) => on_fetch(core, from, head, fetch),
             PeerMessage::Fetched(fetched) => self.on_fetched(from, head.request, fetched),
-            PeerMessage::Summary(summary) => self.sync.on_summary(core, from, head, summary),
-            PeerMessage::SlotHashes(hashes) => self.sync.on_slot_hashes(core, from, head, hashes),
-            PeerMessage::ClocksWanted(wanted) => {
-                self.sync.on_clocks_wanted(core, &mut self.old, from, head, wanted)
+            PeerMessage::Summary(summary) => {
+                self.anti_entropy.on_summary(core, from, head, summary)
             }
-            PeerMessage::Clocks(clocks) => match self.old.on_clocks(core, from, head, &clocks) {
-                None => self.sync.on_clocks(core, from, head, clocks),
+            PeerMessage::SlotHashes(hashes) => {
+                self.anti_entropy.on_slot_hashes(core, from, head, hashes)
+            }
+            PeerMessage::ClocksWanted(wanted) => {
+                self.anti_entropy.on_clocks_wanted(core, &mut self.outgoing, from, head, wanted)
+            }
+            PeerMessage::Clocks(clocks) => match self.outgoing.on_clocks(core, from, head, &clocks)
+            {
+                None => self.anti_entropy.on_clocks(core, from, head, clocks),
                 Some(covered) => {
                     if let Some(view) = core.view.clone() {
                         self.drop_old_copies(&view, covered);
@@ -161,16 +166,20 @@ impl<D: Disk> Shard<D> {
                 }
             },
             PeerMessage::ClosingWanted(wanted) => {
-                self.sync.on_closing_wanted(core, from, head, wanted)
+                self.anti_entropy.on_closing_wanted(core, from, head, wanted)
             }
-            PeerMessage::Closing(reports) => self.sync.on_closing(core, from, head, reports),
-            PeerMessage::Ask(ask) => self.sync.on_ask(core, from, head, ask),
-            PeerMessage::Page(page) => self.sync.on_page(core, from, head, page),
+            PeerMessage::Closing(reports) => {
+                self.anti_entropy.on_closing(core, from, head, reports)
+            }
+            PeerMessage::Ask(ask) => self.anti_entropy.on_ask(core, from, head, ask),
+            PeerMessage::Page(page) => self.anti_entropy.on_page(core, from, head, page),
             PeerMessage::Inspect(inspect) => on_inspect(core, &self.hints, from, head, inspect),
             PeerMessage::Inspected(inspected) => {
                 self.gathers.inspected(core, head.request, from, inspected)
             }
-            PeerMessage::Count(count) => on_count(core, &self.hints, &self.sync, from, head, count),
+            PeerMessage::Count(count) => {
+                on_count(core, &self.hints, &self.anti_entropy, from, head, count)
+            }
             PeerMessage::Counted(counted) => match self.lists.waiting.take(head.request) {
                 // A member of an earlier release cannot list keys, and was asked for its counts instead.
                 Some(draft) => self.lists.lost(core, head.request, draft, from),
@@ -187,16 +196,16 @@ impl<D: Disk> Shard<D> {
     }
 
     fn on_view(&mut self, view: View) {
-        self.make_all_general();
-        self.core.replicas = Replicas::of(&view);
-        self.learn_dead(&view);
+        self.move_all_to_slow_path();
+        self.core.replicas = ReplicaTable::of(&view);
+        self.update_retired_actors(&view);
         let before = self.core.view.replace(view.clone());
-        self.core.recover();
-        self.core.recovery_view(&view);
-        self.learn_seats(&view);
-        self.sync.learn_view(&mut self.core, &self.old);
+        self.core.start_recovery_if_needed();
+        self.core.update_recovery(&view);
+        self.update_transitions(&view);
+        self.anti_entropy.learn_view(&mut self.core, &self.outgoing);
         self.hints.redirect_to_replicas(&self.core, &view);
-        self.reseat(&view);
+        self.update_requests(&view);
         self.run_ready();
         let Some(before) = before else {
             self.look_for_retired_actors();
@@ -212,7 +221,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Requests under way whose replica sets have changed go on with the current ones. The others do not depend on them.
-    fn reseat(&mut self, view: &View) {
+    fn update_requests(&mut self, view: &View) {
         for id in self.waiting() {
             let core = &mut self.core;
             if let Some(put) = self.puts.waiting.take(id) {
@@ -224,7 +233,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// A member has another ring or replica set than this node: one of the two will soon hear of the newer one.
-    fn on_other_row(&mut self, from: MemberNumber, id: u64) {
+    fn on_epoch_mismatch(&mut self, from: MemberNumber, id: u64) {
         let core = &mut self.core;
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_epoch_mismatch(core, id, put, from);
@@ -233,7 +242,7 @@ impl<D: Disk> Shard<D> {
         } else if let Some(draft) = self.lists.waiting.take(id) {
             self.lists.other_ring(core, id, draft, from);
         } else {
-            self.on_lost(from, id);
+            self.on_peer_lost(from, id);
         }
     }
 
@@ -241,20 +250,20 @@ impl<D: Disk> Shard<D> {
     fn on_unsettled(&mut self, from: MemberNumber, id: u64) {
         match self.puts.waiting.take(id) {
             Some(put) => self.puts.on_unsettled(&mut self.core, id, put, from),
-            None => self.on_lost(from, id),
+            None => self.on_peer_lost(from, id),
         }
     }
 
     /// Frames to a member may be lost: no request waits for it any longer.
     fn on_lane_lost(&mut self, member: MemberNumber) {
-        self.make_all_general();
+        self.move_all_to_slow_path();
         for id in self.waiting() {
-            self.on_lost(member, id);
+            self.on_peer_lost(member, id);
         }
     }
 
     /// A request will not be answered by this member.
-    pub(super) fn on_lost(&mut self, from: MemberNumber, id: u64) {
+    pub(super) fn on_peer_lost(&mut self, from: MemberNumber, id: u64) {
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_peer_lost(core, id, put, from);
@@ -270,15 +279,15 @@ impl<D: Disk> Shard<D> {
             self.lists.lost(core, id, draft, from);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
             self.hints.on_peer_lost(core, id, delivery, from);
-        } else if let Some(exchange) = self.sync.exchanges.take(id) {
-            self.sync.exchange_lost(core, id, exchange, from);
+        } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
+            self.anti_entropy.exchange_lost(core, id, exchange, from);
         } else if let Some(heal) = self.scrub.heals.take(id) {
             self.scrub.heal_lost(core, id, heal, from);
         }
     }
 
     /// The time of a request has come.
-    fn wake(&mut self, id: u64) {
+    fn on_timer(&mut self, id: u64) {
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_timer(core, id, put);
@@ -294,8 +303,8 @@ impl<D: Disk> Shard<D> {
             self.lists.on_timer(core, hints, id, draft);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
             self.hints.retry_later(core, id, delivery);
-        } else if let Some(exchange) = self.sync.exchanges.take(id) {
-            self.sync.end_exchange(core, id, &exchange);
+        } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
+            self.anti_entropy.end_exchange(core, id, &exchange);
         } else if let Some(heal) = self.scrub.heals.take(id) {
             self.scrub.heal_on(core, id, heal);
         } else {
@@ -328,7 +337,7 @@ impl<D: Disk> Shard<D> {
         while let Some((_, id)) =
             self.next_wake().filter(|(wake, _)| *wake <= self.core.now.elapsed)
         {
-            self.wake(id);
+            self.on_timer(id);
             self.run_ready();
             let again = self
                 .next_wake()
@@ -337,9 +346,9 @@ impl<D: Disk> Shard<D> {
         }
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
-        self.sync_tick();
+        self.anti_entropy_tick();
         self.look_for_retired_actors();
-        self.sync.pull_more(&mut self.core);
+        self.anti_entropy.pull_more(&mut self.core);
         let gets = &self.gets;
         let corrupt = self.compactor.go_on(&mut self.core, |going| gets.needs_segments(going));
         if let Some(hint) = corrupt {
@@ -355,7 +364,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// How many requests wait, and how many bytes they hold.
-    pub(super) fn held(&self) -> (usize, u64) {
+    pub(super) fn in_flight(&self) -> (usize, u64) {
         let fast = self.puts.fast.len() + self.gets.fast.len();
         let requests = each_list!(self.len()).into_iter().sum::<usize>();
         let bytes = self.puts.fast.bytes() + self.gets.fast.bytes();
@@ -372,7 +381,7 @@ impl<D: Disk> Shard<D> {
     /// Looks for actors that the ring does not list. Slots that no other member has are folded after each walk.
     fn look_for_retired_actors(&mut self) {
         if self.listing.look_for_retired_actors(&mut self.core) {
-            self.sync.fold_alone(&mut self.core);
+            self.anti_entropy.fold_alone(&mut self.core);
         }
     }
 }

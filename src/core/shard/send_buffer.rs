@@ -22,7 +22,7 @@ pub enum To {
 
 /// A frame for one receiver.
 #[derive(Debug)]
-struct Post {
+struct QueuedFrame {
     to: To,
     /// Its bytes among all.
     frame: Range<usize>,
@@ -34,26 +34,26 @@ struct Post {
 #[derive(Debug, Default)]
 pub struct SendBuffer {
     bytes: Vec<u8>,
-    posts: Vec<Post>,
+    frames: Vec<QueuedFrame>,
 }
 
 impl SendBuffer {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.posts.is_empty()
+        self.frames.is_empty()
     }
 
     /// The frames in order: the receiver, the bytes, and how many effects of the step come before.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (To, &[u8], usize)> {
-        self.posts.iter().map(|post| (post.to, &self.bytes[post.frame.clone()], post.after))
+        self.frames.iter().map(|post| (post.to, &self.bytes[post.frame.clone()], post.after))
     }
 
     /// Forgets all frames. Their memory is used again.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
-        self.posts.clear();
+        self.frames.clear();
     }
 
     /// Writes a frame, and returns where it lies. `None` if `put_body` gives up, or if it is too large.
@@ -81,6 +81,6 @@ impl SendBuffer {
     /// Has a frame sent.
     #[inline]
     pub(super) fn send(&mut self, to: To, frame: Range<usize>, after: usize) {
-        self.posts.push(Post { to, frame, after });
+        self.frames.push(QueuedFrame { to, frame, after });
     }
 }

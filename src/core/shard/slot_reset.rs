@@ -63,7 +63,7 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key,
 
 /// Applies a delta again, as it was written: as if it had been on its way all the time.
 fn write_again<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<Value>) {
-    if !core.is_refused(slot, key, &delta, Reason::Hint) {
+    if !core.is_fenced(slot, key, &delta, Reason::Hint) {
         core.apply(slot, key, delta);
     }
 }
@@ -103,7 +103,7 @@ impl<D: Disk> Shard<D> {
         let values =
             slots.iter().flat_map(|slot| values_of(&self.core, *slot, listed, new)).collect();
         for slot in slots {
-            self.sync.start_over(&mut self.core, &mut self.gets, slot);
+            self.anti_entropy.start_over(&mut self.core, &mut self.gets, slot);
         }
         Again { written, values }
     }
@@ -114,7 +114,7 @@ impl<D: Disk> Shard<D> {
             write_again(&mut self.core, Token::of(&key).slot(), &key, delta);
         }
         for (slot, key, values) in again.values {
-            self.core.load(values, AfterRead::Again(slot, key));
+            self.core.load(values, AfterRead::Reapply(slot, key));
             // At once, or the values of all keys would be in memory together.
             self.run_ready();
         }
@@ -125,7 +125,7 @@ impl<D: Disk> Shard<D> {
         for (dot, value) in values {
             write_again(&mut self.core, slot, key, as_written(dot, value));
         }
-        self.is_stray_again(slot);
+        self.mark_outgoing_again(slot);
     }
 
     /// Drops a hint that cannot be read. If this node coordinated its write, or one that it replaced, no other node may
@@ -172,7 +172,7 @@ impl<D: Disk> Shard<D> {
         let places = values.iter().flat_map(|(_, _, values)| values);
         let bytes = places.map(|(_, place)| u64::from(place.len)).sum();
         let written = renewals_of(&self.core, slot, view.ring.dead.actors());
-        self.sync.start_over(&mut self.core, &mut self.gets, slot);
+        self.anti_entropy.start_over(&mut self.core, &mut self.gets, slot);
         self.take_again(Again { written, values });
         bytes
     }

@@ -84,7 +84,7 @@ impl Listing {
         self.next_answer += 1;
         let id = self.next_answer;
         self.answers.insert(id, verdicts);
-        core.when_synced(AfterFsync::Refused(id));
+        core.when_synced(AfterFsync::FenceVerdict(id));
     }
 }
 
@@ -111,7 +111,7 @@ impl Listing {
             looked += 1;
             self.seen.extend(others(core.store.clock(slot)));
             // The residual context of a deleted key may name dots that no clock will ever have.
-            for key in core.counts.residues_of(slot) {
+            for key in core.entry_counts.residues_of(slot) {
                 looked += 1;
                 let entry = core.store.entry(slot, &key);
                 self.seen.extend(entry.iter().flat_map(|entry| others(entry.residual())));

@@ -349,7 +349,7 @@ impl Mix {
     /// Copies stay different for long, and clients ask for what is promised: quorums while replica sets change fast.
     fn hold_apart(&mut self, dice: &mut Dice) {
         self.moves = Some(dice.micros(30_000, 300_000));
-        self.config.sync_interval = dice.micros(1_000_000, 4_000_000);
+        self.config.anti_entropy_interval = dice.micros(1_000_000, 4_000_000);
         self.weather.loss = dice.pick(&[0.1, 0.3, 0.5]);
         self.weather.ordered = false;
         self.workload.levels = vec![Level::Quorum];
@@ -427,7 +427,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
 /// Limits small enough to be reached in some runs, and intervals short enough to matter in a minute.
 fn draw_config(dice: &mut Dice, profile: Profile) -> ShardConfig {
     let mut config = ShardConfig {
-        sync_interval: dice.micros(100_000, 2_000_000),
+        anti_entropy_interval: dice.micros(100_000, 2_000_000),
         scrub_interval: Duration::from_secs(5),
         hint_timeout: dice.micros(300_000, 5_000_000),
         hint_retry: dice.micros(100_000, 1_000_000),

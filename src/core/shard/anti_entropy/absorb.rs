@@ -45,7 +45,7 @@ pub(super) fn absorb<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPage) {
     let last = page.upto.is_none();
     let whole_slot = last && page.after.is_none() && page.began == page.clock;
     if !holds(Rule::AdoptLast) {
-        core.adopt(slot, &page.began);
+        core.merge_clock(slot, &page.began);
     }
     if whole_slot {
         core.store.keep_together(room_for(core, slot, page));
@@ -70,9 +70,9 @@ pub(super) fn absorb<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPage) {
     }
     if last {
         let whole = if holds(Rule::AdoptBegan) { &page.began } else { &page.clock };
-        core.adopt(slot, whole);
-        for key in core.counts.residues_of(slot) {
-            core.strip(slot, &key);
+        core.merge_clock(slot, whole);
+        for key in core.entry_counts.residues_of(slot) {
+            core.strip_residual(slot, &key);
         }
     }
 }

@@ -49,7 +49,7 @@ impl AntiEntropy {
         if partitions.is_empty() {
             return;
         }
-        let recovering = core.recovers() || core.has_incoming();
+        let recovering = core.is_recovering() || core.has_incoming();
         let summary = Summary { class, classes, partitions, recovering };
         core.send(peer, Head::slot(leading_slot(class), request), PeerMessage::Summary(summary));
     }
@@ -64,15 +64,15 @@ impl AntiEntropy {
     ) {
         let Some(view) = core.view.clone() else { return };
         let Summary { class, classes, partitions: theirs, recovering } = summary;
-        if !core.answers_for(class, classes) {
+        if !core.holds_class(class, classes) {
             return;
         }
         let own = partition_fingerprints(core, &view.ring, class, classes);
         let (mut slots, mut partitions) = (Vec::new(), Vec::new());
         let (mut equal, mut lacking) = (Vec::new(), Vec::new());
         for (first, fingerprint) in theirs {
-            let Some(index) = core.shared_with(from, &view, first) else { continue };
-            lacking.extend(core.recovers_in(&view.ring, index).then_some(first));
+            let Some(index) = core.shared_partition(from, &view, first) else { continue };
+            lacking.extend(core.is_recovering_partition(&view.ring, index).then_some(first));
             let same = own.get(&index).copied().unwrap_or(0) == fingerprint;
             if same && holds(Rule::EqualIsQuiet) {
                 self.equal_in(core, from, &view.ring, index, class, classes);
@@ -99,14 +99,14 @@ impl AntiEntropy {
     ) {
         let Some(view) = core.view.clone() else { return };
         let SlotHashes { slots, partitions, class, classes, equal, recovering } = hashes;
-        let answers_for = core.answers_for(class, classes);
+        let answers_for = core.holds_class(class, classes);
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
         if !answers_for || round.request != head.request {
             return;
         }
         round.peer_recovers = recovering.into_iter().collect();
         for first in equal.into_iter().filter(|_| head.epoch == view.ring.epoch) {
-            if let Some(index) = core.shared_with(from, &view, first) {
+            if let Some(index) = core.shared_partition(from, &view, first) {
                 self.caught_up_in(core, &view, index, class, from, head.epoch);
             }
         }
@@ -115,7 +115,8 @@ impl AntiEntropy {
         let (mut differ, mut theirs) = (Vec::new(), vec![0; usize::from(SLOTS)]);
         slots.into_iter().for_each(|(slot, hash)| theirs[usize::from(slot.number())] = hash);
         core.store.expect_fingerprints();
-        let shared = partitions.iter().filter_map(|first| core.shared_with(from, &view, *first));
+        let shared =
+            partitions.iter().filter_map(|first| core.shared_partition(from, &view, *first));
         for index in shared.collect::<Vec<_>>() {
             for slot in view.ring.slots_of(index).filter(|slot| slot.shard(classes) == class) {
                 let theirs = theirs[usize::from(slot.number())];
@@ -170,7 +171,7 @@ impl AntiEntropy {
         let mut room = core.config.page_bytes;
         let (mut clocks, mut durable) = (Vec::new(), false);
         for slot in wanted.slots.into_iter().take(core.config.clocks_max) {
-            if !core.mine(slot) || !view.share(slot, from) && !view.is_replica(slot) {
+            if !core.is_in_shard(slot) || !view.share(slot, from) && !view.is_replica(slot) {
                 continue;
             }
             if !view.share(slot, from) {
@@ -209,7 +210,7 @@ impl AntiEntropy {
         let (left_out, is_first) = (std::mem::take(&mut round.left_out), !round.again);
         let (compared, mut behind, mut missed) = (clocks.clocks.len(), Vec::new(), 0);
         for (slot, clock) in clocks.clocks {
-            if !core.mine(slot) {
+            if !core.is_in_shard(slot) {
                 continue;
             }
             self.heard(core, from, slot, &clock);
@@ -254,16 +255,16 @@ impl AntiEntropy {
         with: MemberNumber,
         epoch: Epoch,
     ) {
-        if !core.recovers_slot(slot) && !core.is_incoming(slot) {
+        if !core.is_recovering_slot(slot) && !core.is_incoming(slot) {
             return;
         }
         let Some(view) = &core.view else { return };
         let first = view.ring.partition(slot).first;
         let recovers = self.recovers_too(with, slot.shard(core.classes_with(with)), first);
         if !recovers {
-            core.seat_pulled(slot, with, epoch);
+            core.on_transition_pulled(slot, with, epoch);
         }
-        core.recovery_heard(slot, with, recovers);
+        core.on_recovery_pulled(slot, with, recovers);
     }
 
     /// The same, for all slots of a partition that lie in a class.
@@ -276,7 +277,7 @@ impl AntiEntropy {
         with: MemberNumber,
         epoch: Epoch,
     ) {
-        if !core.recovers() && !core.has_incoming() {
+        if !core.is_recovering() && !core.has_incoming() {
             return;
         }
         let classes = core.classes_with(with);

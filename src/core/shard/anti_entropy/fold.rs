@@ -138,7 +138,7 @@ impl<D: Disk> Shard<D> {
     ) -> Epoch {
         let view = self.core.view.as_ref();
         let classes = view.map_or(1, |view| classes(self.core.config.shards, view, from));
-        self.sync.closing.newest(from, slot.shard(classes), epoch)
+        self.anti_entropy.closing.newest(from, slot.shard(classes), epoch)
     }
 
     /// Makes the sets of a member's message usable. `false` when it must not be used: it then counts as lost, and a
@@ -162,7 +162,7 @@ impl<D: Disk> Shard<D> {
         }
         match kind.part() {
             Part::Brings => self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing)),
-            Part::Answers => self.on_lost(from, head.request),
+            Part::Answers => self.on_peer_lost(from, head.request),
             // The sender asks again.
             Part::Asks => {}
         }
@@ -233,7 +233,7 @@ impl AntiEntropy {
         let mut room = core.config.page_bytes;
         let mut reports = Vec::new();
         for slot in wanted.slots.into_iter().take(SLOTS_PER_ROUND) {
-            if !core.mine(slot) || !view.share(slot, from) {
+            if !core.is_in_shard(slot) || !view.share(slot, from) {
                 continue;
             }
             let dead = core.store.dead();
@@ -249,7 +249,7 @@ impl AntiEntropy {
         let id = self.closing.next;
         let listed = core.store.dead().count();
         self.closing.waiting.insert(id, (from, head, Reports { listed, reports }));
-        core.when_synced(AfterFsync::Closing(id));
+        core.when_synced(AfterFsync::FoldReport(id));
     }
 
     /// The contents of a report are durable now, or never will be.
@@ -281,7 +281,7 @@ impl AntiEntropy {
             return;
         }
         for (slot, report) in reports.reports {
-            if core.mine(slot) && view.takes(slot) && view.share(slot, from) {
+            if core.is_in_shard(slot) && view.takes(slot) && view.share(slot, from) {
                 self.closing.reports.entry(slot).or_default().insert(from, report);
                 self.fold_what_is_covered(core, &view, slot);
             }
@@ -342,14 +342,14 @@ impl AntiEntropy {
     }
 
     fn fold<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, fold: &DotSet) {
-        core.adopt(slot, fold);
+        core.merge_clock(slot, fold);
         // A replica behind the mark is sent a full list, so the mark rises only where it can forget something.
         if core.store.mark(slot).rows().any(|(actor, _)| fold.covers_all_of(actor)) {
             core.store.stage_mark(slot, fold);
             core.staged();
         }
-        for key in core.counts.residues_of(slot) {
-            core.strip(slot, &key);
+        for key in core.entry_counts.residues_of(slot) {
+            core.strip_residual(slot, &key);
         }
         self.closing.reports.remove(&slot);
         core.metrics.slots_folded += 1;

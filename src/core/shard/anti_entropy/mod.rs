@@ -234,9 +234,9 @@ impl AntiEntropy {
     fn arm<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let waits = core.view.as_ref().is_some_and(|view| !old.seat_peers(core, view).is_empty());
         let interval = match (waits, self.frames_lately >= MANY_FRAMES) {
-            (true, false) => core.config.seat_interval,
-            (true, true) => core.config.seat_interval * SEATS_SLOWER,
-            (false, _) => core.config.sync_interval,
+            (true, false) => core.config.transition_interval,
+            (true, true) => core.config.transition_interval * SEATS_SLOWER,
+            (false, _) => core.config.anti_entropy_interval,
         };
         self.arm_within(core, interval);
     }
@@ -244,7 +244,7 @@ impl AntiEntropy {
     /// This node may be behind in more slots than one round takes. The next one begins soon, because a slot with gaps costs
     /// each of its requests the long way.
     fn arm_soon<D: Disk>(&mut self, core: &mut Core<D>) {
-        self.arm_within(core, core.config.seat_interval);
+        self.arm_within(core, core.config.transition_interval);
     }
 
     fn arm_within<D: Disk>(&mut self, core: &mut Core<D>, interval: Duration) {
@@ -262,9 +262,10 @@ impl AntiEntropy {
         while left > 0 {
             let (from, wanted) =
                 (self.strip_from.unwrap_or(leading_slot(0)), left.min(STRIPS_TRIED));
-            let some = core.counts.residues_from(from, wanted);
+            let some = core.entry_counts.residues_from(from, wanted);
             self.strip_from = some.last().and_then(|(slot, _)| Slot::new(slot.number() + 1));
-            let stripped = some.iter().filter(|(slot, key)| core.strip(*slot, key)).count();
+            let stripped =
+                some.iter().filter(|(slot, key)| core.strip_residual(*slot, key)).count();
             if stripped * 2 < wanted || self.strip_from.is_none() {
                 return;
             }

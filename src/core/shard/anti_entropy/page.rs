@@ -30,7 +30,7 @@ use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, Drafted, Pushed};
+use crate::shard::core::continuations::{AfterRead, PendingPage, PendingPush};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::core::written::as_written;
@@ -89,14 +89,14 @@ impl AntiEntropy {
         let stretch = stretch(core, slot, after.as_ref(), &theirs, full);
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         if let (true, Some((key, values))) = (stretch.entries.is_empty(), stretch.too_large) {
-            return core.load(values, AfterRead::Push(Pushed { to: from, slot, key }));
+            return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
         }
         let last = stretch.entries.last().map(|(key, _)| key.clone());
         let upto = if stretch.more { last } else { None };
         let (entries, deletes) = (Vec::new(), stretch.deletes);
         let page = SyncPage { nonce, clock, began, after, upto, entries, deletes, mark };
         let epoch = core.epoch();
-        let drafted = Drafted { to: from, head, epoch, page, entries: stretch.entries };
+        let drafted = PendingPage { to: from, head, epoch, page, entries: stretch.entries };
         core.load(stretch.wanted, AfterRead::Page(drafted));
     }
 
@@ -181,7 +181,7 @@ fn stretch<D: Disk>(
         }
         let bytes: u64 = lacking.iter().map(|(_, place)| u64::from(place.len)).sum();
         if bytes > core.config.frame_values_max && lacking.len() > 1 {
-            (more, too_large) = (true, Some((key, core.first_frames(lacking))));
+            (more, too_large) = (true, Some((key, core.limit_to_one_request(lacking))));
             break;
         }
         let dots =
@@ -233,11 +233,11 @@ fn unheard<'a, D: Disk>(
 /// The values of a page are loaded.
 pub(in crate::shard) fn send_page<D: Disk>(
     core: &mut Core<D>,
-    drafted: Drafted,
+    drafted: PendingPage,
     mut values: Values,
     whole: bool,
 ) {
-    let Drafted { to, head, epoch, mut page, entries } = drafted;
+    let PendingPage { to, head, epoch, mut page, entries } = drafted;
     if epoch != core.epoch() {
         // It describes the time before this node heard of the ring that the frame would name.
         return core.send(to, head, PeerMessage::Declined(Decline::OtherRing));
@@ -246,10 +246,10 @@ pub(in crate::shard) fn send_page<D: Disk>(
         // A page without a value that the requester lacks would say that the value is gone. The others must not wait for it.
         for (key, entry) in entries {
             if entry.dots().any(|dot| !values.contains_key(&dot)) {
-                core.rotten(head.slot, &key);
+                core.report_corrupt(head.slot, &key);
             }
             let readable = entry.dots().filter_map(|dot| values.remove_entry(&dot)).collect();
-            push(core, Pushed { to, slot: head.slot, key }, readable);
+            push(core, PendingPush { to, slot: head.slot, key }, readable);
         }
         return;
     }
@@ -260,8 +260,8 @@ pub(in crate::shard) fn send_page<D: Disk>(
 }
 
 /// Sends values that no page can carry, one by one.
-pub(in crate::shard) fn push<D: Disk>(core: &mut Core<D>, pushed: Pushed, values: Values) {
-    let Pushed { to, slot, key } = pushed;
+pub(in crate::shard) fn push<D: Disk>(core: &mut Core<D>, pushed: PendingPush, values: Values) {
+    let PendingPush { to, slot, key } = pushed;
     let token = Token::of(&key);
     assert_eq!(token.slot(), slot, "a walk gives keys of its slot");
     for (dot, value) in values {

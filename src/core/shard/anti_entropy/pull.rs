@@ -28,7 +28,7 @@ impl AntiEntropy {
     ) {
         self.forget_slot(core, gets, slot);
         core.counters.note_discarded(slot);
-        core.recover_slot(slot);
+        core.restart_recovery(slot);
         core.metrics.slots_started_over += 1;
     }
 
@@ -43,8 +43,8 @@ impl AntiEntropy {
         gets.abort_reads(core, slot);
         core.store.stage_start_over(slot);
         core.staged();
-        core.counts.forget(slot);
-        core.counters.doubt(slot);
+        core.entry_counts.forget(slot);
+        core.counters.mark_possible_gap(slot);
         self.forget_heard(slot);
         self.closing.forget(slot);
     }

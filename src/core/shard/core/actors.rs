@@ -31,7 +31,7 @@ impl<D: Disk> Core<D> {
     /// `closed` covers may be one that no replica had: the values that its delta replaced are still there.) Hints are
     /// accepted until the actor is listed, because they must be delivered before that. Slot sync goes on, because it
     /// makes copies equal.
-    pub(in crate::shard) fn is_refused(
+    pub(in crate::shard) fn is_fenced(
         &self,
         slot: Slot,
         key: &Key,
@@ -67,7 +67,7 @@ impl<D: Disk> Core<D> {
 
     /// Changes to a new actor ID if the current one is refused or listed, or if some of its dots may be lost for good.
     /// A context that names a later dot could then never be stripped while the ID is in use.
-    pub(in crate::shard) fn retire_if_over(&mut self, view: &View) {
+    pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
         let over = self.store.refuses(own) || self.store.dead().contains(own);
         let discarded = self.counters.take_discarded();
@@ -95,7 +95,7 @@ impl<D: Disk> Core<D> {
     /// Checks for lost dots between two views, after data were discarded.
     pub(in crate::shard) fn retire_if_dots_are_lost(&mut self) {
         if let Some(view) = self.view.clone() {
-            self.retire_if_over(&view);
+            self.retire_if_needed(&view);
         }
     }
 
@@ -110,7 +110,7 @@ impl<D: Disk> Core<D> {
     fn retire(&mut self, old: Actor, new: Actor) {
         let before = std::mem::take(&mut self.counters);
         if self.actor_nonce == self.config.actor_nonce {
-            self.retired = Some(before);
+            self.retired_counters = Some(before);
         }
         self.actor_nonce = new.nonce();
         self.metrics.retired += 1;
@@ -119,7 +119,7 @@ impl<D: Disk> Core<D> {
 
     /// The actors that a slot's clock, the residual contexts of its keys and their waiting renewals name.
     pub(in crate::shard) fn actors_in(&self, slot: Slot) -> BTreeSet<Actor> {
-        let residues = self.counts.residues_of(slot);
+        let residues = self.entry_counts.residues_of(slot);
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));
         let replica_sets = |set: &DotSet| set.rows().map(|(actor, _)| actor).collect::<Vec<_>>();
         let mut actors: BTreeSet<Actor> =

@@ -11,7 +11,7 @@ use crate::storage::{Body, Disk, ReadResult};
 
 impl<D: Disk> Core<D> {
     /// The entry as a replica would keep it that breaks one of these rules.
-    pub(in crate::shard) fn merge_alike(&mut self, mut entry: Entry<Body>) -> Entry<Body> {
+    pub(in crate::shard) fn canary_dedup(&mut self, mut entry: Entry<Body>) -> Entry<Body> {
         if !holds(Rule::Attempts) {
             entry = self.one_of_each(entry, |value| value.meta.operation);
         }

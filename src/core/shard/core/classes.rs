@@ -29,7 +29,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// The index of the partition that begins at `first`, if `from` and this node both have a copy of it.
-    pub(in crate::shard) fn shared_with(
+    pub(in crate::shard) fn shared_partition(
         &self,
         from: MemberNumber,
         view: &View,
@@ -41,7 +41,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a class of slots lies in this shard wholly.
-    pub(in crate::shard) fn answers_for(&self, class: u16, classes: u16) -> bool {
+    pub(in crate::shard) fn holds_class(&self, class: u16, classes: u16) -> bool {
         classes.is_power_of_two()
             && classes >= self.config.shards
             && class < classes

@@ -11,7 +11,7 @@ use crate::wire::{Failure, FailureCode, Get};
 
 impl<D: Disk> Core<D> {
     /// The dots that a client's token covers.
-    pub(in crate::shard) fn open(
+    pub(in crate::shard) fn open_context(
         &self,
         view: &View,
         key: &Key,
@@ -31,7 +31,7 @@ impl<D: Disk> Core<D> {
         let view = self.view.as_ref().expect("admitted only with a ring");
         match &get.floor {
             floor if floor.is_empty() => Ok(DotSet::EMPTY),
-            floor => self.open(view, &get.key, floor),
+            floor => self.open_context(view, &get.key, floor),
         }
     }
 
@@ -41,7 +41,7 @@ impl<D: Disk> Core<D> {
         &view.ring.secret
     }
 
-    pub(in crate::shard) fn seal(&self, key: &Key, context: &DotSet) -> bytes::Bytes {
+    pub(in crate::shard) fn seal_context(&self, key: &Key, context: &DotSet) -> bytes::Bytes {
         seal_context(self.secret(), key, context).into()
     }
 }

@@ -18,29 +18,29 @@ use crate::wire::{Failure, Get, Put, Renew, SyncPage};
 #[derive(Debug)]
 pub(in crate::shard) enum AfterRead {
     /// A member is sent this node's copy of a key.
-    Fetched(Fetching),
+    Fetched(PendingFetch),
     /// A read goes on.
     Get(u64),
     /// An earlier attempt at a write is looked for among them.
-    Seek(u64),
+    RetryLookup(u64),
     /// A read at level one is answered from hints.
-    FromHints(FromHints),
+    FromHints(PendingHintRead),
     /// Replicas that answered a read with less are repaired.
-    Mend(Mend),
+    ReadRepair(PendingRepair),
     /// A hint is sent to the member that it is owed to.
-    Deliver(u64),
+    DeliverHint(u64),
     /// A page of a slot is sent.
-    Page(Drafted),
+    Page(PendingPage),
     /// The values of an entry that is too large for a page are sent one by one.
-    Push(Pushed),
+    Push(PendingPush),
     /// A key's values are checked.
     Scrub(Slot, Key, Vec<(Dot, ValuePointer)>),
     /// The values are applied again, after their slot started over.
-    Again(Slot, Key),
+    Reapply(Slot, Key),
     /// An entry is shown to an operator.
-    Look(Looked),
+    Inspect(PendingInspection),
     /// The coordinator of an overwrite is told which values it did not cover.
-    Uncovered(Beside),
+    Uncovered(UncoveredCheck),
 }
 
 /// What happens when a batch is durable.
@@ -49,17 +49,17 @@ pub(in crate::shard) enum AfterFsync {
     /// A member is told that its delta is stored.
     Stored(MemberNumber, Head),
     /// A member is told that a hint is kept.
-    Kept(MemberNumber, Head),
+    HintKept(MemberNumber, Head),
     /// A member is told that its delta is stored, and this counts for the write.
     Voted(MemberNumber, Head),
     /// The own copy, or own hint, of the put with this request id counts.
-    Own(u64),
+    LocalAck(u64),
     /// An answer that must contain only durable data is sent, by its number.
     Answer(u64),
     /// A peer is sent the dots of retired actors here.
-    Closing(u64),
+    FoldReport(u64),
     /// The node is told whether actors may be listed as retired.
-    Refused(u64),
+    FenceVerdict(u64),
     /// A peer that will drop its copy is sent the clocks here.
     Clocks(u64),
     /// The node is told this shard's step of a replica change.
@@ -69,15 +69,15 @@ pub(in crate::shard) enum AfterFsync {
 impl AfterFsync {
     /// Whether it may be enough that the batch is written. That holds for acknowledgements of a write under way, but
     /// not if the receiver then drops data from its own disk.
-    pub(in crate::shard) fn acknowledges(self) -> bool {
+    pub(in crate::shard) fn is_acknowledgement(self) -> bool {
         match self {
-            AfterFsync::Kept(..)
+            AfterFsync::HintKept(..)
             | AfterFsync::Voted(..)
-            | AfterFsync::Own(_)
+            | AfterFsync::LocalAck(_)
             | AfterFsync::Answer(_) => true,
             AfterFsync::Stored(..)
-            | AfterFsync::Closing(_)
-            | AfterFsync::Refused(_)
+            | AfterFsync::FoldReport(_)
+            | AfterFsync::FenceVerdict(_)
             | AfterFsync::Clocks(_)
             | AfterFsync::Report(_) => false,
         }
@@ -98,18 +98,18 @@ pub(in crate::shard) enum Ready {
     /// No replica took this request.
     NoReplica(ReplyTo, Request, Option<Failure>),
     /// This node keeps less for others than before.
-    KeepsLess,
+    HintRemoved,
     /// A read has met expired values.
-    Hidden(Hidden),
+    Expired(ExpiredValues),
     /// The request with this ID, which the shard itself made, has ended; and whether it met its level.
-    Ended(u64, bool),
+    InternalRequestEnded(u64, bool),
     /// The read before a renewal has ended.
-    Renew(Box<Renewing>),
+    Renew(Box<PendingRenewal>),
 }
 
 /// A client's request to change a TTL.
 #[derive(Debug)]
-pub(in crate::shard) struct Requested {
+pub(in crate::shard) struct RenewRequest {
     /// Has the key, the write level and the timeout.
     pub(in crate::shard) put: Put,
     pub(in crate::shard) renew: Renew,
@@ -119,9 +119,9 @@ pub(in crate::shard) struct Requested {
 
 /// Such a request, with what its read found.
 #[derive(Debug)]
-pub(in crate::shard) struct Renewing {
+pub(in crate::shard) struct PendingRenewal {
     pub(in crate::shard) reply_to: ReplyTo,
-    pub(in crate::shard) requested: Requested,
+    pub(in crate::shard) requested: RenewRequest,
     /// The joined answers.
     pub(in crate::shard) seen: Seen<()>,
     /// When each of their values expires unless it is renewed.
@@ -134,7 +134,7 @@ pub(in crate::shard) struct Renewing {
 
 /// Expired values that a read hides.
 #[derive(Debug)]
-pub(in crate::shard) struct Hidden {
+pub(in crate::shard) struct ExpiredValues {
     /// The read that waits until they are deleted.
     pub(in crate::shard) read: u64,
     pub(in crate::shard) key: Key,
@@ -161,7 +161,7 @@ impl Request {
 
 /// An answer about a key that waits until the values are loaded.
 #[derive(Debug)]
-pub(in crate::shard) struct Fetching {
+pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) to: MemberNumber,
     pub(in crate::shard) head: Head,
     pub(in crate::shard) key: Key,
@@ -175,7 +175,7 @@ pub(in crate::shard) struct Fetching {
 
 /// A read at level one that is answered from hints.
 #[derive(Debug)]
-pub(in crate::shard) struct FromHints {
+pub(in crate::shard) struct PendingHintRead {
     pub(in crate::shard) reply_to: ReplyTo,
     pub(in crate::shard) token: Token,
     pub(in crate::shard) key: Key,
@@ -185,7 +185,7 @@ pub(in crate::shard) struct FromHints {
 
 /// Replicas that will be repaired once the values that they lack are loaded.
 #[derive(Debug)]
-pub(in crate::shard) struct Mend {
+pub(in crate::shard) struct PendingRepair {
     pub(in crate::shard) token: Token,
     pub(in crate::shard) key: Key,
     /// The values that each replica lacks.
@@ -198,7 +198,7 @@ pub(in crate::shard) struct Mend {
 
 /// A page whose values are being read.
 #[derive(Debug)]
-pub(in crate::shard) struct Drafted {
+pub(in crate::shard) struct PendingPage {
     pub(in crate::shard) to: MemberNumber,
     pub(in crate::shard) head: Head,
     /// The ring's epoch when it was drafted.
@@ -209,7 +209,7 @@ pub(in crate::shard) struct Drafted {
 
 /// Values of one entry on their way to a peer, one by one.
 #[derive(Debug)]
-pub(in crate::shard) struct Pushed {
+pub(in crate::shard) struct PendingPush {
     pub(in crate::shard) to: MemberNumber,
     pub(in crate::shard) slot: Slot,
     pub(in crate::shard) key: Key,
@@ -217,7 +217,7 @@ pub(in crate::shard) struct Pushed {
 
 /// An entry and hints that are shown once their values are read.
 #[derive(Debug)]
-pub(in crate::shard) struct Looked {
+pub(in crate::shard) struct PendingInspection {
     pub(in crate::shard) viewer: Viewer,
     pub(in crate::shard) clock: DotSet,
     pub(in crate::shard) entry: Entry<ValuePointer>,
@@ -235,7 +235,7 @@ pub(in crate::shard) enum Viewer {
 
 /// Values that are live beside an overwrite, while they are read.
 #[derive(Debug)]
-pub(in crate::shard) struct Beside {
+pub(in crate::shard) struct UncoveredCheck {
     pub(in crate::shard) slot: Slot,
     pub(in crate::shard) key: Key,
     /// The overwrite.

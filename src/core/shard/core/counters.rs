@@ -8,28 +8,28 @@ use crate::ring::{SLOTS, Slot};
 
 /// One counter for each slot. Every write looks one up, so they lie side by side.
 #[derive(Debug)]
-pub(in crate::shard) struct Counters {
+pub(in crate::shard) struct DotCounters {
     last: Box<[u64]>,
     /// Each new view asks for gaps, and a look at all clocks would hold up requests for milliseconds.
-    doubted: BTreeSet<Slot>,
+    maybe_gaps: BTreeSet<Slot>,
     /// Slots in which this node has discarded data that perhaps no replica has, since the last check for gaps.
     discarded: BTreeSet<Slot>,
 }
 
-impl Default for Counters {
+impl Default for DotCounters {
     fn default() -> Self {
         let last = vec![0; usize::from(SLOTS)].into();
-        Counters { last, doubted: BTreeSet::new(), discarded: BTreeSet::new() }
+        DotCounters { last, maybe_gaps: BTreeSet::new(), discarded: BTreeSet::new() }
     }
 }
 
-impl Counters {
+impl DotCounters {
     /// The counters that were reached.
     pub(in crate::shard) fn of(reached: BTreeMap<Slot, u64>) -> Self {
-        let mut counters = Counters::default();
+        let mut counters = DotCounters::default();
         for (slot, reached) in reached {
             counters.last[usize::from(slot.number())] = reached;
-            counters.doubt(slot);
+            counters.mark_possible_gap(slot);
         }
         counters
     }
@@ -40,13 +40,13 @@ impl Counters {
     }
 
     /// Counts one more dot in a slot. Unless the clock gets it at once, the slot must be doubted.
-    pub(in crate::shard) fn next(&mut self, slot: Slot) {
+    pub(in crate::shard) fn increment(&mut self, slot: Slot) {
         self.last[usize::from(slot.number())] += 1;
     }
 
     /// The clock of a slot may lack dots that were minted here.
-    pub(in crate::shard) fn doubt(&mut self, slot: Slot) {
-        self.doubted.insert(slot);
+    pub(in crate::shard) fn mark_possible_gap(&mut self, slot: Slot) {
+        self.maybe_gaps.insert(slot);
     }
 
     /// Data of a slot were discarded although perhaps no replica has them.
@@ -61,8 +61,8 @@ impl Counters {
 
     /// The slots whose clocks lack some. `base` tells up to which counter a slot's clock has all.
     pub(in crate::shard) fn gaps(&mut self, base: impl Fn(Slot) -> u64) -> &BTreeSet<Slot> {
-        self.doubted.retain(|slot| self.last[usize::from(slot.number())] > base(*slot));
-        &self.doubted
+        self.maybe_gaps.retain(|slot| self.last[usize::from(slot.number())] > base(*slot));
+        &self.maybe_gaps
     }
 
     /// The slots with a dot, and the last one in each.
@@ -78,8 +78,8 @@ mod tests {
     #[test]
     fn only_doubted_slots_are_looked_at_until_their_clocks_are_whole() {
         let [whole, lacking, sure] = [1, 2, 3].map(|number| Slot::new(number).expect("a slot"));
-        let mut counters = Counters::of([(whole, 5), (lacking, 6)].into());
-        counters.next(sure);
+        let mut counters = DotCounters::of([(whole, 5), (lacking, 6)].into());
+        counters.increment(sure);
         let up_to = |base: u64, allowed: Vec<Slot>| {
             move |slot: Slot| {
                 assert!(allowed.contains(&slot), "slot {slot} is looked at");
@@ -88,7 +88,7 @@ mod tests {
         };
         assert_eq!(counters.gaps(up_to(5, vec![whole, lacking])), &[lacking].into());
         assert!(counters.gaps(up_to(6, vec![lacking])).is_empty());
-        counters.doubt(sure);
+        counters.mark_possible_gap(sure);
         assert_eq!(counters.gaps(up_to(0, vec![sure])), &[sure].into());
     }
 }

@@ -25,21 +25,21 @@ pub(in crate::shard) struct Load<T> {
 /// All loads under way.
 #[derive(Debug)]
 pub(in crate::shard) struct Loads<T> {
-    under_way: BTreeMap<u64, Load<T>>,
+    in_flight: BTreeMap<u64, Load<T>>,
     tickets: BTreeMap<Ticket, (u64, Dot)>,
     next: u64,
 }
 
 impl<T> Default for Loads<T> {
     fn default() -> Self {
-        Loads { under_way: BTreeMap::new(), tickets: BTreeMap::new(), next: 0 }
+        Loads { in_flight: BTreeMap::new(), tickets: BTreeMap::new(), next: 0 }
     }
 }
 
 impl<T> Loads<T> {
     /// How many are under way.
     pub(in crate::shard) fn len(&self) -> usize {
-        self.under_way.len()
+        self.in_flight.len()
     }
 
     /// Reads values. Returns them when all are here at once.
@@ -67,7 +67,7 @@ impl<T> Loads<T> {
         if load.missing == 0 {
             return Some(load);
         }
-        self.under_way.insert(self.next, load);
+        self.in_flight.insert(self.next, load);
         None
     }
 
@@ -79,7 +79,7 @@ impl<T> Loads<T> {
         result: Result<Vec<u8>, String>,
     ) -> Option<Load<T>> {
         let (id, dot) = self.tickets.remove(&ticket)?;
-        let load = self.under_way.get_mut(&id).expect("a ticket belongs to a load");
+        let load = self.in_flight.get_mut(&id).expect("a ticket belongs to a load");
         load.missing -= 1;
         let decode = |bytes: Vec<u8>| store.decode(&bytes).map_err(|error| error.to_string());
         match result.and_then(decode) {
@@ -88,6 +88,6 @@ impl<T> Loads<T> {
             }
             Err(why) => load.failed = Some(why),
         }
-        if load.missing == 0 { self.under_way.remove(&id) } else { None }
+        if load.missing == 0 { self.in_flight.remove(&id) } else { None }
     }
 }

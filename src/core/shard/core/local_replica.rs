@@ -15,7 +15,7 @@ use crate::storage::{Body, Disk, ValuePointer};
 
 /// The live values of a key once a delta is joined.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::shard) struct Live {
+pub(in crate::shard) struct LiveValues {
     /// How many values that have not expired.
     pub(in crate::shard) values: usize,
     /// Whether another write than the delta's brought any of them.
@@ -29,7 +29,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// A value of a key could not be read just now: all of them will be checked.
-    pub(in crate::shard) fn rotten(&mut self, slot: Slot, key: &Key) {
+    pub(in crate::shard) fn report_corrupt(&mut self, slot: Slot, key: &Key) {
         self.ready.push_back(Ready::Corrupt(slot, key.clone()));
     }
 
@@ -42,8 +42,8 @@ impl<D: Disk> Core<D> {
     /// The next dot of this shard's actor in a slot. Never the same twice.
     pub(in crate::shard) fn mint(&mut self, slot: Slot) -> Dot {
         let dot = self.next_dot(slot);
-        self.counters.next(slot);
-        self.counters.doubt(slot);
+        self.counters.increment(slot);
+        self.counters.mark_possible_gap(slot);
         dot
     }
 
@@ -53,7 +53,7 @@ impl<D: Disk> Core<D> {
         slot: Slot,
         key: &Key,
         mut delta: Delta<Value>,
-    ) -> Live {
+    ) -> LiveValues {
         delta.replaced.retain(|dot| !self.is_retired(dot.actor));
         let written = delta.dots().next();
         let before = self.local_entry(slot, key);
@@ -63,13 +63,13 @@ impl<D: Disk> Core<D> {
         let mut emptied: Vec<Dot> = delta.emptied().collect();
         let applied = entry.apply(&mut clock, delta.map(|_, value| Body::New(value)));
         #[cfg(any(test, feature = "canaries"))]
-        let entry = self.merge_alike(entry);
+        let entry = self.canary_dedup(entry);
         let others = entry.dots().any(|dot| Some(dot) != written);
         let gone = |dot: &Dot| {
             let at = self.store.expires(Token::of(key), *dot);
             at.is_some_and(|at| at <= self.now.wall_ms)
         };
-        let live = Live { values: entry.dots().filter(|dot| !gone(dot)).count(), others };
+        let live = LiveValues { values: entry.dots().filter(|dot| !gone(dot)).count(), others };
         if applied.changed() {
             emptied.retain(|dot| applied.dots.contains(dot));
             self.put_entry(slot, key, count, &applied.dots, &emptied, entry);
@@ -96,20 +96,20 @@ impl<D: Disk> Core<D> {
                 self.config.siblings_max
             );
         }
-        self.counts.changed(slot, key, before, &entry);
+        self.entry_counts.changed(slot, key, before, &entry);
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };
         self.store.stage_entry(slot, key, dots, deletes, entry);
         self.staged();
     }
 
     /// Joins a peer's clock into the own one, once all its entries are applied.
-    pub(in crate::shard) fn adopt(&mut self, slot: Slot, clock: &DotSet) {
+    pub(in crate::shard) fn merge_clock(&mut self, slot: Slot, clock: &DotSet) {
         self.store.stage_clock(slot, clock);
         self.staged();
     }
 
     /// Writes the record of a key's entry again, without a change.
-    pub(in crate::shard) fn write_again(
+    pub(in crate::shard) fn rewrite_entry(
         &mut self,
         slot: Slot,
         key: &Key,
@@ -120,7 +120,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Drops what the clock now covers of a key's residual context and waiting renewals. Returns whether there was any.
-    pub(in crate::shard) fn strip(&mut self, slot: Slot, key: &Key) -> bool {
+    pub(in crate::shard) fn strip_residual(&mut self, slot: Slot, key: &Key) -> bool {
         let before = self.local_entry(slot, key);
         let count = before.values().len();
         let mut entry = before.map(|_, place| Body::Kept(place));
@@ -132,7 +132,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// The first of these values: as many as are read and sent for one request.
-    pub(in crate::shard) fn first_frames(
+    pub(in crate::shard) fn limit_to_one_request(
         &self,
         lacking: Vec<(Dot, ValuePointer)>,
     ) -> Vec<(Dot, ValuePointer)> {

@@ -43,18 +43,18 @@ use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Store, ValuePointer};
 
 use continuations::{AfterRead, Ready};
-use counters::Counters;
+use counters::DotCounters;
 use counts::EntryCounts;
 use loads::Loads;
 use overload::LoadShedder;
 use pace::Pacer;
 use recovery::Recovery;
-use replicas::Replicas;
+use replicas::ReplicaTable;
 use slow_peers::SlowPeers;
 use transitions::Transitions;
 use unreadable::Unreadable;
 use unsynced::Unsynced;
-use waiting::Ids;
+use waiting::RequestIds;
 
 /// The copy of one shard, and what all its parts share.
 pub(super) struct Core<D: Disk> {
@@ -66,16 +66,16 @@ pub(super) struct Core<D: Disk> {
     /// The random part of the actor ID: the process's, or a later one of this shard alone.
     pub(super) actor_nonce: u64,
     /// Dots minted under this actor ID, by slot. A new actor starts at 0, one that is kept goes on where it was.
-    pub(super) counters: Counters,
+    pub(super) counters: DotCounters,
     /// The counters of the process's actor ID, once this shard has changed to another one. The next process may go on
     /// under it.
-    pub(super) retired: Option<Counters>,
-    pub(super) ids: Ids,
+    pub(super) retired_counters: Option<DotCounters>,
+    pub(super) ids: RequestIds,
     pub(super) unsynced: Unsynced,
     pub(super) loads: Loads<AfterRead>,
     /// Steps that can go on once the current one has ended.
     pub(super) ready: VecDeque<Ready>,
-    pub(super) counts: EntryCounts,
+    pub(super) entry_counts: EntryCounts,
     pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
     pub(super) unreadable: Unreadable,
@@ -86,7 +86,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) effects: Vec<Effect>,
     pub(super) posts: SendBuffer,
     /// The other replicas of the partitions in which this node counts.
-    pub(super) replicas: Replicas,
+    pub(super) replicas: ReplicaTable,
     /// Memory for bytes that are needed for a moment.
     pub(super) scratch: Vec<u8>,
 }
@@ -100,23 +100,23 @@ impl<D: Disk> Core<D> {
             now: Now::default(),
             view: None,
             actor_nonce: config.actor_nonce,
-            counters: Counters::of(store.minted_by(config.actor_nonce)),
-            retired: None,
-            ids: Ids(rng.random()),
+            counters: DotCounters::of(store.minted_by(config.actor_nonce)),
+            retired_counters: None,
+            ids: RequestIds(rng.random()),
             unsynced: Unsynced::after(store.end().batch),
             loads: Loads::default(),
             ready: VecDeque::new(),
-            counts: EntryCounts::of(&store),
+            entry_counts: EntryCounts::of(&store),
             transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: Unreadable::new(),
-            pacer: Pacer::new(config.copy_rate_least, config.copy_rate_most),
+            pacer: Pacer::new(config.copy_rate_min, config.copy_rate_max),
             load_shedder: LoadShedder::default(),
             silent: SlowPeers::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),
             posts: SendBuffer::default(),
-            replicas: Replicas::default(),
+            replicas: ReplicaTable::default(),
             scratch: Vec::new(),
             store,
             config,
@@ -125,7 +125,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a slot lies in this shard.
-    pub(super) fn mine(&self, slot: Slot) -> bool {
+    pub(super) fn is_in_shard(&self, slot: Slot) -> bool {
         slot.shard(self.config.shards) == self.config.shard
     }
 
@@ -142,7 +142,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a frame's sender is another member of the ring.
-    pub(super) fn known(&self, member: MemberNumber) -> bool {
+    pub(super) fn is_peer(&self, member: MemberNumber) -> bool {
         self.view
             .as_ref()
             .is_some_and(|view| view.me != member && view.ring.member(member).is_some())

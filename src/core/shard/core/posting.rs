@@ -13,12 +13,12 @@ use crate::wire::{Failure, Header, Kind};
 
 impl<D: Disk> Core<D> {
     /// Sends a frame that was written. Several receivers may get the same one.
-    pub(in crate::shard) fn post(&mut self, to: To, frame: Range<usize>) {
+    pub(in crate::shard) fn send_encoded(&mut self, to: To, frame: Range<usize>) {
         self.posts.send(to, frame, self.effects.len());
     }
 
     /// The receiver of an answer, and the header of the frame.
-    pub(in crate::shard) fn answer_to(
+    pub(in crate::shard) fn reply_header(
         &self,
         reply_to: ReplyTo,
         token: Token,
@@ -34,27 +34,27 @@ impl<D: Disk> Core<D> {
     }
 
     /// Tells the sender that the request had no effect. The same as `refuse`, but cheap.
-    pub(in crate::shard) fn post_refusal(
+    pub(in crate::shard) fn send_refusal(
         &mut self,
         reply_to: ReplyTo,
         token: Token,
         failure: &Failure,
     ) {
         self.metrics.failures += 1;
-        let (to, header) = self.answer_to(reply_to, token, Kind::Failure);
+        let (to, header) = self.reply_header(reply_to, token, Kind::Failure);
         let frame = self.posts.write(header, |out| {
             failure.put(out);
             Some(())
         });
-        self.post(to, frame.expect("a few words fit into a frame"));
+        self.send_encoded(to, frame.expect("a few words fit into a frame"));
     }
 
     /// Tells a member that its delta is stored.
-    pub(in crate::shard) fn post_stored(&mut self, member: MemberNumber, head: Head) {
+    pub(in crate::shard) fn send_stored(&mut self, member: MemberNumber, head: Head) {
         let Head { slot, token, request, epoch: _ } = head;
         let epoch = self.epoch();
         let header = Header { slot, epoch, request, token, ..Header::new(Kind::Stored) };
         let frame = self.posts.write(header, |_| Some(())).expect("it is nothing but a header");
-        self.post(To::Member(member), frame);
+        self.send_encoded(To::Member(member), frame);
     }
 }

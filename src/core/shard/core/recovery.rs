@@ -27,11 +27,11 @@ use crate::storage::Disk;
 pub(in crate::shard) struct Recovery {
     begun: bool,
     /// The members heard in this process, by slot.
-    slots: BTreeMap<Slot, Heard>,
+    slots: BTreeMap<Slot, CopiedFrom>,
 }
 
 /// The members that have sent all they had of a slot, and whether each of them had caught up itself.
-type Heard = BTreeMap<MemberNumber, bool>;
+type CopiedFrom = BTreeMap<MemberNumber, bool>;
 
 impl Recovery {
     /// How many slots there are.
@@ -58,7 +58,7 @@ impl Recovery {
             let answers =
                 |replica: &MemberNumber| view.is_up(*replica) && !heard.contains_key(replica);
             let mut hoped = heard.clone();
-            for set in sets(view.ring.partition(*slot)) {
+            for set in source_sets(view.ring.partition(*slot)) {
                 hoped.extend(set.iter().copied().filter(answers).map(|replica| (replica, true)));
                 if !suffices(&hoped, set, view) {
                     missed.extend(others(set, view).filter(|replica| !hoped.contains_key(replica)));
@@ -71,7 +71,7 @@ impl Recovery {
 
 /// The replica sets of which enough members must be heard: writes that a quorum of an earlier set acknowledged may be
 /// on no other member of the current set yet.
-fn sets(partition: &Partition) -> impl Iterator<Item = &[MemberNumber]> {
+fn source_sets(partition: &Partition) -> impl Iterator<Item = &[MemberNumber]> {
     partition.before().iter().map(Vec::as_slice).chain([partition.row.as_slice()])
 }
 
@@ -82,14 +82,14 @@ fn others(set: &[MemberNumber], view: &View) -> impl Iterator<Item = MemberNumbe
 }
 
 /// Whether the members heard have everything that a quorum of this set can have acknowledged.
-fn suffices(heard: &Heard, set: &[MemberNumber], view: &View) -> bool {
+fn suffices(heard: &CopiedFrom, set: &[MemberNumber], view: &View) -> bool {
     let whole = others(set, view).filter(|replica| heard.get(replica) == Some(&true)).count();
     whole >= enough(set.len()) || others(set, view).all(|replica| heard.contains_key(&replica))
 }
 
 impl<D: Disk> Core<D> {
     /// Whether any slot has not caught up.
-    pub(in crate::shard) fn recovers(&self) -> bool {
+    pub(in crate::shard) fn is_recovering(&self) -> bool {
         !self.recovery.slots.is_empty()
     }
 
@@ -101,19 +101,20 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether any slot of a partition has not caught up.
-    pub(in crate::shard) fn recovers_in(&self, ring: &Ring, index: usize) -> bool {
+    pub(in crate::shard) fn is_recovering_partition(&self, ring: &Ring, index: usize) -> bool {
         let first = ring.partitions[index].first;
         let next = self.recovery.slots.range(first..).next();
         next.is_some_and(|(slot, _)| ring.partition_index(*slot) == index)
     }
 
     /// Whether the own copy of a slot counts for no read.
-    pub(in crate::shard) fn recovering(&self, slot: Slot) -> bool {
-        self.recovery.slots.contains_key(&slot) && holds(Rule::RecoverFirst) || self.unsettled(slot)
+    pub(in crate::shard) fn is_catching_up(&self, slot: Slot) -> bool {
+        self.recovery.slots.contains_key(&slot) && holds(Rule::RecoverFirst)
+            || self.is_unsettled(slot)
     }
 
     /// Begins when the store or a member says that data are missing, once per process.
-    pub(in crate::shard) fn recover(&mut self) {
+    pub(in crate::shard) fn start_recovery_if_needed(&mut self) {
         let Some(view) = self.view.clone() else { return };
         let doubted = self.store.recovering() || view.rolled_back;
         if self.recovery.begun || !doubted {
@@ -124,41 +125,41 @@ impl<D: Disk> Core<D> {
             .occupied()
             .collect::<Vec<_>>()
             .into_iter()
-            .for_each(|slot| self.tell_again(slot));
+            .for_each(|slot| self.force_full_comparison(slot));
         // A former replica copies nothing any more, but others copy from it: they must know that it lacks data. A
         // joining replica has not acknowledged anything yet, and copies everything before it counts.
         let comes = |slot: &Slot| view.ring.partition(*slot).incoming() == Some(view.me);
         let shared = |slot: &Slot| {
             is_party(&view, *slot) && !comes(slot) && view.ring.replica_set(*slot) != [view.me]
         };
-        let slots = Slot::all().filter(|slot| self.mine(*slot) && shared(slot));
+        let slots = Slot::all().filter(|slot| self.is_in_shard(*slot) && shared(slot));
         self.recovery.slots = slots.map(|slot| (slot, BTreeMap::new())).collect();
         log::warn!(
             "shard {}: synced data is missing; {} slots do not count for quorum reads until they catch up",
             self.config.shard,
             self.recovery.len()
         );
-        if self.recovers() != self.store.recovering() {
-            self.store.stage_recovering(self.recovers());
+        if self.is_recovering() != self.store.recovering() {
+            self.store.stage_recovering(self.is_recovering());
             self.staged();
         }
     }
 
     /// A new view: slots of which this node has no copy any more need not catch up.
-    pub(in crate::shard) fn recovery_view(&mut self, view: &View) {
-        if !self.recovers() {
+    pub(in crate::shard) fn update_recovery(&mut self, view: &View) {
+        if !self.is_recovering() {
             return;
         }
-        let waits = |slot: &Slot, heard: &Heard| {
+        let waits = |slot: &Slot, heard: &CopiedFrom| {
             is_party(view, *slot)
-                && !sets(view.ring.partition(*slot)).all(|set| suffices(heard, set, view))
+                && !source_sets(view.ring.partition(*slot)).all(|set| suffices(heard, set, view))
         };
         self.recovery.slots.retain(|slot, heard| waits(slot, heard));
         self.end_recovery();
     }
 
     fn end_recovery(&mut self) {
-        if !self.recovers() {
+        if !self.is_recovering() {
             log::info!("shard {}: caught up with other replicas", self.config.shard);
             self.store.stage_recovering(false);
             self.staged();
@@ -168,10 +169,10 @@ impl<D: Disk> Core<D> {
     /// Tells the replicas again which dots the keys of a slot had seen, if its clock does not know them. After a
     /// damaged log was salvaged no clock may name those dots, and equal clocks are not compared further. A new dot that
     /// only the mark names makes every replica ask for the full list of the slot.
-    fn tell_again(&mut self, slot: Slot) {
+    fn force_full_comparison(&mut self, slot: Slot) {
         let clock = self.store.clock(slot);
         let unknown = |key: &Key| !self.local_entry(slot, key).residual().is_within(clock);
-        if self.counts.residues_of(slot).iter().any(unknown) && holds(Rule::TellAgain) {
+        if self.entry_counts.residues_of(slot).iter().any(unknown) && holds(Rule::TellAgain) {
             let dot = DotSet::of(self.mint(slot));
             self.store.stage_clock(slot, &dot);
             self.store.stage_mark(slot, &dot);
@@ -180,12 +181,12 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a slot has not caught up.
-    pub(in crate::shard) fn recovers_slot(&self, slot: Slot) -> bool {
+    pub(in crate::shard) fn is_recovering_slot(&self, slot: Slot) -> bool {
         self.recovery.slots.contains_key(&slot)
     }
 
     /// The own copy has everything that another replica had of a slot, which may be catching up itself.
-    pub(in crate::shard) fn recovery_heard(
+    pub(in crate::shard) fn on_recovery_pulled(
         &mut self,
         slot: Slot,
         with: MemberNumber,
@@ -196,14 +197,14 @@ impl<D: Disk> Core<D> {
         let partition = view.ring.partition(slot);
         let settles = partition.settling().is_some_and(|(settling, _)| settling == with);
         heard.insert(with, !recovers && !settles);
-        if sets(partition).all(|set| suffices(heard, set, view)) {
+        if source_sets(partition).all(|set| suffices(heard, set, view)) {
             self.recovery.slots.remove(&slot);
             self.end_recovery();
         }
     }
 
     /// A slot starts over: it must catch up like the others, or once more.
-    pub(in crate::shard) fn recover_slot(&mut self, slot: Slot) {
+    pub(in crate::shard) fn restart_recovery(&mut self, slot: Slot) {
         if self.recovery.begun {
             self.recovery.slots.insert(slot, BTreeMap::new());
         }

@@ -9,15 +9,15 @@ use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::wire::Level;
 
 /// The most other replicas. A partition with more is none of these.
-const OTHERS: usize = 6;
+const OTHER_REPLICAS_MAX: usize = 6;
 
 /// The other replicas of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::shard) struct Others {
+pub(in crate::shard) struct OtherReplicas {
     /// The epoch of the replica set.
-    pub(in crate::shard) since: Epoch,
+    pub(in crate::shard) replica_set_epoch: Epoch,
     /// First those that are up, then the others.
-    members: [MemberNumber; OTHERS],
+    members: [MemberNumber; OTHER_REPLICAS_MAX],
     up: u8,
     count: u8,
     /// Whether another member could keep hints for those that are down.
@@ -28,23 +28,23 @@ pub(in crate::shard) struct Others {
     settling: Option<MemberNumber>,
 }
 
-impl Others {
+impl OtherReplicas {
     /// Those of a partition, if this node is one of its replicas and counts for sure.
     fn of(view: &View, partition: &Partition) -> Option<Self> {
         let others = partition.row.iter().copied().filter(|member| *member != view.me);
         let count = others.clone().count();
         let settling = partition.settling().map(|(member, _)| member);
-        if count == partition.row.len() || count > OTHERS || settling == Some(view.me) {
+        if count == partition.row.len() || count > OTHER_REPLICAS_MAX || settling == Some(view.me) {
             return None;
         }
-        let mut members = [view.me; OTHERS];
+        let mut members = [view.me; OTHER_REPLICAS_MAX];
         members.iter_mut().zip(others).for_each(|(place, other)| *place = other);
         members[..count].sort_by_key(|member| !view.is_up(*member));
         let up = members[..count].iter().filter(|member| view.is_up(**member)).count();
         let is_fallback =
             |member: &Member| !member.leaving && !partition.row.contains(&member.number);
-        Some(Others {
-            since: partition.since,
+        Some(OtherReplicas {
+            replica_set_epoch: partition.since,
             members,
             up: up as u8,
             count: count as u8,
@@ -61,7 +61,7 @@ impl Others {
 
     /// The numbers of those that are up, in the order in which they are asked.
     #[inline]
-    pub(in crate::shard) fn members(&self) -> &[MemberNumber] {
+    pub(in crate::shard) fn up(&self) -> &[MemberNumber] {
         &self.members[..usize::from(self.up)]
     }
 
@@ -82,11 +82,11 @@ impl Others {
 
     /// The same in the order in which a read asks them: silent ones last, and before those the one that settles.
     #[inline]
-    pub(in crate::shard) fn heard_first(mut self, silent: &SlowPeers, now: Duration) -> Self {
+    pub(in crate::shard) fn in_read_order(mut self, silent: &SlowPeers, now: Duration) -> Self {
         if let Some(settling) = self.settling {
             self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
         }
-        if self.members().first().is_some_and(|first| silent.rank(*first, now) > 0) {
+        if self.up().first().is_some_and(|first| silent.rank(*first, now) > 0) {
             // The sort is stable.
             self.members[..usize::from(self.up)].sort_by_key(|it| silent.rank(*it, now));
         }
@@ -94,31 +94,34 @@ impl Others {
     }
 
     /// The place of a member among them.
-    pub(in crate::shard) fn place(&self, member: MemberNumber) -> Option<usize> {
-        self.members().iter().position(|other| *other == member)
+    pub(in crate::shard) fn position(&self, member: MemberNumber) -> Option<usize> {
+        self.up().iter().position(|other| *other == member)
     }
 }
 
 /// The partitions of a ring.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Replicas {
+pub(in crate::shard) struct ReplicaTable {
     firsts: Vec<Slot>,
-    partitions: Vec<Option<Others>>,
+    partitions: Vec<Option<OtherReplicas>>,
 }
 
-impl Replicas {
+impl ReplicaTable {
     /// The partitions as this view has them.
     pub(in crate::shard) fn of(view: &View) -> Self {
         let partitions = &view.ring.partitions;
-        Replicas {
+        ReplicaTable {
             firsts: partitions.iter().map(|partition| partition.first).collect(),
-            partitions: partitions.iter().map(|partition| Others::of(view, partition)).collect(),
+            partitions: partitions
+                .iter()
+                .map(|partition| OtherReplicas::of(view, partition))
+                .collect(),
         }
     }
 
     /// The other replicas of a slot, if this node is a replica that counts.
     #[inline]
-    pub(in crate::shard) fn others(&self, slot: Slot) -> Option<&Others> {
+    pub(in crate::shard) fn others(&self, slot: Slot) -> Option<&OtherReplicas> {
         let after = self.firsts.partition_point(|first| *first <= slot);
         self.partitions.get(after.checked_sub(1)?)?.as_ref()
     }

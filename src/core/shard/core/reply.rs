@@ -54,7 +54,7 @@ impl<D: Disk> Core<D> {
             ReplyTo::Shard(id) => {
                 let is_met =
                     matches!(message, Message::PutReply(reply) if reply.outcome == Outcome::Ok);
-                self.ready.push_back(Ready::Ended(id, is_met));
+                self.ready.push_back(Ready::InternalRequestEnded(id, is_met));
             }
         }
     }

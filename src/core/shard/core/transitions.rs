@@ -36,8 +36,8 @@ use crate::wire::{Frame, Level, Message, PeerMessage, Reason};
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Transitions {
     ring: Option<Arc<Ring>>,
-    coming: BTreeMap<Slot, IncomingSlot>,
-    told: BTreeSet<Report>,
+    incoming: BTreeMap<Slot, IncomingSlot>,
+    reported: BTreeSet<Report>,
 }
 
 /// A slot that this node copies for a step.
@@ -46,14 +46,15 @@ struct IncomingSlot {
     /// The step that it belongs to.
     since: Epoch,
     /// The members that have sent everything they had after they knew of the step.
-    from: BTreeSet<MemberNumber>,
+    copied_from: BTreeSet<MemberNumber>,
     done: bool,
 }
 
 impl IncomingSlot {
     /// Whether `me` has copied all that the step needs.
     fn suffices(&self, ring: &Ring, slot: Slot, me: MemberNumber) -> bool {
-        let heard = |set: &[MemberNumber]| set.iter().filter(|o| self.from.contains(o)).count();
+        let heard =
+            |set: &[MemberNumber]| set.iter().filter(|o| self.copied_from.contains(o)).count();
         let wanted =
             |set: &[MemberNumber]| if holds(Rule::Enough) { ring.needed_by(me, set) } else { 1 };
         let all_of = |set: &[MemberNumber]| heard(set) >= wanted(set);
@@ -62,7 +63,7 @@ impl IncomingSlot {
             Some(Change::Prepare { .. }) => all_of(&partition.row),
             // This node was a replica itself, and counted.
             Some(Change::Cover { lost, before }) => {
-                self.from.contains(lost) || heard(before) + 1 >= ring.needed(before)
+                self.copied_from.contains(lost) || heard(before) + 1 >= ring.needed(before)
             }
             Some(Change::Settle { before, .. }) => {
                 let sets = if holds(Rule::EverySet) { before.len() } else { 1 };
@@ -76,30 +77,30 @@ impl IncomingSlot {
 impl<D: Disk> Core<D> {
     /// Whether this shard must still copy anything to complete a step.
     pub(in crate::shard) fn has_incoming(&self) -> bool {
-        self.transitions.coming.values().any(|coming| !coming.done)
+        self.transitions.incoming.values().any(|coming| !coming.done)
     }
 
     /// Whether a slot must still be copied to complete a step.
     pub(in crate::shard) fn is_incoming(&self, slot: Slot) -> bool {
-        self.transitions.coming.get(&slot).is_some_and(|coming| !coming.done)
+        self.transitions.incoming.get(&slot).is_some_and(|coming| !coming.done)
     }
 
     /// Whether a step is about the own copy of a slot, done or not.
     pub(in crate::shard) fn has_step(&self, slot: Slot) -> bool {
-        self.transitions.coming.contains_key(&slot)
+        self.transitions.incoming.contains_key(&slot)
     }
 
     /// The members from which this node must still copy to complete a step.
-    pub(in crate::shard) fn copied_from(&self, view: &View) -> BTreeSet<MemberNumber> {
+    pub(in crate::shard) fn pending_sources(&self, view: &View) -> BTreeSet<MemberNumber> {
         let (mut peers, mut last) = (BTreeSet::new(), None);
-        for (slot, coming) in self.transitions.coming.iter().filter(|(_, coming)| !coming.done) {
+        for (slot, coming) in self.transitions.incoming.iter().filter(|(_, coming)| !coming.done) {
             let index = view.ring.partition_index(*slot);
             // The slots of a partition are copied in order, so most wait for the same members as the one before.
-            if last.replace((index, &coming.from)) == Some((index, &coming.from)) {
+            if last.replace((index, &coming.copied_from)) == Some((index, &coming.copied_from)) {
                 continue;
             }
             let partition = &view.ring.partitions[index];
-            let waits = |peer: &&MemberNumber| !coming.from.contains(peer);
+            let waits = |peer: &&MemberNumber| !coming.copied_from.contains(peer);
             match &partition.change {
                 Some(Change::Settle { before, .. }) => {
                     peers.extend(before.iter().flatten().filter(waits));
@@ -116,8 +117,8 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether this node is a replica that does not count yet.
-    pub(in crate::shard) fn unsettled(&self, slot: Slot) -> bool {
-        let done = || self.transitions.coming.get(&slot).is_some_and(|coming| coming.done);
+    pub(in crate::shard) fn is_unsettled(&self, slot: Slot) -> bool {
+        let done = || self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
         self.view.as_ref().is_some_and(|view| {
             let settling = view.ring.partition(slot).settling();
             settling.is_some_and(|(member, _)| member == view.me)
@@ -126,7 +127,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether this node still copies a slot and does not count. Quick where no replica changes.
-    pub(in crate::shard) fn is_new_here(&self, slot: Slot) -> bool {
+    pub(in crate::shard) fn is_still_copying(&self, slot: Slot) -> bool {
         self.is_incoming(slot) && self.has_no_vote(slot)
     }
 
@@ -136,7 +137,7 @@ impl<D: Disk> Core<D> {
             return false;
         }
         let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
-        (!is_replica && holds(Rule::SeatFirst)) || self.unsettled(slot)
+        (!is_replica && holds(Rule::SeatFirst)) || self.is_unsettled(slot)
     }
 
     /// Whether a request was sent under another replica set than the one known here.
@@ -173,25 +174,25 @@ impl<D: Disk> Core<D> {
     }
 
     /// A new ring: notes which slots this node copies for a step. `false` when it knows the ring already.
-    pub(in crate::shard) fn learn_seats(&mut self, view: &View) -> bool {
+    pub(in crate::shard) fn update_transitions(&mut self, view: &View) -> bool {
         if self.transitions.ring.as_ref().is_some_and(|known| Arc::ptr_eq(known, &view.ring)) {
             return false;
         }
-        let mut before = std::mem::take(&mut self.transitions.coming);
+        let mut before = std::mem::take(&mut self.transitions.incoming);
         for (index, partition) in view.ring.partitions.iter().enumerate() {
-            if !comes_into(partition, view.me) {
+            if !must_copy(partition, view.me) {
                 continue;
             }
             let since = partition.since;
             for slot in
-                view.ring.slots_of(index).filter(|slot| self.mine(*slot)).collect::<Vec<_>>()
+                view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot)).collect::<Vec<_>>()
             {
                 let known = before.remove(&slot).filter(|coming| coming.since == since);
-                let new = || IncomingSlot { since, from: BTreeSet::new(), done: false };
+                let new = || IncomingSlot { since, copied_from: BTreeSet::new(), done: false };
                 let mut coming = known.unwrap_or_else(new);
                 // From this ring on, copies that were given up are not waited for.
                 coming.done |= coming.suffices(&view.ring, slot, view.me);
-                self.transitions.coming.insert(slot, coming);
+                self.transitions.incoming.insert(slot, coming);
             }
         }
         self.transitions.ring = Some(Arc::clone(&view.ring));
@@ -200,39 +201,44 @@ impl<D: Disk> Core<D> {
         let stands = |told: &Report| {
             told.stage != Stage::Delivered && view.ring.partition(told.first).since == told.since
         };
-        self.transitions.told.retain(stands);
+        self.transitions.reported.retain(stands);
         true
     }
 
     /// The own copy has everything that a peer had of a slot when it knew the ring of this epoch.
-    pub(in crate::shard) fn seat_pulled(&mut self, slot: Slot, from: MemberNumber, epoch: Epoch) {
-        let Some(coming) = self.transitions.coming.get_mut(&slot) else { return };
+    pub(in crate::shard) fn on_transition_pulled(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        epoch: Epoch,
+    ) {
+        let Some(coming) = self.transitions.incoming.get_mut(&slot) else { return };
         let fenced = epoch >= coming.since || !holds(Rule::AfterFence);
         if coming.done || !fenced {
             return;
         }
         let Some(view) = self.view.clone() else { return };
-        coming.from.insert(from);
+        coming.copied_from.insert(from);
         if coming.suffices(&view.ring, slot, view.me) {
             coming.done = true;
             // Slots are copied in order: usually another one is left, and this finds it at once.
             let index = view.ring.partition_index(slot);
             let after = (Bound::Excluded(slot), Bound::Unbounded);
-            let next = self.transitions.coming.range(after).next();
+            let next = self.transitions.incoming.range(after).next();
             let next = next.filter(|(next, _)| view.ring.partition_index(**next) == index);
             if next.is_none_or(|(_, next)| next.done) {
-                self.report_seat(&view, index);
+                self.report_transition(&view, index);
             }
         }
     }
 
     /// Reports the step that this node has reached in a partition, once that is durable. Each shard reports it.
-    pub(in crate::shard) fn report_seat(&mut self, view: &View, index: usize) {
+    pub(in crate::shard) fn report_transition(&mut self, view: &View, index: usize) {
         let partition = &view.ring.partitions[index];
-        let mut slots = view.ring.slots_of(index).filter(|slot| self.mine(*slot));
-        let stage = if comes_into(partition, view.me) {
+        let mut slots = view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot));
+        let stage = if must_copy(partition, view.me) {
             let done =
-                |slot: Slot| self.transitions.coming.get(&slot).is_some_and(|coming| coming.done);
+                |slot: Slot| self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
             let stage = match &partition.change {
                 Some(Change::Prepare { .. }) | None => Stage::Copied,
                 Some(Change::Settle { .. }) => Stage::Settled,
@@ -251,13 +257,13 @@ impl<D: Disk> Core<D> {
     }
 
     pub(in crate::shard) fn report(&mut self, report: Report) {
-        if self.transitions.told.insert(report) {
+        if self.transitions.reported.insert(report) {
             self.when_synced(AfterFsync::Report(report));
         }
     }
 
     /// The report is durable: sends it if the ring is still at that step.
-    pub(in crate::shard) fn seat_reported(&mut self, report: Report) {
+    pub(in crate::shard) fn on_report_durable(&mut self, report: Report) {
         if self.replica_set_epoch(report.first) == report.since {
             self.effects.push(Effect::Report(report));
         }
@@ -266,7 +272,8 @@ impl<D: Disk> Core<D> {
 
 /// The members whose answers to a read count: the replicas. One that settles comes last, because it may not count yet.
 pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
-    let mut readers = Vec::from_iter(partition.row.iter().copied().chain(seated_early(partition)));
+    let mut readers =
+        Vec::from_iter(partition.row.iter().copied().chain(counted_too_early(partition)));
     if let Some((settling, _)) = partition.settling() {
         readers.sort_by_key(|member| *member == settling);
     }
@@ -274,18 +281,18 @@ pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
 }
 
 /// Whether a member answers reads.
-pub(in crate::shard) fn reads_from(partition: &Partition, member: MemberNumber) -> bool {
-    partition.row.contains(&member) || seated_early(partition) == Some(member)
+pub(in crate::shard) fn is_reader(partition: &Partition, member: MemberNumber) -> bool {
+    partition.row.contains(&member) || counted_too_early(partition) == Some(member)
 }
 
 /// A member that would count too soon: none, unless a test breaks the rule.
-fn seated_early(partition: &Partition) -> Option<MemberNumber> {
+fn counted_too_early(partition: &Partition) -> Option<MemberNumber> {
     partition.incoming().filter(|_| !holds(Rule::SeatFirst))
 }
 
 /// Whether a member must copy a partition for its current step: it joins the replica set, settles in it, or covers for
 /// a former replica.
-fn comes_into(partition: &Partition, member: MemberNumber) -> bool {
+fn must_copy(partition: &Partition, member: MemberNumber) -> bool {
     match &partition.change {
         Some(Change::Prepare { incoming, .. } | Change::Settle { incoming, .. }) => {
             *incoming == member

@@ -41,7 +41,7 @@ impl<D: Disk> Core<D> {
         let reported = keys.filter_map(|(key, values)| {
             let dots = self.still_held(key, values);
             let context = (!dots.is_empty()).then(|| self.context_giving_up(key, &dots))?;
-            Some(UnreadableKey { key: key.clone(), context: self.seal(key, &context) })
+            Some(UnreadableKey { key: key.clone(), context: self.seal_context(key, &context) })
         });
         reported.collect()
     }

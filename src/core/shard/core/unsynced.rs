@@ -29,7 +29,7 @@ pub(in crate::shard) struct Unsynced {
     waiting: VecDeque<(Batch, Vec<AfterFsync>)>,
     count: usize,
     /// How many waited for the last batch that had any. The next list begins so long, and need not grow step by step.
-    usual: usize,
+    capacity_hint: usize,
     /// The last batch that acknowledgements may go by although it is only written.
     appended: Batch,
     /// The batch of the latest staged data.
@@ -55,7 +55,7 @@ impl Unsynced {
         let mut taken = Vec::new();
         for (_, dues) in self.waiting.iter_mut().take_while(|(batch, _)| *batch <= upto) {
             if !dues.is_empty() {
-                self.usual = dues.len();
+                self.capacity_hint = dues.len();
             }
             if taken.is_empty() && dues.iter().all(|due| ripe(*due)) {
                 taken = std::mem::take(dues);
@@ -80,7 +80,7 @@ impl<D: Disk> Core<D> {
     /// Does `due` once everything staged so far is durable. If it never will be, reports that.
     pub(in crate::shard) fn when_synced(&mut self, due: AfterFsync) {
         let batch = self.unsynced.last_staged;
-        let acknowledged = due.acknowledges() && batch <= self.unsynced.appended;
+        let acknowledged = due.is_acknowledgement() && batch <= self.unsynced.appended;
         if batch <= self.store.synced() || acknowledged || !holds(Rule::AckAfterSync) {
             return self.ready.push_back(Ready::Durable(due, true));
         }
@@ -91,7 +91,7 @@ impl<D: Disk> Core<D> {
         match waiting.back_mut() {
             Some((last, dues)) if *last == batch => dues.push(due),
             _ => {
-                let mut dues = Vec::with_capacity(self.unsynced.usual);
+                let mut dues = Vec::with_capacity(self.unsynced.capacity_hint);
                 dues.push(due);
                 waiting.push_back((batch, dues));
             }
@@ -114,7 +114,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// The contents of an answer are durable now, or never will be.
-    pub(in crate::shard) fn answer_synced(&mut self, id: u64, durable: bool) {
+    pub(in crate::shard) fn on_answer_durable(&mut self, id: u64, durable: bool) {
         let Some((reply_to, token, message)) = self.unsynced.answers.remove(&id) else { return };
         let decline = match &message {
             Message::Peer(PeerMessage::StoredBeside(_))
@@ -147,7 +147,7 @@ impl<D: Disk> Core<D> {
 
     pub(in crate::shard) fn on_appended(&mut self, upto: Batch) {
         self.unsynced.appended = upto;
-        let ripe = self.unsynced.take(upto, AfterFsync::acknowledges);
+        let ripe = self.unsynced.take(upto, AfterFsync::is_acknowledgement);
         self.ready.push_back(Ready::AllDurable(ripe, true));
     }
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// The request IDs of a shard. All its lists share them, so an ID is in one list at most.
 #[derive(Debug)]
-pub(in crate::shard) struct Ids(pub(in crate::shard) u64);
+pub(in crate::shard) struct RequestIds(pub(in crate::shard) u64);
 
-impl Ids {
+impl RequestIds {
     /// An ID that was not used before in this process.
     pub(in crate::shard) fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(1);
@@ -20,7 +20,7 @@ impl Ids {
 }
 
 #[derive(Debug)]
-struct Place<T> {
+struct Waiter<T> {
     wake: Duration,
     bytes: u64,
     /// `None` while the request is being worked on.
@@ -30,21 +30,21 @@ struct Place<T> {
 /// The waiting requests of one part.
 #[derive(Debug)]
 pub(in crate::shard) struct Waiting<T> {
-    places: BTreeMap<u64, Place<T>>,
+    waiters: BTreeMap<u64, Waiter<T>>,
     wakes: BTreeSet<(Duration, u64)>,
     bytes: u64,
 }
 
 impl<T> Default for Waiting<T> {
     fn default() -> Self {
-        Waiting { places: BTreeMap::new(), wakes: BTreeSet::new(), bytes: 0 }
+        Waiting { waiters: BTreeMap::new(), wakes: BTreeSet::new(), bytes: 0 }
     }
 }
 
 impl<T> Waiting<T> {
     /// Makes a place for a request that is being worked on, under an ID that was drawn.
     pub(in crate::shard) fn begin(&mut self, id: u64, wake: Duration, bytes: u64) {
-        let before = self.places.insert(id, Place { wake, bytes, request: None });
+        let before = self.waiters.insert(id, Waiter { wake, bytes, request: None });
         assert!(before.is_none(), "a request id is given once");
         self.wakes.insert((wake, id));
         self.bytes += bytes;
@@ -58,33 +58,33 @@ impl<T> Waiting<T> {
 
     /// Whether there is a request with this ID.
     pub(in crate::shard) fn has(&self, id: u64) -> bool {
-        self.places.contains_key(&id)
+        self.waiters.contains_key(&id)
     }
 
     /// Takes a request out to work on it. Its place is kept until [`Waiting::restore`] or [`Waiting::remove`].
     pub(in crate::shard) fn take(&mut self, id: u64) -> Option<T> {
-        self.places.get_mut(&id)?.request.take()
+        self.waiters.get_mut(&id)?.request.take()
     }
 
     /// Puts a request back that was taken.
     pub(in crate::shard) fn restore(&mut self, id: u64, request: T) {
-        let place = self.places.get_mut(&id).expect("a request that was taken keeps its place");
+        let place = self.waiters.get_mut(&id).expect("a request that was taken keeps its place");
         assert!(place.request.is_none(), "a request is worked on once at a time");
         place.request = Some(request);
     }
 
     /// Gives a request that was taken another ID: answers to the old one match no request. Returns the new ID.
-    pub(in crate::shard) fn renew(&mut self, id: u64, new: u64) -> u64 {
-        let place = self.places.remove(&id).expect("a request that was taken keeps its place");
+    pub(in crate::shard) fn change_id(&mut self, id: u64, new: u64) -> u64 {
+        let place = self.waiters.remove(&id).expect("a request that was taken keeps its place");
         self.wakes.remove(&(place.wake, id));
         self.wakes.insert((place.wake, new));
-        self.places.insert(new, place);
+        self.waiters.insert(new, place);
         new
     }
 
     /// Ends a request.
     pub(in crate::shard) fn remove(&mut self, id: u64) {
-        if let Some(place) = self.places.remove(&id) {
+        if let Some(place) = self.waiters.remove(&id) {
             self.wakes.remove(&(place.wake, id));
             self.bytes -= place.bytes;
         }
@@ -92,7 +92,7 @@ impl<T> Waiting<T> {
 
     /// Changes when a request wakes up next.
     pub(in crate::shard) fn rearm(&mut self, id: u64, wake: Duration) {
-        if let Some(place) = self.places.get_mut(&id) {
+        if let Some(place) = self.waiters.get_mut(&id) {
             self.wakes.remove(&(place.wake, id));
             place.wake = wake;
             self.wakes.insert((wake, id));
@@ -101,7 +101,7 @@ impl<T> Waiting<T> {
 
     /// Counts more bytes that a request holds.
     pub(in crate::shard) fn grow(&mut self, id: u64, bytes: u64) {
-        if let Some(place) = self.places.get_mut(&id) {
+        if let Some(place) = self.waiters.get_mut(&id) {
             place.bytes += bytes;
             self.bytes += bytes;
         }
@@ -114,23 +114,23 @@ impl<T> Waiting<T> {
 
     /// The requests that are not being worked on and meet a condition, oldest first.
     pub(in crate::shard) fn ids(&self, is: impl Fn(&T) -> bool) -> Vec<u64> {
-        let meets = |place: &Place<T>| place.request.as_ref().is_some_and(&is);
-        self.places.iter().filter(|(_, place)| meets(place)).map(|(id, _)| *id).collect()
+        let meets = |place: &Waiter<T>| place.request.as_ref().is_some_and(&is);
+        self.waiters.iter().filter(|(_, place)| meets(place)).map(|(id, _)| *id).collect()
     }
 
     /// The latest request of which this can be told.
     pub(in crate::shard) fn latest<R>(&self, told: impl Fn(&T) -> Option<R>) -> Option<R> {
-        self.places.values().rev().filter_map(|place| place.request.as_ref()).find_map(told)
+        self.waiters.values().rev().filter_map(|place| place.request.as_ref()).find_map(told)
     }
 
     /// Whether any request that is not being worked on meets a condition.
     pub(in crate::shard) fn any(&self, is: impl Fn(&T) -> bool) -> bool {
-        self.places.values().filter_map(|place| place.request.as_ref()).any(is)
+        self.waiters.values().filter_map(|place| place.request.as_ref()).any(is)
     }
 
     /// How many there are.
     pub(in crate::shard) fn len(&self) -> usize {
-        self.places.len()
+        self.waiters.len()
     }
 
     /// How many bytes they hold.

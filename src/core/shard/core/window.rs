@@ -10,12 +10,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The most places. IDs of other requests take some, too, so the first request must leave when many were drawn since.
-const PLACES: u64 = 1 << 16;
+const ID_SPAN_MAX: u64 = 1 << 16;
 /// An empty window keeps the memory of so many.
-const KEPT: usize = 1 << 12;
+const IDLE_CAPACITY: usize = 1 << 12;
 
 #[derive(Debug)]
-struct Place<T> {
+struct Waiter<T> {
     wake: Duration,
     bytes: u32,
     request: T,
@@ -26,7 +26,7 @@ struct Place<T> {
 pub(in crate::shard) struct Window<T> {
     /// The ID of the first place.
     first: u64,
-    places: VecDeque<Option<Place<T>>>,
+    waiters: VecDeque<Option<Waiter<T>>>,
     len: usize,
     bytes: u64,
     /// No request wakes before this. It may be that of one that has ended.
@@ -36,59 +36,59 @@ pub(in crate::shard) struct Window<T> {
 impl<T> Default for Window<T> {
     fn default() -> Self {
         let places = VecDeque::new();
-        Window { first: 0, places, len: 0, bytes: 0, earliest: Duration::MAX }
+        Window { first: 0, waiters: places, len: 0, bytes: 0, earliest: Duration::MAX }
     }
 }
 
 impl<T> Window<T> {
     /// Adds a request under an ID that was just drawn. It wakes up then, and holds so many bytes.
     pub(in crate::shard) fn insert(&mut self, id: u64, wake: Duration, bytes: u32, request: T) {
-        if self.places.is_empty() {
+        if self.waiters.is_empty() {
             self.first = id;
         }
         let place = id.wrapping_sub(self.first) as usize;
-        self.places.resize_with(place, || None);
-        self.places.push_back(Some(Place { wake, bytes, request }));
+        self.waiters.resize_with(place, || None);
+        self.waiters.push_back(Some(Waiter { wake, bytes, request }));
         self.len += 1;
         self.bytes += u64::from(bytes);
         self.earliest = self.earliest.min(wake);
     }
 
     /// A request that must leave before one with this ID is added, if any.
-    pub(in crate::shard) fn crowded(&self, id: u64) -> Option<u64> {
-        let far = id.wrapping_sub(self.first) >= PLACES;
-        (far && !self.places.is_empty()).then_some(self.first)
+    pub(in crate::shard) fn must_evict(&self, id: u64) -> Option<u64> {
+        let far = id.wrapping_sub(self.first) >= ID_SPAN_MAX;
+        (far && !self.waiters.is_empty()).then_some(self.first)
     }
 
-    fn place(&self, id: u64) -> Option<usize> {
+    fn position(&self, id: u64) -> Option<usize> {
         let place = id.wrapping_sub(self.first);
-        (place < self.places.len() as u64).then_some(place as usize)
+        (place < self.waiters.len() as u64).then_some(place as usize)
     }
 
     /// A request.
     pub(in crate::shard) fn get(&self, id: u64) -> Option<&T> {
-        self.places[self.place(id)?].as_ref().map(|place| &place.request)
+        self.waiters[self.position(id)?].as_ref().map(|place| &place.request)
     }
 
     /// The same, to be changed.
     pub(in crate::shard) fn get_mut(&mut self, id: u64) -> Option<&mut T> {
-        let place = self.place(id)?;
-        self.places[place].as_mut().map(|place| &mut place.request)
+        let place = self.position(id)?;
+        self.waiters[place].as_mut().map(|place| &mut place.request)
     }
 
     /// Takes a request out, and when it would have woken up.
     pub(in crate::shard) fn remove(&mut self, id: u64) -> Option<(T, Duration)> {
-        let place = self.place(id)?;
-        let Place { request, wake, bytes } = self.places[place].take()?;
+        let place = self.position(id)?;
+        let Waiter { request, wake, bytes } = self.waiters[place].take()?;
         self.len -= 1;
         self.bytes -= u64::from(bytes);
-        while let Some(None) = self.places.front() {
-            self.places.pop_front();
+        while let Some(None) = self.waiters.front() {
+            self.waiters.pop_front();
             self.first = self.first.wrapping_add(1);
         }
         if self.len == 0 {
             self.earliest = Duration::MAX;
-            self.places.shrink_to(KEPT);
+            self.waiters.shrink_to(IDLE_CAPACITY);
         }
         Some((request, wake))
     }
@@ -109,13 +109,13 @@ impl<T> Window<T> {
     }
 
     /// The requests that have to wake up by now, oldest first.
-    pub(in crate::shard) fn due(&mut self, now: Duration) -> Vec<u64> {
+    pub(in crate::shard) fn take_due(&mut self, now: Duration) -> Vec<u64> {
         if self.earliest > now {
             return Vec::new();
         }
         self.earliest = Duration::MAX;
         let mut due = Vec::new();
-        for (place, request) in self.places.iter().enumerate() {
+        for (place, request) in self.waiters.iter().enumerate() {
             let Some(request) = request else { continue };
             if request.wake <= now {
                 due.push(self.first.wrapping_add(place as u64));
@@ -128,13 +128,13 @@ impl<T> Window<T> {
 
     /// All requests, oldest first.
     pub(in crate::shard) fn all(&self) -> Vec<u64> {
-        let taken = self.places.iter().enumerate().filter(|(_, request)| request.is_some());
+        let taken = self.waiters.iter().enumerate().filter(|(_, request)| request.is_some());
         taken.map(|(place, _)| self.first.wrapping_add(place as u64)).collect()
     }
 
     /// Whether any request meets a condition.
     pub(in crate::shard) fn any(&self, is: impl Fn(&T) -> bool) -> bool {
-        self.places.iter().flatten().any(|place| is(&place.request))
+        self.waiters.iter().flatten().any(|place| is(&place.request))
     }
 }
 
@@ -157,12 +157,15 @@ mod tests {
         assert_eq!(window.remove(u64::MAX - 1), Some((1, SECOND * 8)));
         assert_eq!(window.remove(u64::MAX - 1), None);
         assert_eq!(window.get_mut(5), Some(&mut 4));
-        assert_eq!(window.due(SECOND * 6), [1, 5]);
+        assert_eq!(window.take_due(SECOND * 6), [1, 5]);
         assert_eq!(window.next(), Some(SECOND * 7));
         assert_eq!(window.all(), [0, 1, 5]);
-        assert_eq!((window.crowded(PLACES - 1), window.crowded(PLACES)), (None, Some(0)));
+        assert_eq!(
+            (window.must_evict(ID_SPAN_MAX - 1), window.must_evict(ID_SPAN_MAX)),
+            (None, Some(0))
+        );
         assert!(ids[1..].iter().all(|id| window.remove(*id).is_some()));
         assert_eq!((window.len(), window.bytes(), window.next()), (0, 0, None));
-        assert!(window.places.is_empty() && window.crowded(PLACES).is_none());
+        assert!(window.waiters.is_empty() && window.must_evict(ID_SPAN_MAX).is_none());
     }
 }

@@ -58,7 +58,7 @@ pub(in crate::shard) fn without_hidden(
 }
 
 /// The key and the delta in a frame with a [`Store`] that this node wrote.
-pub(in crate::shard) fn stored(frame: &[u8], dead: &RetiredActors) -> (Key, Delta<Value>) {
+pub(in crate::shard) fn decode_store(frame: &[u8], dead: &RetiredActors) -> (Key, Delta<Value>) {
     let frame = wire::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
     let Message::Peer(PeerMessage::Store(Store { key, mut delta, .. })) = frame.message else {
         unreachable!("it was written as a store");
@@ -74,6 +74,6 @@ pub(in crate::shard) fn as_written(dot: Dot, value: Value) -> Delta<Value> {
 }
 
 /// Whether a delta is the second write of an overwrite.
-pub(in crate::shard) fn is_second(delta: &Delta<Value>) -> bool {
+pub(in crate::shard) fn is_second_write(delta: &Delta<Value>) -> bool {
     delta.dots().any(|dot| delta.context.contains(dot))
 }

@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::shard::anti_entropy::AntiEntropy;
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, Looked, Viewer};
+use crate::shard::core::continuations::{AfterRead, PendingInspection, Viewer};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::hints::Hints;
@@ -42,14 +42,14 @@ fn look<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
     let hints = hints.hints_for(core, &key);
     let kept = hints.iter().flat_map(|hint| hint.delta.values.iter().copied());
     let all: BTreeMap<Dot, ValuePointer> = entry.values().iter().copied().chain(kept).collect();
-    let mut room = core.config.look_bytes_max;
+    let mut room = core.config.inspect_bytes_max;
     let wanted = all.into_iter().filter(|(_, place)| {
         let fits = u64::from(place.len) <= room;
         room = if fits { room - u64::from(place.len) } else { room };
         fits
     });
     let wanted = wanted.collect();
-    core.load(wanted, AfterRead::Look(Looked { viewer, clock, entry, hints }));
+    core.load(wanted, AfterRead::Inspect(PendingInspection { viewer, clock, entry, hints }));
 }
 
 /// A member asks for this node's counts of a class of slots.
@@ -62,7 +62,7 @@ pub(in crate::shard) fn on_count<D: Disk>(
     count: Count,
 ) {
     let Some(view) = core.view.clone() else { return };
-    if core.answers_for(count.class, count.classes) {
+    if core.holds_class(count.class, count.classes) {
         let counted = counted(core, hints, sync, &view, &count);
         core.send(from, head, PeerMessage::Counted(counted));
     }
@@ -87,7 +87,7 @@ pub(in crate::shard) fn counted<D: Disk>(
         if first_live == Some(&view.me) {
             counted.keys += core.store.key_count_in(slot);
             counted.bytes += core.store.bytes(slot);
-            counted.conflicts += core.counts.conflicts(slot);
+            counted.conflicts += core.entry_counts.conflicts(slot);
         }
     }
     if count.limit > 0 {
@@ -104,7 +104,7 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
     let limit = count.limit.min(core.config.list_max) as usize;
     let (mut first, mut bytes, mut more) = (BTreeMap::<Key, u16>::new(), 0, false);
     let keeps_expired = core.keeps_expired();
-    for (slot, key, mut siblings) in core.counts.siblings() {
+    for (slot, key, mut siblings) in core.entry_counts.siblings() {
         let wanted = count.bucket.as_ref().is_none_or(|bucket| key.bucket() == bucket);
         if !wanted || slot.shard(count.classes) != count.class {
             continue;
@@ -133,10 +133,10 @@ impl Gathers {
     pub(in crate::shard) fn show<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        looked: Looked,
+        looked: PendingInspection,
         values: Values,
     ) {
-        let Looked { viewer, clock, entry, hints } = looked;
+        let PendingInspection { viewer, clock, entry, hints } = looked;
         let glimpse = |dot: Dot, place: ValuePointer| match values.get(&dot) {
             Some(value) => ValuePreview::of(value),
             None => {

@@ -65,7 +65,7 @@ impl Gathers {
         let limit_max = core.config.list_max;
         match question {
             Question::Explain { bucket, key } => match Key::new(&bucket, &key) {
-                Ok(key) if core.mine(Token::of(&key).slot()) => {
+                Ok(key) if core.is_in_shard(Token::of(&key).slot()) => {
                     self.ask_about(core, hints, origin, key);
                 }
                 Ok(_) => core.refuse(reply_to, head.token, FailureCode::Refused, WRONG_SHARD),

@@ -6,7 +6,7 @@ use super::{GetRequest, Purpose};
 use crate::causality::{Dot, Seen, Value, as_shown};
 use crate::ring::MemberNumber;
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{Ready, Renewing};
+use crate::shard::core::continuations::{PendingRenewal, Ready};
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
@@ -71,13 +71,19 @@ pub(super) fn reply_get<D: Disk>(
     let Some(reply_to) = get.reply_to.take() else { return };
     match std::mem::replace(&mut get.purpose, Purpose::Show) {
         Purpose::Show => {}
-        Purpose::Remove(id) => return core.ready.push_back(Ready::Ended(id, true)),
+        Purpose::Remove(id) => return core.ready.push_back(Ready::InternalRequestEnded(id, true)),
         Purpose::Renew(requested) => {
             let deadlines =
                 joined.dots().map(|dot| (dot, get.original_deadline(core, dot))).collect();
             let (seen, began_ms, deadline) = (joined.clone(), get.began_ms, get.deadline);
-            let renewing =
-                Renewing { reply_to, requested: *requested, seen, deadlines, began_ms, deadline };
+            let renewing = PendingRenewal {
+                reply_to,
+                requested: *requested,
+                seen,
+                deadlines,
+                began_ms,
+                deadline,
+            };
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));
         }
     }
@@ -92,7 +98,7 @@ pub(super) fn reply_get<D: Disk>(
     let reply = GetReply {
         values: as_shown(values, &joined.renewals),
         omitted: u16::try_from(omitted).unwrap_or(u16::MAX),
-        context: core.seal(&get.key, &context),
+        context: core.seal_context(&get.key, &context),
         answered: u8::try_from(get.counted()).unwrap_or(u8::MAX),
         needed: u8::try_from(get.needed).unwrap_or(u8::MAX),
         source,

@@ -23,7 +23,7 @@ use super::{GetRequest, Gets, Purpose};
 use crate::causality::{Dot, DotSet, Seen, Value};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{Hidden, Ready};
+use crate::shard::core::continuations::{ExpiredValues, Ready};
 use crate::shard::core::written::written_with;
 use crate::storage::Disk;
 use crate::wire::Level;
@@ -150,7 +150,11 @@ impl GetRequest {
         } else {
             self.written_with(&expired)
         };
-        core.ready.push_back(Ready::Hidden(Hidden { read: id, key: self.key.clone(), context }));
+        core.ready.push_back(Ready::Expired(ExpiredValues {
+            read: id,
+            key: self.key.clone(),
+            context,
+        }));
         self.expiry.deleted.extend(expired);
         self.expiry.delete = DeleteState::InFlight;
         wait

@@ -45,7 +45,7 @@ pub(super) fn read_local<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
     let vouches = core.counts_for_level(slot, me, get.level, get.needed);
-    get.set_recovering(me, core.recovering(slot) || !vouches);
+    get.set_recovering(me, core.is_catching_up(slot) || !vouches);
 }
 
 /// Own values that may become the answer: at level one a copy that is catching up answers if no other replica does.
@@ -59,7 +59,9 @@ pub(super) fn values_to_read_ahead<D: Disk>(
         return Vec::new();
     }
     let here = |dot: &Dot| get.values.contains_key(dot) || get.unreadable.contains(dot);
-    core.first_frames(get.local.values().iter().filter(|(dot, _)| !here(dot)).copied().collect())
+    core.limit_to_one_request(
+        get.local.values().iter().filter(|(dot, _)| !here(dot)).copied().collect(),
+    )
 }
 
 /// A read that waits for its floor reads the own copy again, and may ask all others once more.

@@ -17,7 +17,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::loads::Values;
-use crate::shard::core::replicas::Others;
+use crate::shard::core::replicas::OtherReplicas;
 use crate::shard::core::reply::ReplyTo;
 use crate::shard::send_buffer::To;
 use crate::storage::{Disk, ValuePointer, VictimSegments};
@@ -33,7 +33,7 @@ pub(in crate::shard) struct FastGet {
     read: LocalRead,
     level: Level,
     timeout: Duration,
-    others: Others,
+    others: OtherReplicas,
     hedge_delay: Duration,
     /// The key, then the clock of its slot here.
     bytes: Vec<u8>,
@@ -87,10 +87,10 @@ impl Gets {
         let others = core.replicas.others(slot).filter(|others| others.count_for(get.level));
         let Some(others) = others.copied() else { return false };
         let needed = get.level.needed(others.copies());
-        if !(1..=2).contains(&needed) || needed > others.members().len() + 1 || core.recovers() {
+        if !(1..=2).contains(&needed) || needed > others.up().len() + 1 || core.is_recovering() {
             return false;
         }
-        let others = others.heard_first(&core.silent, core.now.elapsed);
+        let others = others.in_read_order(&core.silent, core.now.elapsed);
         let Some(found) = core.store.find(slot, token, get.key) else { return false };
         let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
             None => None,
@@ -137,25 +137,25 @@ impl Gets {
         core: &mut Core<D>,
         read: LocalRead,
         get: &GetRef<'_>,
-        others: Others,
+        others: OtherReplicas,
         bytes: Vec<u8>,
     ) {
         let (id, token, key) = (core.ids.draw(), read.token, get.key);
         let have = read.value.map(|(dot, _)| dot);
         let renewal = read.renewal.as_ref().map(|renewal| renewal.0);
-        let (slot, epoch) = (token.slot(), others.since);
+        let (slot, epoch) = (token.slot(), others.replica_set_epoch);
         let header = Header { slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
         let frame = core.posts.write(header, |out| {
             FetchRef { key, have, renewal }.put(out);
             Some(())
         });
-        let first = others.members()[0];
-        core.post(To::Member(first), frame.expect("a key fits into a frame"));
+        let first = others.up()[0];
+        core.send_encoded(To::Member(first), frame.expect("a key fits into a frame"));
         core.silent.on_request_sent(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
         let late = self.hedge_delay(core, timeout / core.config.hedge_divisor);
-        while let Some(first) = self.fast.crowded(id) {
+        while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
         let (level, key, wake) = (get.level, key.len() as u32, read.began + late);
@@ -175,7 +175,7 @@ impl Gets {
         // A replica that lacks the renewal is repaired, which the slow path does.
         let same = fetched.value == get.read.value.map(|(dot, _)| dot)
             && get.read.renewal.as_ref().is_none_or(|renewal| fetched.clock.names(renewal.0));
-        if !same || get.others.members().first() != Some(&from) {
+        if !same || get.others.up().first() != Some(&from) {
             return false;
         }
         let (key, clock) = get.key_and_clock();
@@ -207,7 +207,7 @@ impl Gets {
         clock.resolve(core.store.dead()).expect("the list of retired actors only grows");
         let own = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
         let own = own.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
-        let (asked, others) = get.others.members().split_at(1);
+        let (asked, others) = get.others.up().split_at(1);
         let replica_set =
             core.view.as_ref().map(|view| view.ring.replica_set(token.slot()).to_vec());
         let bytes = key.as_bytes().len() as u64;
@@ -218,7 +218,7 @@ impl Gets {
             key,
             level: get.level,
             needed: answered.into(),
-            replica_set_epoch: get.others.since,
+            replica_set_epoch: get.others.replica_set_epoch,
             replica_set: replica_set.unwrap_or_default(),
             to_retry: BTreeSet::new(),
             floor: DotSet::EMPTY,
@@ -253,7 +253,7 @@ fn answer<D: Disk>(
     let mut context = std::mem::take(&mut core.scratch);
     context.clear();
     let whole = put_token(core.secret(), key, &mut context, put_seen);
-    let (to, header) = core.answer_to(read.reply_to, read.token, Kind::GetReply);
+    let (to, header) = core.reply_header(read.reply_to, read.token, Kind::GetReply);
     let frame = core.posts.write(header, |out| {
         // As many replicas answered as were needed; no value is left out; the answer comes from replicas.
         out.extend_from_slice(&[read.answered, read.answered, 0, 0, 0]);
@@ -271,6 +271,6 @@ fn answer<D: Disk>(
     core.scratch = context;
     let Some(frame) = frame else { return false };
     core.pacer.record_read_latency(core.now.elapsed.saturating_sub(read.began));
-    core.post(to, frame);
+    core.send_encoded(to, frame);
     true
 }

@@ -6,10 +6,10 @@
 use crate::causality::Dot;
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, Fetching};
+use crate::shard::core::continuations::{AfterRead, PendingFetch};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::{Head, ReplyTo};
-use crate::shard::core::transitions::reads_from;
+use crate::shard::core::transitions::is_reader;
 use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
@@ -21,7 +21,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     head: Head,
     fetch: Fetch,
 ) {
-    let asked = |view: &View| reads_from(view.ring.partition(head.slot), view.me);
+    let asked = |view: &View| is_reader(view.ring.partition(head.slot), view.me);
     if !core.view.as_ref().is_some_and(asked) {
         return core.send(from, head, PeerMessage::Declined(Decline::NotMine));
     }
@@ -44,9 +44,9 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
             wanted.push((*dot, *place));
         }
     }
-    let recovering = core.recovering(head.slot);
+    let recovering = core.is_catching_up(head.slot);
     let Fetch { key, synced, have: _ } = fetch;
-    let fetching = Fetching { to: from, head, key, recovering, synced, clock, entry };
+    let fetching = PendingFetch { to: from, head, key, recovering, synced, clock, entry };
     core.load(wanted, AfterRead::Fetched(fetching));
 }
 
@@ -59,9 +59,9 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
     fetch: &FetchRef<'_>,
 ) -> bool {
     let Head { slot, token, request, epoch } = head;
-    let fits = core.replicas.others(slot).is_some_and(|others| others.since == epoch)
+    let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.loads.len() < core.config.loads_max
-        && !core.recovers();
+        && !core.is_recovering();
     let found = core.store.find(slot, token, fetch.key);
     let same = found.is_some_and(|found| {
         let is_known = |dot: Dot| Some(dot) == fetch.renewal;
@@ -76,24 +76,24 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
         FetchedRef::put(out, fetch.have, |out| core.store.clock(slot).put_without_gaps(out))
     });
     let Some(frame) = frame else { return false };
-    core.post(To::Member(from), frame);
+    core.send_encoded(To::Member(from), frame);
     true
 }
 
 pub(in crate::shard) fn send_fetched<D: Disk>(
     core: &mut Core<D>,
-    fetching: Fetching,
+    fetching: PendingFetch,
     mut values: Values,
     whole: bool,
 ) {
-    let Fetching { to, head, key, recovering, synced, clock, entry } = fetching;
+    let PendingFetch { to, head, key, recovering, synced, clock, entry } = fetching;
     let message = if whole {
         // The copy may have caught up during the disk read, but the data in this answer are from before.
-        let recovering = recovering || core.recovering(head.slot);
+        let recovering = recovering || core.is_catching_up(head.slot);
         let entry = entry.map(|dot, _| values.remove(&dot));
         PeerMessage::Fetched(Fetched { recovering, clock, entry })
     } else {
-        core.rotten(head.slot, &key);
+        core.report_corrupt(head.slot, &key);
         PeerMessage::Declined(Decline::Damaged)
     };
     if synced {

@@ -7,7 +7,7 @@ use crate::causality::{Dot, Value, as_shown};
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, FromHints};
+use crate::shard::core::continuations::{AfterRead, PendingHintRead};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::{without_hidden, written_with};
@@ -31,18 +31,18 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
         return core.refuse(reply_to, token, FailureCode::NotYet, message);
     }
     let JoinedHints { values, context, renewals } = hinted;
-    let from_hints = FromHints { reply_to, token, key: get.key, context, renewals };
+    let from_hints = PendingHintRead { reply_to, token, key: get.key, context, renewals };
     core.metrics.gets += 1;
     core.load(values, AfterRead::FromHints(from_hints));
 }
 
 pub(in crate::shard) fn reply_from_hints<D: Disk>(
     core: &mut Core<D>,
-    read: FromHints,
+    read: PendingHintRead,
     values: Values,
     whole: bool,
 ) {
-    let FromHints { reply_to, token, key, context, renewals } = read;
+    let PendingHintRead { reply_to, token, key, context, renewals } = read;
     if !whole {
         let message = "a hint for the key cannot be read from this node's disk";
         return core.refuse(reply_to, token, FailureCode::Damaged, message);
@@ -66,7 +66,7 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
     let reply = GetReply {
         values: as_shown(values, &renewals),
         omitted: u16::try_from(omitted).unwrap_or(u16::MAX),
-        context: core.seal(&key, &context),
+        context: core.seal_context(&key, &context),
         answered: 0,
         needed: 1,
         source: Source::Hints,

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::core::Core;
-use super::core::continuations::{AfterRead, Requested};
+use super::core::continuations::{AfterRead, RenewRequest};
 use super::core::loads::Values;
 use super::core::reply::ReplyTo;
 use super::core::transitions::readers;
@@ -54,7 +54,7 @@ pub(super) enum Purpose {
     /// Nothing more: the removal of expired values asked for it, under this ID.
     Remove(u64),
     /// The values get a new deadline.
-    Renew(Box<Requested>),
+    Renew(Box<RenewRequest>),
 }
 
 /// A read that this shard coordinates.
@@ -198,7 +198,7 @@ impl Gets {
             Err(failure) => return core.refuse(reply_to, token, failure.code, failure.message),
         };
         let up = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
-        let counting = up - usize::from(core.recovering(slot));
+        let counting = up - usize::from(core.is_catching_up(slot));
         let soon_enough = needed <= up && view.settles(slot);
         if needed > counting.max(1) && !soon_enough {
             let catching = if counting < up { ", but one is still catching up" } else { "" };
@@ -344,7 +344,7 @@ impl Gets {
         let Some(mut get) = self.waiting.take(id) else { return };
         get.loading = false;
         if !whole {
-            core.rotten(get.token.slot(), &get.key);
+            core.report_corrupt(get.token.slot(), &get.key);
             let missing = get.local.dots().filter(|dot| !values.contains_key(dot));
             get.unreadable.extend(missing.filter(|dot| !get.values.contains_key(dot)));
         }

@@ -26,7 +26,7 @@ impl Gets {
         if get.replica_set_epoch == partition.since || get.reply_to.is_none() {
             return self.waiting.restore(id, get);
         }
-        let id = self.waiting.renew(id, core.ids.draw());
+        let id = self.waiting.change_id(id, core.ids.draw());
         get.forget_answers();
         get.expiry.forget_delete();
         (get.replica_set_epoch, get.replica_set) = (partition.since, readers(partition));

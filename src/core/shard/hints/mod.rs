@@ -70,7 +70,7 @@ impl Hints {
         } else {
             core.apply(head.slot, &key, delta);
         }
-        core.when_synced(AfterFsync::Kept(from, head));
+        core.when_synced(AfterFsync::HintKept(from, head));
         self.deliver_to(core, owed_to);
     }
 
@@ -219,7 +219,7 @@ impl Hints {
             self.unreadable_since.remove(&id);
             core.store.stage_hint_done(id);
             core.staged();
-            core.ready.push_back(Ready::KeepsLess);
+            core.ready.push_back(Ready::HintRemoved);
         }
     }
 
@@ -281,7 +281,7 @@ impl Hints {
             self.deliveries.insert(request, wake, 0, delivery);
             let head = core.store.hint(id).expect("the index lists hints of the store");
             let wanted = head.delta.values.clone();
-            core.load(wanted, AfterRead::Deliver(request));
+            core.load(wanted, AfterRead::DeliverHint(request));
         }
         if core.is_me(member) {
             self.back_off(member, core.now.elapsed + LOCAL_DELIVERY_PAUSE);
@@ -360,7 +360,7 @@ impl Hints {
                 return self.retry_later(core, request, delivery);
             }
             self.deliveries.remove(request);
-            if !core.is_refused(slot, &key, &delta, Reason::Hint) {
+            if !core.is_fenced(slot, &key, &delta, Reason::Hint) {
                 core.apply(slot, &key, delta);
             }
             return self.finish_delivery(core, &delivery);

@@ -10,7 +10,7 @@ use crate::ring::{Feature, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
-use crate::shard::core::transitions::reads_from;
+use crate::shard::core::transitions::is_reader;
 use crate::shard::hints::Hints;
 use crate::storage::Disk;
 use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
@@ -27,7 +27,7 @@ pub(in crate::shard) fn on_list<D: Disk>(
     list: &List,
 ) {
     let Some(view) = core.view.clone() else { return };
-    if !core.answers_for(list.class, list.classes) || list.through < list.from {
+    if !core.holds_class(list.class, list.classes) || list.through < list.from {
         return;
     }
     let answer = if head.epoch == core.epoch() {
@@ -54,9 +54,9 @@ pub(super) fn listed<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: 
             return Listed { through: Token(first.0 - 1), slots };
         }
         budget.steps = budget.steps.saturating_sub(1);
-        let is_replica = reads_from(view.ring.partition(slot), view.me);
+        let is_replica = is_reader(view.ring.partition(slot), view.me);
         let clock = if is_replica { core.store.clock(slot).clone() } else { DotSet::EMPTY };
-        let counts = !is_replica || !core.recovering(slot);
+        let counts = !is_replica || !core.is_catching_up(slot);
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.rows().count()));
         let mut of_slot = ListedSlot { slot, counts, clock, expired: Vec::new(), keys: Vec::new() };
         let ended = match is_replica {

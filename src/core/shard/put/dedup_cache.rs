@@ -10,7 +10,7 @@ use foldhash::HashMap;
 use crate::causality::{Delta, Dot, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::shard::core::written::stored;
+use crate::shard::core::written::decode_store;
 use crate::wire::Put;
 
 /// Writes coordinated here lately.
@@ -48,7 +48,7 @@ impl FirstWrite {
     fn delta(&self, dead: &RetiredActors) -> (Key, Delta<Value>) {
         match self {
             FirstWrite::Delta(both) => (**both).clone(),
-            FirstWrite::Frame(frame) => stored(frame, dead),
+            FirstWrite::Frame(frame) => decode_store(frame, dead),
         }
     }
 }

@@ -14,9 +14,9 @@ use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::continuations::AfterFsync;
-use crate::shard::core::replicas::Others;
+use crate::shard::core::replicas::OtherReplicas;
 use crate::shard::core::reply::ReplyTo;
-use crate::shard::core::written::stored;
+use crate::shard::core::written::decode_store;
 use crate::shard::quorum::Acks;
 use crate::shard::send_buffer::To;
 use crate::storage::{Disk, Found};
@@ -40,7 +40,7 @@ pub(in crate::shard) struct FastPut {
     overwrites: bool,
     began: Duration,
     timeout: Duration,
-    others: Others,
+    others: OtherReplicas,
     /// How many replicas must have it, ...
     needed: u8,
     /// ... how many do, ...
@@ -57,7 +57,7 @@ pub(in crate::shard) struct FastPut {
 
 /// A usual write that will be carried out.
 struct Plan {
-    others: Others,
+    others: OtherReplicas,
     needed: usize,
     found: Found,
     dot: Dot,
@@ -75,7 +75,7 @@ fn plan<D: Disk>(
     let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
     let needed = put.level.needed(others.copies());
     let room = !core.is_key_memory_full() && core.check_disk(bytes as u64, true).is_ok();
-    if !(1..=others.members().len() + 1).contains(&needed) || bytes > FAST_PUT_BYTES_MAX || !room {
+    if !(1..=others.up().len() + 1).contains(&needed) || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
     let found = core.store.find(slot, token, put.key)?;
@@ -100,7 +100,7 @@ fn store<D: Disk>(
     Plan { others, found, dot, .. }: &Plan,
     seen: &[u8],
 ) -> Range<usize> {
-    let (slot, epoch) = (token.slot(), others.since);
+    let (slot, epoch) = (token.slot(), others.replica_set_epoch);
     let flags = if put.context.is_none() { FLAG_OVERWRITES } else { 0 };
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
     let (mut value_at, stamp) = (0, core.now.wall_ms);
@@ -125,7 +125,7 @@ fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u
         out.extend_from_slice(&frame[wire::HEADER_BYTES..]);
         Some(())
     });
-    core.post(To::Member(incoming), frame.expect("it is as long as the first"));
+    core.send_encoded(To::Member(incoming), frame.expect("it is as long as the first"));
 }
 
 impl Puts {
@@ -161,7 +161,7 @@ impl Puts {
     ) {
         let (slot, dot, overwrites) = (token.slot(), plan.dot, put.context.is_none());
         // The dot follows the clock, which gets it now.
-        core.counters.next(slot);
+        core.counters.increment(slot);
         assert_eq!(core.minted(slot), dot.counter);
         let id = core.ids.draw();
         let frame = store(core, (id, token), put, plan, seen);
@@ -178,8 +178,8 @@ impl Puts {
             }
         });
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
-        for member in others.members() {
-            core.post(To::Member(*member), frame.clone());
+        for member in others.up() {
+            core.send_encoded(To::Member(*member), frame.clone());
         }
         if let Some(incoming) = others.incoming {
             send_incoming(core, incoming, &bytes[..frame.len()]);
@@ -204,12 +204,12 @@ impl Puts {
             bytes,
             frame_len,
         };
-        while let Some(first) = self.fast.crowded(id) {
+        while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
         let wake = began + timeout / core.config.hedge_divisor;
         self.fast.insert(id, wake, size as u32, fast);
-        core.when_synced(AfterFsync::Own(id));
+        core.when_synced(AfterFsync::LocalAck(id));
     }
 
     /// The own copy of a usual write is durable. `false` if there is no such write.
@@ -234,7 +234,7 @@ impl Puts {
         from: MemberNumber,
     ) -> bool {
         let Some(put) = self.fast.get_mut(id) else { return false };
-        let bit = put.others.place(from).map_or(0, |place| 1 << place);
+        let bit = put.others.position(from).map_or(0, |place| 1 << place);
         if put.acked_mask & bit != bit {
             put.acked_mask |= bit;
             put.ack_count += 1;
@@ -249,7 +249,7 @@ impl Puts {
         }
         let Some((mut put, _)) = self.fast.remove(id) else { return };
         core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
-        let (to, header) = core.answer_to(put.reply_to, put.token, Kind::PutReply);
+        let (to, header) = core.reply_header(put.reply_to, put.token, Kind::PutReply);
         let frame = core.posts.write(header, |out| {
             // The outcome is known, and no fallback was needed.
             out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
@@ -260,7 +260,7 @@ impl Puts {
             out.extend_from_slice(&put.bytes[put.frame_len as usize..]);
             Some(())
         });
-        core.post(to, frame.expect("a context fits into a frame"));
+        core.send_encoded(to, frame.expect("a context fits into a frame"));
         if self.buffers.len() < POOLED_BUFFERS_MAX
             && put.bytes.capacity() <= POOLED_BUFFER_BYTES_MAX
         {
@@ -274,7 +274,7 @@ impl Puts {
         let Some((put, patience_at)) = self.fast.remove(id) else { return };
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame_len as usize);
-        let (key, delta) = stored(frame, core.store.dead());
+        let (key, delta) = decode_store(frame, core.store.dead());
         let mut acks = Acks::new(put.needed.into(), put.strict);
         let seat = |(place, member): (usize, &MemberNumber)| {
             let done = put.acked_mask & (1 << place) != 0;
@@ -282,7 +282,7 @@ impl Puts {
         };
         let down = put.others.down().iter().map(|member| (*member, AckState::Unavailable));
         let seats: BTreeMap<MemberNumber, AckState> =
-            put.others.members().iter().enumerate().map(seat).chain(down).collect();
+            put.others.up().iter().enumerate().map(seat).chain(down).collect();
         put.local_durable.then(|| acks.add_replica(view.me));
         let done = seats.iter().filter(|(_, seat)| **seat == AckState::Acked);
         done.for_each(|(member, _)| acks.add_replica(*member));
@@ -303,7 +303,7 @@ impl Puts {
             siblings: 1,
             acks,
             level: put.level,
-            replica_set_epoch: put.others.since,
+            replica_set_epoch: put.others.replica_set_epoch,
             as_replica: true,
             to_retry: BTreeSet::new(),
             hedge_at: patience_at,

@@ -32,11 +32,11 @@ use bytes::Bytes;
 
 use super::core::Core;
 use super::core::continuations::{AfterFsync, Coordinator};
-use super::core::local_replica::Live;
+use super::core::local_replica::LiveValues;
 use super::core::reply::ReplyTo;
 use super::core::waiting::Waiting;
 use super::core::window::Window;
-use super::core::written::is_second;
+use super::core::written::is_second_write;
 use super::hints::Hints;
 use super::quorum::Acks;
 use crate::causality::{Delta, Dot, DotSet, Meta, Renewal, Value, seal_context};
@@ -157,7 +157,7 @@ impl Puts {
         let replica = core.view.as_ref().is_some_and(|view| view.is_replica(slot));
         let taken = |delta: &Delta<Value>| {
             if replica {
-                !core.is_refused(slot, &put.key, delta, Reason::Write)
+                !core.is_fenced(slot, &put.key, delta, Reason::Write)
             } else {
                 !core.has_retired_dot(delta)
             }
@@ -201,7 +201,7 @@ impl Puts {
     ) {
         let Plan { token, needed, seen, earlier } = plan;
         let slot = token.slot();
-        let ended = earlier.as_ref().is_some_and(is_second) && holds(Rule::SecondIsLast);
+        let ended = earlier.as_ref().is_some_and(is_second_write) && holds(Rule::SecondIsLast);
         let overwrites = put.basis == Basis::Overwrite && !ended;
         let timeout = core.config.timeout(put.timeout_ms);
         let strict = put.strict;
@@ -227,7 +227,7 @@ impl Puts {
             for replica in view.ring.replica_set(slot) {
                 hints.keep(core, *replica, slot, &put.key, delta.clone());
             }
-            Live { values: hints.joined(core, &put.key).values.len(), others: false }
+            LiveValues { values: hints.joined(core, &put.key).values.len(), others: false }
         };
         // Only a retry of an overwrite can leave values here uncovered.
         let looking = overwrites && live.others;
@@ -243,7 +243,7 @@ impl Puts {
             overwrites,
             uncovered: DotSet::EMPTY,
             checking_uncovered: looking,
-            applied_while_copying: overwrites && core.is_new_here(slot),
+            applied_while_copying: overwrites && core.is_still_copying(slot),
             level: put.level,
             replica_set_epoch: core.replica_set_epoch(slot),
             as_replica: replica,
@@ -268,7 +268,7 @@ impl Puts {
         self.waiting.insert(id, patience_at, bytes, request);
         match beside {
             Some(key) => check_uncovered(core, slot, key, dot, Coordinator::Own(id)),
-            None => core.when_synced(AfterFsync::Own(id)),
+            None => core.when_synced(AfterFsync::LocalAck(id)),
         }
     }
 
@@ -442,7 +442,7 @@ fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
     if !put.as_replica {
         put.acks.add_fallback(me, None);
     } else if view.is_replica(slot) {
-        if core.unsettled(slot) || put.applied_while_copying || !ack_counts(core, put, me) {
+        if core.is_unsettled(slot) || put.applied_while_copying || !ack_counts(core, put, me) {
             // It counts as a hint until then.
             put.acks.add_fallback(me, Some(me));
             put.to_retry.insert(me);

@@ -52,7 +52,7 @@ impl Puts {
         put.checking_uncovered = false;
         put.uncovered.union(uncovered);
         self.waiting.restore(id, put);
-        core.when_synced(AfterFsync::Own(id));
+        core.when_synced(AfterFsync::LocalAck(id));
     }
 
     /// Enough replicas have the first write, and some named values that it did not cover.
@@ -81,7 +81,7 @@ impl Puts {
         core.metrics.second_writes += 1;
         // Late answers to the first write match no request any more.
         let id =
-            if holds(Rule::CountSecond) { self.waiting.renew(id, core.ids.draw()) } else { id };
+            if holds(Rule::CountSecond) { self.waiting.change_id(id, core.ids.draw()) } else { id };
         let timeout = put.deadline.saturating_sub(put.began);
         reset_acks(core, &view, &mut put, timeout);
         replicate(core, &view, id, &mut put, true);
@@ -90,7 +90,7 @@ impl Puts {
             return self.finish(core, id, put, Outcome::Ok);
         }
         self.waiting.restore(id, put);
-        core.when_synced(AfterFsync::Own(id));
+        core.when_synced(AfterFsync::LocalAck(id));
     }
 
     /// Ends a request. (When a test breaks a rule it goes on for a while: replicas that answer late may name values.)

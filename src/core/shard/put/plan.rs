@@ -100,7 +100,7 @@ fn replaced_dots<D: Disk>(
     let slot = token.slot();
     match &put.basis {
         Basis::Blind => Ok(DotSet::EMPTY),
-        Basis::Context(sealed) => core.open(view, &put.key, sealed),
+        Basis::Context(sealed) => core.open_context(view, &put.key, sealed),
         Basis::Overwrite if view.is_replica(slot) => {
             Ok(core.local_entry(slot, &put.key).context(core.store.clock(slot)))
         }

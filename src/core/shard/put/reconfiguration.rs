@@ -67,7 +67,7 @@ impl Puts {
         put.local_pending = true;
         self.advance(core, id, put);
         // Whether the own copy counts may have changed.
-        core.when_synced(AfterFsync::Own(id));
+        core.when_synced(AfterFsync::LocalAck(id));
     }
 
     /// Sends the first write of an overwrite again, with the same dot, and counts only the new answers.
@@ -83,14 +83,14 @@ impl Puts {
         mut put: PutRequest,
     ) {
         // Answers, disk reads and fsyncs that are still in flight must match no request.
-        let id = self.waiting.renew(id, core.ids.draw());
+        let id = self.waiting.change_id(id, core.ids.draw());
         let (slot, key, dot) = (put.slot(), put.key.clone(), put.dot);
         // Fallbacks must be asked again, too, early enough to answer before the deadline.
         let time_left = put.deadline.saturating_sub(core.now.elapsed);
         reset_acks(core, view, &mut put, time_left);
         let is_replica = view.is_replica(slot);
         put.checking_uncovered = is_replica;
-        put.applied_while_copying = core.is_new_here(slot);
+        put.applied_while_copying = core.is_still_copying(slot);
         replicate(core, view, id, &mut put, true);
         self.rearm(core, id, &put);
         self.waiting.restore(id, put);
@@ -98,7 +98,7 @@ impl Puts {
             // The own copy is one of the answers, so it must name what it has copied since.
             check_uncovered(core, slot, key, dot, Coordinator::Own(id));
         } else {
-            core.when_synced(AfterFsync::Own(id));
+            core.when_synced(AfterFsync::LocalAck(id));
         }
     }
 

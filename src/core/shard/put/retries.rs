@@ -27,7 +27,7 @@ use crate::shard::core::Core;
 use crate::shard::core::continuations::AfterRead;
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::{Head, ReplyTo};
-use crate::shard::core::written::{as_written, is_second};
+use crate::shard::core::written::{as_written, is_second_write};
 use crate::shard::hints::Hints;
 use crate::storage::Disk;
 use crate::wire::{FailureCode, Fetch, Fetched, PeerMessage, Put};
@@ -50,7 +50,8 @@ impl RetryLookup {
     fn examine(&mut self, values: impl IntoIterator<Item = (Dot, Value)>) {
         for (dot, value) in values {
             // If an overwrite wrote twice, the second write counts.
-            let has_last = matches!(&self.found, EarlierAttempt::Same(delta) if is_second(delta));
+            let has_last =
+                matches!(&self.found, EarlierAttempt::Same(delta) if is_second_write(delta));
             if value.meta.operation == self.put.operation && !has_last {
                 let same = Some(&value.bytes) == self.put.value.as_ref();
                 self.found = if same {
@@ -143,7 +144,7 @@ impl Puts {
         };
         let wake = core.now.elapsed + timeout / core.config.hedge_divisor;
         self.retry_lookups.insert(id, wake, bytes as u64, seek);
-        core.load(here, AfterRead::Seek(id));
+        core.load(here, AfterRead::RetryLookup(id));
     }
 
     /// Own values came from the disk, as far as they are readable.

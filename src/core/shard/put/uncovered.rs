@@ -14,7 +14,7 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterFsync, AfterRead, Beside, Coordinator};
+use crate::shard::core::continuations::{AfterFsync, AfterRead, Coordinator, UncoveredCheck};
 use crate::shard::core::loads::Values;
 use crate::shard::core::reply::ReplyTo;
 use crate::storage::Disk;
@@ -34,7 +34,7 @@ pub(in crate::shard) fn check_uncovered<D: Disk>(
     }
     let mut others = core.local_entry(slot, &key).values().to_vec();
     others.retain(|(other, _)| *other != dot);
-    core.load(others, AfterRead::Uncovered(Beside { slot, key, dot, to }));
+    core.load(others, AfterRead::Uncovered(UncoveredCheck { slot, key, dot, to }));
 }
 
 impl Puts {
@@ -42,14 +42,14 @@ impl Puts {
     pub(in crate::shard) fn report_uncovered<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        beside: Beside,
+        beside: UncoveredCheck,
         values: Values,
         whole: bool,
     ) {
-        let Beside { slot, key, dot, to } = beside;
+        let UncoveredCheck { slot, key, dot, to } = beside;
         if !whole {
             // An unreadable value cannot be named: this replica does not count.
-            core.rotten(slot, &key);
+            core.report_corrupt(slot, &key);
             return match to {
                 Coordinator::Own(id) => self.on_local_failed(core, id),
                 Coordinator::Member(from, head) => {

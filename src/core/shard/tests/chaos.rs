@@ -42,7 +42,7 @@ struct History {
 impl History {
     fn new(seed: u64) -> Self {
         let mut plan = Plan { shards: vec![2, 1, 4, 2], ..Plan::default() };
-        plan.config.sync_interval = Duration::from_secs(1);
+        plan.config.anti_entropy_interval = Duration::from_secs(1);
         plan.config.page_bytes = [200, 400, 1 << 20][seed as usize % 3];
         plan.config.frame_values_max = [100, 1 << 20][seed as usize % 2];
         let cluster = Cluster::new(plan);

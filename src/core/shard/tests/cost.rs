@@ -13,7 +13,7 @@ fn cluster(filled: u32) -> Cluster {
     // Sixteen for each member, as in a ring that was just founded.
     let mut plan =
         Plan { nodes: 2, replica_set: vec![1, 2], filled, partitions: 32, ..Plan::default() };
-    plan.config.sync_interval = Duration::from_secs(1);
+    plan.config.anti_entropy_interval = Duration::from_secs(1);
     Cluster::new(plan)
 }
 
@@ -98,7 +98,7 @@ fn writes_under_way_cause_no_asks() {
 #[test]
 fn rounds_follow_each_other_until_all_slots_were_compared() {
     let mut plan = Plan { nodes: 2, replica_set: vec![1, 2], partitions: 32, ..Plan::default() };
-    plan.config.sync_interval = Duration::from_secs(1);
+    plan.config.anti_entropy_interval = Duration::from_secs(1);
     plan.config.clocks_max = 8;
     let mut cluster = Cluster::new(plan);
     cluster.cut.insert((1, 2));
@@ -123,7 +123,7 @@ fn rounds_follow_each_other_until_all_slots_were_compared() {
 #[test]
 fn a_node_that_is_far_behind_copies_all_that_differs_and_its_peer_copies_nothing() {
     let mut plan = Plan { nodes: 2, replica_set: vec![1, 2], partitions: 32, ..Plan::default() };
-    plan.config.sync_interval = Duration::from_secs(1);
+    plan.config.anti_entropy_interval = Duration::from_secs(1);
     plan.config.clocks_max = 8;
     let mut cluster = Cluster::new(plan);
     let write_all = |cluster: &mut Cluster, first: u64| {
@@ -154,8 +154,8 @@ fn a_node_that_is_far_behind_copies_all_that_differs_and_its_peer_copies_nothing
 /// How many of 600 missing keys a node copies in ten seconds, while writes of its own client take this long.
 fn pulled_beside_writes_of(wait: Duration) -> usize {
     let mut plan = Plan { nodes: 2, replica_set: vec![1, 2], partitions: 32, ..Plan::default() };
-    plan.config.sync_interval = Duration::from_millis(200);
-    (plan.config.copy_rate_least, plan.config.copy_rate_most) = (10_000, 400_000);
+    plan.config.anti_entropy_interval = Duration::from_millis(200);
+    (plan.config.copy_rate_min, plan.config.copy_rate_max) = (10_000, 400_000);
     let mut cluster = Cluster::new(plan);
     let mut request = 0;
     let mut write_at_two = |cluster: &mut Cluster, wait: Duration| {

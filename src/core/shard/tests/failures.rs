@@ -46,7 +46,7 @@ struct Run {
 /// A cluster in which this many nodes are replicas of everything, and often compare their data.
 fn replicas(count: u16) -> Run {
     let mut plan = Plan { nodes: count, replica_set: (1..=count).collect(), ..Plan::default() };
-    plan.config.sync_interval = Duration::from_millis(200);
+    plan.config.anti_entropy_interval = Duration::from_millis(200);
     plan.config.page_bytes = 200;
     Run { cluster: Cluster::new(plan), requests: 0 }
 }

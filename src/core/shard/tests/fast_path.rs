@@ -10,7 +10,7 @@ use crate::causality::ttl;
 use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
-use crate::shard::fast_path::GENERAL_ONLY;
+use crate::shard::fast_path::SLOW_PATH_ONLY;
 use crate::wire::{Basis, Frame, Get, Level, Message, Put, Renew};
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is added.
@@ -31,7 +31,7 @@ const STEPS: [&str; 10] = [
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut plan = Plan { nodes: 4, ..Plan::default() };
-    plan.config.sync_interval = Duration::from_secs(3);
+    plan.config.anti_entropy_interval = Duration::from_secs(3);
     let mut cluster = Cluster::new(plan);
     let mut contexts = std::collections::BTreeMap::new();
     let mut steps = STEPS.iter().cycle().take(if seed % 2 == 1 { usize::MAX } else { 0 });
@@ -117,9 +117,9 @@ fn history(seed: u64) -> (Vec<String>, u64) {
 /// Plays a history on both paths and compares them. Returns how many frames were usual.
 fn on_both_paths(seed: u64) -> u64 {
     let short = history(seed);
-    GENERAL_ONLY.set(true);
+    SLOW_PATH_ONLY.set(true);
     let general = history(seed);
-    GENERAL_ONLY.set(false);
+    SLOW_PATH_ONLY.set(false);
     let different = short.0.iter().zip(&general.0).position(|(a, b)| a != b);
     if let Some(at) = different {
         let near = at.saturating_sub(6)..at + 1;

@@ -117,7 +117,7 @@ impl Story {
             plan.config.scrub_interval = Duration::from_secs(3);
         }
         if args.has("sync") {
-            plan.config.sync_interval = Duration::from_secs(1);
+            plan.config.anti_entropy_interval = Duration::from_secs(1);
         }
         if let Some(most) = args.number("siblings")? {
             (plan.config.siblings_max, plan.config.siblings_warn) = (most as usize, most as usize);

@@ -223,7 +223,8 @@ impl World {
     /// Observes an idle cluster's traffic for long enough for a round with every peer.
     fn listen(&mut self) {
         self.cluster.idle = Some(Idle::new(&self.cluster.nodes));
-        let cycle = self.cluster.mix.config.sync_interval * 3 / 2 * self.cluster.nodes.len() as u32;
+        let cycle =
+            self.cluster.mix.config.anti_entropy_interval * 3 / 2 * self.cluster.nodes.len() as u32;
         self.run_until(self.cluster.now + cycle, |_| false);
         let found = self
             .cluster

@@ -45,8 +45,10 @@ pub(in crate::shard) struct Plan {
 
 impl Default for Plan {
     fn default() -> Self {
-        let config =
-            ShardConfig { sync_interval: Duration::from_secs(1 << 30), ..ShardConfig::default() };
+        let config = ShardConfig {
+            anti_entropy_interval: Duration::from_secs(1 << 30),
+            ..ShardConfig::default()
+        };
         Plan {
             nodes: 5,
             replica_set: vec![1, 2, 3],

@@ -103,7 +103,7 @@ impl Watch {
         slot: u16,
         shard: &Shard<MemoryDisk>,
     ) -> Checked {
-        let waits = shard.core.recovering(crate::ring::Slot::new(slot).expect("a slot"));
+        let waits = shard.core.is_catching_up(crate::ring::Slot::new(slot).expect("a slot"));
         let Some(missed) = seat.missed.get(&slot) else {
             return check(!waits, || format!("slot {slot} counts for nothing, and lost nothing"));
         };

@@ -57,7 +57,7 @@ impl History {
         let several = rng.random_bool(0.3) && matches!(kind, Kind::Plain | Kind::Deaths);
         let shards = if several { vec![2, 1, 4, 2] } else { vec![1] };
         let mut plan = Plan { shards, ..Plan::default() };
-        plan.config.sync_interval = Duration::from_secs(1);
+        plan.config.anti_entropy_interval = Duration::from_secs(1);
         plan.config.page_bytes = [200, 400, 1 << 20, 1 << 20][rng.random_range(0..4)];
         plan.config.frame_values_max = [100, 1 << 20, 1 << 20][rng.random_range(0..3)];
         plan.config.delete_log_max = [1, 1 << 18][rng.random_range(0..2)];

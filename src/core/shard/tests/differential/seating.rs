@@ -181,7 +181,7 @@ impl Seating {
         let partition = &ring.partitions[0];
         let (me, settling) = (MemberNumber(at), partition.settling());
         for (slot, clock) in &node.now {
-            let unsettled = shard.core.unsettled(as_slot(*slot));
+            let unsettled = shard.core.is_unsettled(as_slot(*slot));
             if settling.is_some_and(|(newcomer, _)| newcomer == me) {
                 if unsettled {
                     self.counts.unsettled += 1;
@@ -253,14 +253,15 @@ impl Seating {
                     .ring
                     .as_ref()
                     .is_some_and(|ring| ring.replica_set(*slot).contains(&MemberNumber(at)));
-                let votes = reason != Reason::Write || is_replica && !shard.core.unsettled(*slot);
+                let votes =
+                    reason != Reason::Write || is_replica && !shard.core.is_unsettled(*slot);
                 check(votes, || "it acknowledges a write, and has no vote".to_owned())
             }
             Effect::Send(
                 _,
                 Frame { message: Message::Peer(PeerMessage::Fetched(fetched)), slot, .. },
             ) => {
-                let right = fetched.recovering || !shard.core.unsettled(*slot);
+                let right = fetched.recovering || !shard.core.is_unsettled(*slot);
                 check(right, || "it answers a read, and has no vote".to_owned())
             }
             Effect::Reply(origin, Frame { message: Message::PutReply(reply), .. }) => {

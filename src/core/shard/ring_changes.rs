@@ -10,58 +10,58 @@ use crate::storage::Disk;
 
 impl<D: Disk> Shard<D> {
     /// A new ring: which slots this node copies for a step, and which copies will be dropped.
-    pub(super) fn learn_seats(&mut self, view: &View) {
-        if !self.core.learn_seats(view) {
+    pub(super) fn update_transitions(&mut self, view: &View) {
+        if !self.core.update_transitions(view) {
             return;
         }
-        for slot in self.old.learn(&self.core, view) {
-            self.forget_what_nobody_pulls(slot);
+        for slot in self.outgoing.learn(&self.core, view) {
+            self.drop_if_without_clock(slot);
         }
         for index in 0..view.ring.partitions.len() {
-            self.core.report_seat(view, index);
+            self.core.report_transition(view, index);
         }
-        self.old.report_delivered(&mut self.core, &self.hints);
+        self.outgoing.report_delivered(&mut self.core, &self.hints);
     }
 
     /// Values were applied again in a slot that this node does not hold: that copy will be dropped.
-    pub(super) fn is_stray_again(&mut self, slot: Slot) {
+    pub(super) fn mark_outgoing_again(&mut self, slot: Slot) {
         if let Some(view) = self.core.view.as_ref().filter(|view| !view.takes(slot)) {
-            self.old.add(view, slot);
-            self.forget_what_nobody_pulls(slot);
+            self.outgoing.add(view, slot);
+            self.drop_if_without_clock(slot);
         }
     }
 
     /// A salvaged log may have left contexts without a clock. No member copies those, so none waits for them either.
-    fn forget_what_nobody_pulls(&mut self, slot: Slot) {
+    fn drop_if_without_clock(&mut self, slot: Slot) {
         let store = &self.core.store;
         if store.clock(slot).is_empty() && store.walk(slot, None).next().is_some() {
-            self.sync.forget_slot(&mut self.core, &mut self.gets, slot);
+            self.anti_entropy.forget_slot(&mut self.core, &mut self.gets, slot);
         }
     }
 
     /// Drops copies when all their replicas have their data, and no request here uses them.
     pub(super) fn drop_old_copies(&mut self, view: &View, covered: Vec<Slot>) {
         for slot in covered {
-            if view.ring.partition(slot).settling().is_some() || self.works_on(slot) {
+            if view.ring.partition(slot).settling().is_some() || self.is_slot_in_use(slot) {
                 continue;
             }
             log::debug!("slot {slot}: the old copy is deleted, because all replicas have its data");
-            self.sync.forget_slot(&mut self.core, &mut self.gets, slot);
+            self.anti_entropy.forget_slot(&mut self.core, &mut self.gets, slot);
             self.core.metrics.slots_dropped += 1;
-            self.core.report_seat(view, view.ring.partition_index(slot));
-            self.old.report_delivered(&mut self.core, &self.hints);
+            self.core.report_transition(view, view.ring.partition_index(slot));
+            self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
     }
 
     /// Whether a request under way needs the copy of a slot.
-    fn works_on(&self, slot: Slot) -> bool {
+    fn is_slot_in_use(&self, slot: Slot) -> bool {
         self.puts.waiting.any(|put| put.slot() == slot)
             || self.gets.waiting.any(|get| get.slot() == slot)
-            || self.sync.exchanges.any(|exchange| exchange.slot == slot)
+            || self.anti_entropy.exchanges.any(|exchange| exchange.slot == slot)
     }
 
     /// A new view: adds the actors that its ring lists and that are not known here yet.
-    pub(super) fn learn_dead(&mut self, view: &View) {
+    pub(super) fn update_retired_actors(&mut self, view: &View) {
         if self.core.view.is_none() {
             // The record that they were delivered may be in a part of the log that was lost.
             let known = self.core.store.dead().actors().to_vec();
@@ -73,7 +73,7 @@ impl<D: Disk> Shard<D> {
                 known.starts_with(listed),
                 "the data here belong to a ring that was replaced; start this node with an empty directory"
             );
-            return self.core.retire_if_over(view);
+            return self.core.retire_if_needed(view);
         };
         if !more.is_empty() {
             let more = more.to_vec();
@@ -82,14 +82,14 @@ impl<D: Disk> Shard<D> {
             self.core.staged();
             self.take_again(again);
             // Data that a peer read before it refused these actors may still be on its way.
-            self.sync.end_exchanges(&mut self.core, |_| true);
+            self.anti_entropy.end_exchanges(&mut self.core, |_| true);
             self.hints.drop_retired(&mut self.core, &more);
             // Earlier reports do not cover these actors.
-            self.sync.forget_reports();
+            self.anti_entropy.forget_reports();
         }
         if self.core.view.is_none() && self.core.store.recovering() && holds(Rule::StartOver) {
             self.renew_what_was_another_members(view);
         }
-        self.core.retire_if_over(view);
+        self.core.retire_if_needed(view);
     }
 }
