@@ -10,7 +10,7 @@ impl<D: Disk> Shard<D> {
     /// Begins a round if one is due. A full node compares and copies nothing, but it goes on to drop the copies that others
     /// have now, because that makes room.
     pub(super) fn anti_entropy_tick(&mut self) {
-        if !self.anti_entropy.begins(&mut self.core, &self.outgoing)
+        if !self.anti_entropy.take_due_round(&mut self.core, &self.outgoing)
             || self.core.store.poisoned().is_some()
         {
             return;
@@ -29,11 +29,11 @@ impl<D: Disk> Shard<D> {
     /// turn.
     fn round_peer(&mut self, view: &View) -> Option<MemberNumber> {
         let waited_for = self.outgoing.seat_peers(&self.core, view);
-        if let Some(peer) = self.anti_entropy.next_seat_peer(&waited_for) {
+        if let Some(peer) = self.anti_entropy.next_transition_peer(&waited_for) {
             return Some(peer);
         }
         if self.core.disk_has_room() {
-            self.anti_entropy.strip_some(&mut self.core);
+            self.anti_entropy.strip_residuals(&mut self.core);
             self.anti_entropy.trim_deletes(&mut self.core);
             self.scrub.read_some(&mut self.core);
         }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::Shard;
-use super::anti_entropy::{push, send_page};
+use super::anti_entropy::{push_values, send_page};
 use super::core::continuations::{AfterFsync, AfterRead, Ready, Request};
 use super::core::loads::{Load, Values};
 use super::core::reply::ReplyTo;
@@ -67,7 +67,7 @@ impl<D: Disk> Shard<D> {
             AfterRead::ReadRepair(lacking) => send_repairs(core, lacking, values),
             AfterRead::DeliverHint(id) => self.hints.deliver(core, id, values, whole),
             AfterRead::Page(drafted) => send_page(core, drafted, values, whole),
-            AfterRead::Push(pushed) => push(core, pushed, values),
+            AfterRead::Push(pushed) => push_values(core, pushed, values),
             AfterRead::Scrub(slot, key, places) => self.on_scrubbed(slot, key, places, &values),
             AfterRead::Reapply(slot, key) => self.values_again(slot, &key, values),
             AfterRead::Inspect(looked) => self.gathers.show(core, looked, values),

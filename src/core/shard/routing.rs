@@ -72,7 +72,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.run_ready();
-        self.core.pacer.copying = self.anti_entropy.pulls() || self.removals.is_busy();
+        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.is_busy();
         effects.append(&mut self.core.effects);
     }
 
@@ -203,7 +203,7 @@ impl<D: Disk> Shard<D> {
         self.core.start_recovery_if_needed();
         self.core.update_recovery(&view);
         self.update_transitions(&view);
-        self.anti_entropy.learn_view(&mut self.core, &self.outgoing);
+        self.anti_entropy.on_view(&mut self.core, &self.outgoing);
         self.hints.redirect_to_replicas(&self.core, &view);
         self.update_requests(&view);
         self.run_ready();

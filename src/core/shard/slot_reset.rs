@@ -103,7 +103,7 @@ impl<D: Disk> Shard<D> {
         let values =
             slots.iter().flat_map(|slot| values_of(&self.core, *slot, listed, new)).collect();
         for slot in slots {
-            self.anti_entropy.start_over(&mut self.core, &mut self.gets, slot);
+            self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         }
         Again { written, values }
     }
@@ -172,7 +172,7 @@ impl<D: Disk> Shard<D> {
         let places = values.iter().flat_map(|(_, _, values)| values);
         let bytes = places.map(|(_, place)| u64::from(place.len)).sum();
         let written = renewals_of(&self.core, slot, view.ring.dead.actors());
-        self.anti_entropy.start_over(&mut self.core, &mut self.gets, slot);
+        self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         self.take_again(Again { written, values });
         bytes
     }

@@ -9,44 +9,48 @@
 use std::time::Duration;
 
 /// The time from one burst to the next.
-const APART: Duration = Duration::from_millis(5);
+const BURST_INTERVAL: Duration = Duration::from_millis(5);
 /// A burst ends when its pages will have so many bytes.
-const BYTES: u64 = 8 << 10;
+const BURST_BYTES: u64 = 8 << 10;
 /// A page counts for so many more, because even an empty one must be asked for and answered.
-const PAGE_BYTES: u64 = 512;
+const PAGE_OVERHEAD: u64 = 512;
 /// Pages for a ring step count so many times. Other pages are more urgent: a slot that has missed writes slows its requests.
-const STEP_WEIGHT: u64 = 3;
+const TRANSITION_WEIGHT: u64 = 3;
 
 /// The present burst.
 #[derive(Debug, Default)]
-pub(super) struct Bursts {
+pub(super) struct BurstLimiter {
     /// When the next one may begin.
     next: Duration,
     /// The bytes that this one has left.
-    room: u64,
+    bytes_left: u64,
     /// Whether a page was put off until the next one.
-    is_awaited: bool,
+    has_deferred: bool,
 }
 
-impl Bursts {
+impl BurstLimiter {
     /// Begins a new one if it is time.
-    pub(super) fn begin(&mut self, now: Duration) {
+    pub(super) fn refill(&mut self, now: Duration) {
         if now >= self.next {
-            *self = Bursts { next: now + APART, room: BYTES, is_awaited: false };
+            *self = BurstLimiter {
+                next: now + BURST_INTERVAL,
+                bytes_left: BURST_BYTES,
+                has_deferred: false,
+            };
         }
     }
 
     /// Whether a page of about this size may be asked for now.
-    pub(super) fn take(&mut self, bytes: u64, is_for_step: bool) -> bool {
-        let weight = if is_for_step { STEP_WEIGHT } else { 1 };
-        self.is_awaited = self.room == 0;
-        self.room = self.room.saturating_sub((bytes + PAGE_BYTES) * weight);
-        !self.is_awaited
+    pub(super) fn try_take(&mut self, bytes: u64, is_for_step: bool) -> bool {
+        let weight = if is_for_step { TRANSITION_WEIGHT } else { 1 };
+        self.has_deferred = self.bytes_left == 0;
+        self.bytes_left = self.bytes_left.saturating_sub((bytes + PAGE_OVERHEAD) * weight);
+        !self.has_deferred
     }
 
     /// When the next one begins, if a page waits for it.
-    pub(super) fn awaited(&self) -> Option<Duration> {
-        self.is_awaited.then_some(self.next)
+    pub(super) fn deferred_until(&self) -> Option<Duration> {
+        self.has_deferred.then_some(self.next)
     }
 }
 
@@ -56,17 +60,17 @@ mod tests {
 
     #[test]
     fn a_burst_has_a_few_small_pages_or_one_large_one() {
-        let mut bursts = Bursts::default();
+        let mut bursts = BurstLimiter::default();
         let mut pages = |now: Duration, bytes: u64| {
-            bursts.begin(now);
-            ((0..99).take_while(|_| bursts.take(bytes, false)).count(), bursts.awaited())
+            bursts.refill(now);
+            ((0..99).take_while(|_| bursts.try_take(bytes, false)).count(), bursts.deferred_until())
         };
-        assert_eq!(pages(APART, 0), (16, Some(APART * 2)));
-        assert_eq!(pages(APART * 3 / 2, 0), (0, Some(APART * 2)));
-        assert_eq!(pages(APART * 2, 1_536), (4, Some(APART * 3)));
-        assert_eq!(pages(APART * 9, 1 << 20), (1, Some(APART * 10)));
-        bursts.begin(APART * 10);
-        assert_eq!(bursts.awaited(), None, "nothing is due that has passed");
-        assert_eq!((0..99).take_while(|_| bursts.take(1_536, true)).count(), 2);
+        assert_eq!(pages(BURST_INTERVAL, 0), (16, Some(BURST_INTERVAL * 2)));
+        assert_eq!(pages(BURST_INTERVAL * 3 / 2, 0), (0, Some(BURST_INTERVAL * 2)));
+        assert_eq!(pages(BURST_INTERVAL * 2, 1_536), (4, Some(BURST_INTERVAL * 3)));
+        assert_eq!(pages(BURST_INTERVAL * 9, 1 << 20), (1, Some(BURST_INTERVAL * 10)));
+        bursts.refill(BURST_INTERVAL * 10);
+        assert_eq!(bursts.deferred_until(), None, "nothing is due that has passed");
+        assert_eq!((0..99).take_while(|_| bursts.try_take(1_536, true)).count(), 2);
     }
 }

@@ -21,7 +21,7 @@ use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 
 /// A node is behind if it lacks dots in this share of the slots that differ. Otherwise the peer is, and hurries itself.
-const BEHIND_SHARE: usize = 4;
+const FAR_BEHIND_DIVISOR: usize = 4;
 
 impl AntiEntropy {
     pub(in crate::shard) fn begin_round<D: Disk>(
@@ -34,7 +34,7 @@ impl AntiEntropy {
     ) {
         let request = core.ids.draw();
         let round = self.rounds.entry((peer, class)).or_default();
-        round.again = round.request != 0;
+        round.is_repeat = round.request != 0;
         round.request = request;
         round.clocks_before = std::mem::take(&mut round.clocks_now);
         let fingerprints = partition_fingerprints(core, &view.ring, class, classes);
@@ -75,7 +75,7 @@ impl AntiEntropy {
             lacking.extend(core.is_recovering_partition(&view.ring, index).then_some(first));
             let same = own.get(&index).copied().unwrap_or(0) == fingerprint;
             if same && holds(Rule::EqualIsQuiet) {
-                self.equal_in(core, from, &view.ring, index, class, classes);
+                self.note_equal_partition(core, from, &view.ring, index, class, classes);
                 equal.extend(recovering.then_some(first));
             } else {
                 slots.extend(slot_hashes(core, &view.ring, index, class, classes));
@@ -104,10 +104,10 @@ impl AntiEntropy {
         if !answers_for || round.request != head.request {
             return;
         }
-        round.peer_recovers = recovering.into_iter().collect();
+        round.peer_recovering = recovering.into_iter().collect();
         for first in equal.into_iter().filter(|_| head.epoch == view.ring.epoch) {
             if let Some(index) = core.shared_partition(from, &view, first) {
-                self.caught_up_in(core, &view, index, class, from, head.epoch);
+                self.note_partition_caught_up(core, &view, index, class, from, head.epoch);
             }
         }
         // A peer with another ring may mean another partition by the same first slot.
@@ -130,9 +130,9 @@ impl AntiEntropy {
                     continue;
                 }
                 if equal {
-                    self.equal(core, from, slot);
+                    self.note_equal_slot(core, from, slot);
                 }
-                self.caught_up(core, slot, from, head.epoch);
+                self.note_caught_up(core, slot, from, head.epoch);
             }
         }
         self.ask_for_clocks(core, (from, class), head, differ);
@@ -153,8 +153,8 @@ impl AntiEntropy {
         }
         // First those checked a round ago, then the others in turn.
         let again = |slot: &Slot| round.clocks_before.contains_key(slot);
-        differ.sort_by_cached_key(|slot| (!again(slot), Some(*slot) <= round.upto, *slot));
-        round.left_out = differ.split_off(differ.len().min(core.config.clocks_max));
+        differ.sort_by_cached_key(|slot| (!again(slot), Some(*slot) <= round.last_compared, *slot));
+        round.deferred = differ.split_off(differ.len().min(core.config.clocks_max));
         core.send(from, head, PeerMessage::ClocksWanted(ClocksWanted { slots: differ }));
     }
 
@@ -207,16 +207,16 @@ impl AntiEntropy {
         let class = head.slot.number();
         let round = self.rounds.get_mut(&(from, class));
         let Some(round) = round.filter(|round| round.request == head.request) else { return };
-        let (left_out, is_first) = (std::mem::take(&mut round.left_out), !round.again);
+        let (left_out, is_first) = (std::mem::take(&mut round.deferred), !round.is_repeat);
         let (compared, mut behind, mut missed) = (clocks.clocks.len(), Vec::new(), 0);
         for (slot, clock) in clocks.clocks {
             if !core.is_in_shard(slot) {
                 continue;
             }
-            self.heard(core, from, slot, &clock);
+            self.note_peer_clock(core, from, slot, &clock);
             let own = core.store.clock(slot);
             let round = self.rounds.get_mut(&(from, class)).expect("it was there just now");
-            round.upto = Some(slot);
+            round.last_compared = Some(slot);
             let before = round.clocks_before.get(&slot);
             let had_more = before.is_some_and(|(_, before)| !before.is_within(own));
             let has_more = !clock.is_within(own);
@@ -227,28 +227,29 @@ impl AntiEntropy {
             // The own copy has all that the peer has now, or had then.
             let then = before.filter(|_| !had_more).map(|(epoch, _)| *epoch);
             let level = if has_more { then } else { Some(head.epoch) };
-            if must_copy && !self.under_way.contains(&slot) {
+            if must_copy && !self.in_flight.contains(&slot) {
                 self.pull_from(slot, from);
             } else if has_more {
                 round.clocks_now.insert(slot, (head.epoch, clock));
             }
             if let Some(epoch) = level {
-                self.caught_up(core, slot, from, epoch);
+                self.note_caught_up(core, slot, from, epoch);
             }
         }
-        let are_many = |some: usize| !left_out.is_empty() && some * BEHIND_SHARE >= compared.max(1);
+        let are_many =
+            |some: usize| !left_out.is_empty() && some * FAR_BEHIND_DIVISOR >= compared.max(1);
         if are_many(missed) {
             // As after an outage. To compare the others first would cost more than the few needless pages.
             behind.into_iter().chain(left_out).for_each(|slot| self.pull_from(slot, from));
         } else if are_many(behind.len()) {
-            self.arm_soon(core);
+            self.schedule_soon(core);
         }
         self.pull_more(core);
     }
 
     /// The own copy has everything that another replica had of a slot at some moment of this process, when that replica
     /// had the ring of this epoch.
-    pub(in crate::shard) fn caught_up<D: Disk>(
+    pub(in crate::shard) fn note_caught_up<D: Disk>(
         &self,
         core: &mut Core<D>,
         slot: Slot,
@@ -260,7 +261,7 @@ impl AntiEntropy {
         }
         let Some(view) = &core.view else { return };
         let first = view.ring.partition(slot).first;
-        let recovers = self.recovers_too(with, slot.shard(core.classes_with(with)), first);
+        let recovers = self.is_peer_recovering(with, slot.shard(core.classes_with(with)), first);
         if !recovers {
             core.on_transition_pulled(slot, with, epoch);
         }
@@ -268,7 +269,7 @@ impl AntiEntropy {
     }
 
     /// The same, for all slots of a partition that lie in a class.
-    pub(in crate::shard) fn caught_up_in<D: Disk>(
+    pub(in crate::shard) fn note_partition_caught_up<D: Disk>(
         &self,
         core: &mut Core<D>,
         view: &View,
@@ -282,7 +283,7 @@ impl AntiEntropy {
         }
         let classes = core.classes_with(with);
         for slot in view.ring.slots_of(index).filter(|slot| slot.shard(classes) == class) {
-            self.caught_up(core, slot, with, epoch);
+            self.note_caught_up(core, slot, with, epoch);
         }
     }
 }

@@ -138,7 +138,7 @@ impl<D: Disk> Shard<D> {
     ) -> Epoch {
         let view = self.core.view.as_ref();
         let classes = view.map_or(1, |view| classes(self.core.config.shards, view, from));
-        self.anti_entropy.closing.newest(from, slot.shard(classes), epoch)
+        self.anti_entropy.folding.newest(from, slot.shard(classes), epoch)
     }
 
     /// Makes the sets of a member's message usable. `false` when it must not be used: it then counts as lost, and a
@@ -199,10 +199,10 @@ impl AntiEntropy {
         if core.store.dead().is_empty() {
             return;
         }
-        let upto = self.closing.asked.get(&(peer, class)).map(|(_, upto)| *upto);
+        let upto = self.folding.asked.get(&(peer, class)).map(|(_, upto)| *upto);
         let behind = |slot: &Slot| {
             slot.shard(classes) == class
-                && self.closing.is_behind(core, *slot)
+                && self.folding.is_behind(core, *slot)
                 && view.takes(*slot)
                 && view.share(*slot, peer)
         };
@@ -212,7 +212,7 @@ impl AntiEntropy {
         let slots: Vec<Slot> = in_turn.filter(behind).take(SLOTS_PER_ROUND).collect();
         if let Some(last) = slots.last().copied() {
             let request = core.ids.draw();
-            self.closing.asked.insert((peer, class), (request, last));
+            self.folding.asked.insert((peer, class), (request, last));
             let wanted = PeerMessage::ClosingWanted(ClosingWanted { slots });
             core.send(peer, Head::slot(leading_slot(class), request), wanted);
         }
@@ -245,10 +245,10 @@ impl AntiEntropy {
             room = room.saturating_sub(bytes);
             reports.push((slot, report));
         }
-        self.closing.next += 1;
-        let id = self.closing.next;
+        self.folding.next += 1;
+        let id = self.folding.next;
         let listed = core.store.dead().count();
-        self.closing.waiting.insert(id, (from, head, Reports { listed, reports }));
+        self.folding.waiting.insert(id, (from, head, Reports { listed, reports }));
         core.when_synced(AfterFsync::FoldReport(id));
     }
 
@@ -259,7 +259,7 @@ impl AntiEntropy {
         id: u64,
         durable: bool,
     ) {
-        if let Some((to, head, reports)) = self.closing.waiting.remove(&id)
+        if let Some((to, head, reports)) = self.folding.waiting.remove(&id)
             && durable
         {
             core.send(to, head, PeerMessage::Closing(reports));
@@ -275,14 +275,14 @@ impl AntiEntropy {
         reports: Reports,
     ) {
         let Some(view) = core.view.clone() else { return };
-        let asked = self.closing.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
+        let asked = self.folding.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
         // The report covers the actors that the peer knew to be listed, and no others.
         if asked != Some(head.request) || reports.listed < core.store.dead().count() {
             return;
         }
         for (slot, report) in reports.reports {
             if core.is_in_shard(slot) && view.takes(slot) && view.share(slot, from) {
-                self.closing.reports.entry(slot).or_default().insert(from, report);
+                self.folding.reports.entry(slot).or_default().insert(from, report);
                 self.fold_what_is_covered(core, &view, slot);
             }
         }
@@ -294,7 +294,7 @@ impl AntiEntropy {
         // A joining replica, or an old one that has not dropped its copy, may have dots that no replica has yet.
         let parties = view.ring.partition(slot).parties();
         let none = BTreeMap::new();
-        let reports = self.closing.reports.get(&slot).unwrap_or(&none);
+        let reports = self.folding.reports.get(&slot).unwrap_or(&none);
         let reports: BTreeMap<MemberNumber, &DotSet> = reports
             .iter()
             .filter(|(party, _)| parties.contains(party))
@@ -351,13 +351,13 @@ impl AntiEntropy {
         for key in core.entry_counts.residues_of(slot) {
             core.strip_residual(slot, &key);
         }
-        self.closing.reports.remove(&slot);
+        self.folding.reports.remove(&slot);
         core.metrics.slots_folded += 1;
     }
 
     /// What other replicas reported of listed actors does not cover those that were listed since.
     pub(in crate::shard) fn forget_reports(&mut self) {
-        self.closing.reports.clear();
-        self.closing.asked.clear();
+        self.folding.reports.clear();
+        self.folding.asked.clear();
     }
 }

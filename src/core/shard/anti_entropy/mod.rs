@@ -17,10 +17,10 @@
 //! Invariant: at most one exchange per slot, a bounded number at a time, each given up when it makes no progress. An
 //! exchange lives in memory: it ends with the process that began it.
 
-mod absorb;
+mod apply;
 mod bursts;
 mod compare;
-mod deletes;
+mod delete_log;
 mod fold;
 mod page;
 mod pull;
@@ -40,23 +40,23 @@ use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 use crate::storage::Disk;
 
-use bursts::Bursts;
-use deletes::Deletes;
+use bursts::BurstLimiter;
+use delete_log::PeerClocks;
 use fold::RetiredDots;
 use page::Exchange;
 
-pub(super) use page::{push, send_page};
+pub(super) use page::{push_values, send_page};
 
 /// Rounds for ring steps between two ordinary ones.
-const SEAT_ROUNDS: u32 = 4;
+const TRANSITION_ROUNDS: u32 = 4;
 /// After so many frames of requests between two rounds, ring steps make way for clients: their rounds are ...
-const MANY_FRAMES: u64 = 2_000;
+const SLOW_TRANSITION_FRAMES: u64 = 2_000;
 /// ... so many times as far apart.
-const SEATS_SLOWER: u32 = 4;
+const TRANSITION_SLOWDOWN: u32 = 4;
 /// After so many, slots are copied a few at a time. A node that joins gets few requests while its peers serve many.
-const SOME_FRAMES: u64 = 200;
+const BURST_LIMIT_FRAMES: u64 = 200;
 /// So many keys show whether it pays to strip more.
-const STRIPS_TRIED: usize = 256;
+const STRIP_BATCH: usize = 256;
 
 /// What the shard remembers between rounds.
 #[derive(Debug, Default)]
@@ -66,13 +66,13 @@ pub(super) struct AntiEntropy {
     /// The peer of the last round.
     last_peer: Option<MemberNumber>,
     /// The peer of the last round for a ring step.
-    last_seat_peer: Option<MemberNumber>,
+    last_transition_peer: Option<MemberNumber>,
     /// Rounds for ring steps since the last ordinary one.
-    seat_rounds: u32,
+    transition_rounds: u32,
     /// The count of the frames of requests at the last round, and how many had come since the one before.
     frames: u64,
-    frames_lately: u64,
-    bursts: Bursts,
+    recent_frames: u64,
+    bursts: BurstLimiter,
     /// The ring that `shared` is made from.
     ring: Option<Arc<Ring>>,
     /// Indexes of the partitions of which this node and a peer both have a copy.
@@ -81,13 +81,13 @@ pub(super) struct AntiEntropy {
     /// Slots to be copied, and the peer for each.
     queue: BTreeMap<Slot, MemberNumber>,
     /// Slots being copied.
-    under_way: BTreeSet<Slot>,
+    in_flight: BTreeSet<Slot>,
     /// The usual size of a page, in bytes.
-    usual_page: Option<u64>,
+    average_page_bytes: Option<u64>,
     /// The exchanges about them.
     pub(super) exchanges: Waiting<Exchange>,
-    pub(super) deletes: Deletes,
-    pub(super) closing: RetiredDots,
+    pub(super) peer_clocks: PeerClocks,
+    pub(super) folding: RetiredDots,
     /// Where the next round of stripping residual contexts begins.
     strip_from: Option<Slot>,
 }
@@ -97,48 +97,48 @@ pub(super) struct AntiEntropy {
 struct Round {
     request: u64,
     /// Whether there was a round with the peer before this one since the process began.
-    again: bool,
+    is_repeat: bool,
     /// The peer's clocks in the round before, of slots in which it had more, and its epoch then.
     clocks_before: BTreeMap<Slot, (Epoch, DotSet)>,
     clocks_now: BTreeMap<Slot, (Epoch, DotSet)>,
     /// The slots that differ, and for which it has no room.
-    left_out: Vec<Slot>,
+    deferred: Vec<Slot>,
     /// The last slot whose clock was received: the next round goes on after it.
-    upto: Option<Slot>,
+    last_compared: Option<Slot>,
     /// First slots of the partitions in which the peer lost synced data itself, by its last report.
-    peer_recovers: BTreeSet<Slot>,
+    peer_recovering: BTreeSet<Slot>,
 }
 
 impl AntiEntropy {
     /// When the next round begins, if there is a peer for it: one that shares a slot, or needs data that will be
     /// dropped here.
-    pub(super) fn next_round(&self, goes: bool) -> Option<Duration> {
-        self.next_round.filter(|_| !self.shared.is_empty() || goes)
+    pub(super) fn next_round(&self, has_outgoing: bool) -> Option<Duration> {
+        self.next_round.filter(|_| !self.shared.is_empty() || has_outgoing)
     }
 
     /// When more slots are copied, if they wait only because copying is paced.
     pub(super) fn next_pull<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
-        let paced = || self.under_way.is_empty().then(|| core.pacer.next_pull_at());
-        if self.queue.is_empty() { None } else { self.bursts.awaited().or_else(paced) }
+        let paced = || self.in_flight.is_empty().then(|| core.pacer.next_pull_at());
+        if self.queue.is_empty() { None } else { self.bursts.deferred_until().or_else(paced) }
     }
 
     /// Whether anything is being copied, or waits to be.
-    pub(super) fn pulls(&self) -> bool {
-        !self.queue.is_empty() || !self.under_way.is_empty()
+    pub(super) fn is_pulling(&self) -> bool {
+        !self.queue.is_empty() || !self.in_flight.is_empty()
     }
 
     /// In how many slots of a class this node knows that it missed writes. Right after a start the first comparison with a
     /// peer tells; later a slot counts once the peer had more for a whole round, because writes under way are no gap.
-    pub(super) fn behind(&self, class: u16, classes: u16) -> u64 {
-        let fresh = self.rounds.values().filter(|round| !round.again);
+    pub(super) fn slots_behind(&self, class: u16, classes: u16) -> u64 {
+        let fresh = self.rounds.values().filter(|round| !round.is_repeat);
         let fresh = fresh.flat_map(|round| round.clocks_now.keys());
-        let known = fresh.chain(self.queue.keys()).chain(&self.under_way);
+        let known = fresh.chain(self.queue.keys()).chain(&self.in_flight);
         let slots: BTreeSet<&Slot> = known.filter(|slot| slot.shard(classes) == class).collect();
         slots.len() as u64
     }
 
     /// Notes which members share which partitions.
-    fn learn(&mut self, view: &View) {
+    fn update_shared(&mut self, view: &View) {
         if self.ring.as_ref().is_some_and(|known| Arc::ptr_eq(known, &view.ring)) {
             return;
         }
@@ -158,34 +158,38 @@ impl AntiEntropy {
 
     /// Whether a peer is catching up itself in the partition that begins there, by its report in the last round of a
     /// class.
-    pub(super) fn recovers_too(&self, peer: MemberNumber, class: u16, first: Slot) -> bool {
-        self.rounds.get(&(peer, class)).is_some_and(|round| round.peer_recovers.contains(&first))
+    pub(super) fn is_peer_recovering(&self, peer: MemberNumber, class: u16, first: Slot) -> bool {
+        self.rounds.get(&(peer, class)).is_some_and(|round| round.peer_recovering.contains(&first))
     }
 
     /// Whether a round is due. If so, the next one is set.
-    pub(super) fn begins<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) -> bool {
+    pub(super) fn take_due_round<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        old: &OutgoingSlots,
+    ) -> bool {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
             let frames = core.request_frames();
-            self.frames_lately = frames - std::mem::replace(&mut self.frames, frames);
+            self.recent_frames = frames - std::mem::replace(&mut self.frames, frames);
             self.next_round = None;
-            self.arm(core, old);
+            self.schedule(core, old);
         }
         due
     }
 
     /// The next of the peers that a ring step waits for, except for one round in some.
-    pub(super) fn next_seat_peer(
+    pub(super) fn next_transition_peer(
         &mut self,
         waited_for: &BTreeSet<MemberNumber>,
     ) -> Option<MemberNumber> {
-        if waited_for.is_empty() || self.seat_rounds >= SEAT_ROUNDS {
-            self.seat_rounds = 0;
+        if waited_for.is_empty() || self.transition_rounds >= TRANSITION_ROUNDS {
+            self.transition_rounds = 0;
             return None;
         }
-        self.seat_rounds += 1;
-        self.last_seat_peer = next_after(self.last_seat_peer, waited_for);
-        self.last_seat_peer
+        self.transition_rounds += 1;
+        self.last_transition_peer = next_after(self.last_transition_peer, waited_for);
+        self.last_transition_peer
     }
 
     /// The next in turn of these peers and all that share a slot.
@@ -222,32 +226,32 @@ fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Opt
 }
 
 impl AntiEntropy {
-    pub(super) fn learn_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
+    pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
-        self.learn(&view);
+        self.update_shared(&view);
         if self.next_round.is_none() || !old.seat_peers(core, &view).is_empty() {
-            self.arm(core, old);
+            self.schedule(core, old);
         }
     }
 
     /// Sets when the next round begins, unless one begins sooner.
-    fn arm<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
+    fn schedule<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let waits = core.view.as_ref().is_some_and(|view| !old.seat_peers(core, view).is_empty());
-        let interval = match (waits, self.frames_lately >= MANY_FRAMES) {
+        let interval = match (waits, self.recent_frames >= SLOW_TRANSITION_FRAMES) {
             (true, false) => core.config.transition_interval,
-            (true, true) => core.config.transition_interval * SEATS_SLOWER,
+            (true, true) => core.config.transition_interval * TRANSITION_SLOWDOWN,
             (false, _) => core.config.anti_entropy_interval,
         };
-        self.arm_within(core, interval);
+        self.schedule_within(core, interval);
     }
 
     /// This node may be behind in more slots than one round takes. The next one begins soon, because a slot with gaps costs
     /// each of its requests the long way.
-    fn arm_soon<D: Disk>(&mut self, core: &mut Core<D>) {
-        self.arm_within(core, core.config.transition_interval);
+    fn schedule_soon<D: Disk>(&mut self, core: &mut Core<D>) {
+        self.schedule_within(core, core.config.transition_interval);
     }
 
-    fn arm_within<D: Disk>(&mut self, core: &mut Core<D>, interval: Duration) {
+    fn schedule_within<D: Disk>(&mut self, core: &mut Core<D>, interval: Duration) {
         let wait = interval / 2 + interval.mul_f64(core.rng.random::<f64>());
         let next = core.now.elapsed + wait;
         self.next_round = Some(self.next_round.map_or(next, |set| set.min(next)));
@@ -257,11 +261,11 @@ impl AntiEntropy {
 impl AntiEntropy {
     /// Strips a few keys, going round all that have a residual context: a clock also grows by the
     /// writes of other keys. It ends early where that is of little use, as in slots that have yet to catch up.
-    pub(super) fn strip_some<D: Disk>(&mut self, core: &mut Core<D>) {
+    pub(super) fn strip_residuals<D: Disk>(&mut self, core: &mut Core<D>) {
         let mut left = core.config.strips_per_round;
         while left > 0 {
             let (from, wanted) =
-                (self.strip_from.unwrap_or(leading_slot(0)), left.min(STRIPS_TRIED));
+                (self.strip_from.unwrap_or(leading_slot(0)), left.min(STRIP_BATCH));
             let some = core.entry_counts.residues_from(from, wanted);
             self.strip_from = some.last().and_then(|(slot, _)| Slot::new(slot.number() + 1));
             let stripped =

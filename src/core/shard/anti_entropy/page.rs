@@ -23,8 +23,8 @@
 use std::collections::BTreeMap;
 
 use super::AntiEntropy;
-use super::absorb::{absorb, fits};
-use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, bytes_of, position, set_bytes};
+use super::apply::{apply_page, is_valid_page};
+use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
@@ -53,7 +53,7 @@ pub(in crate::shard) struct Exchange {
 }
 
 /// The contents of the next page.
-struct Stretch {
+struct PagePlan {
     entries: Vec<(Key, Entry<ValuePointer>)>,
     deletes: Vec<(Dot, Key)>,
     wanted: Vec<(Dot, ValuePointer)>,
@@ -82,11 +82,11 @@ impl AntiEntropy {
         let clock = core.store.clock(slot).clone();
         let Ask { nonce, clock: theirs, after, began } = ask;
         let began = began.unwrap_or_else(|| clock.clone());
-        self.heard(core, from, slot, &theirs);
+        self.note_peer_clock(core, from, slot, &theirs);
         let mark = core.store.mark(slot);
         let full = !mark.is_within(&theirs) && holds(Rule::Mark);
         let mark = full.then(|| mark.clone());
-        let stretch = stretch(core, slot, after.as_ref(), &theirs, full);
+        let stretch = plan_page(core, slot, after.as_ref(), &theirs, full);
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         if let (true, Some((key, values))) = (stretch.entries.is_empty(), stretch.too_large) {
             return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
@@ -112,13 +112,13 @@ impl AntiEntropy {
         if asked.is_none() && holds(Rule::AnswerNonce) {
             return;
         }
-        let fit = fits(core, head.slot, &page);
-        let bytes = bytes_of(&page);
+        let fit = is_valid_page(core, head.slot, &page);
+        let bytes = page_size(&page);
         core.pacer.record_pulled(core.now.elapsed, bytes);
-        self.learn_page(bytes);
+        self.note_page_size(bytes);
         core.metrics.bytes_copied += bytes;
         if fit {
-            absorb(core, head.slot, &page);
+            apply_page(core, head.slot, &page);
             core.metrics.pages += 1;
         }
         let Some(mut exchange) = asked else { return };
@@ -128,12 +128,12 @@ impl AntiEntropy {
             Some(upto) if fit => {
                 exchange.after = Some(upto);
                 exchange.began = Some(page.began);
-                self.ask_on(core, head.request, exchange);
+                self.request_next_page(core, head.request, exchange);
             }
             Some(_) | None => {
                 core.metrics.slots_synced += u64::from(fit);
                 if fit {
-                    self.caught_up(core, exchange.slot, exchange.peer, epoch);
+                    self.note_caught_up(core, exchange.slot, exchange.peer, epoch);
                 }
                 self.end_exchange(core, head.request, &exchange);
             }
@@ -161,16 +161,16 @@ impl AntiEntropy {
 }
 
 /// The entries after `after` that fit into a page for a requester with this clock.
-fn stretch<D: Disk>(
+fn plan_page<D: Disk>(
     core: &Core<D>,
     slot: Slot,
     after: Option<&Key>,
     theirs: &DotSet,
     full: bool,
-) -> Stretch {
+) -> PagePlan {
     let (mut entries, mut deletes, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
     let (mut more, mut too_large, mut used) = (false, None, 0);
-    for (key, entry, deleted) in unheard(core, slot, after, theirs) {
+    for (key, entry, deleted) in entries_and_deletes(core, slot, after, theirs) {
         let lacking = entry.values().iter().filter(|(dot, _)| !theirs.contains(*dot));
         let lacking: Vec<(Dot, ValuePointer)> = lacking.copied().collect();
         let lacks_renewal =
@@ -197,12 +197,12 @@ fn stretch<D: Disk>(
         deletes.extend(deleted.into_iter().map(|dot| (dot, key.clone())));
         entries.push((key, entry));
     }
-    Stretch { entries, deletes, wanted, more, too_large }
+    PagePlan { entries, deletes, wanted, more, too_large }
 }
 
 /// The keys of a slot after a position, in order: those with an entry, and those with deletes in
 /// the log that are not in `theirs`.
-fn unheard<'a, D: Disk>(
+fn entries_and_deletes<'a, D: Disk>(
     core: &'a Core<D>,
     slot: Slot,
     after: Option<&Key>,
@@ -249,7 +249,7 @@ pub(in crate::shard) fn send_page<D: Disk>(
                 core.report_corrupt(head.slot, &key);
             }
             let readable = entry.dots().filter_map(|dot| values.remove_entry(&dot)).collect();
-            push(core, PendingPush { to, slot: head.slot, key }, readable);
+            push_values(core, PendingPush { to, slot: head.slot, key }, readable);
         }
         return;
     }
@@ -260,7 +260,11 @@ pub(in crate::shard) fn send_page<D: Disk>(
 }
 
 /// Sends values that no page can carry, one by one.
-pub(in crate::shard) fn push<D: Disk>(core: &mut Core<D>, pushed: PendingPush, values: Values) {
+pub(in crate::shard) fn push_values<D: Disk>(
+    core: &mut Core<D>,
+    pushed: PendingPush,
+    values: Values,
+) {
     let PendingPush { to, slot, key } = pushed;
     let token = Token::of(&key);
     assert_eq!(token.slot(), slot, "a walk gives keys of its slot");

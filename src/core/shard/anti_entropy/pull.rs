@@ -5,7 +5,7 @@
 use rand::RngExt;
 
 use super::page::Exchange;
-use super::{AntiEntropy, SOME_FRAMES};
+use super::{AntiEntropy, BURST_LIMIT_FRAMES};
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
@@ -14,13 +14,13 @@ use crate::storage::Disk;
 use crate::wire::{Ask, PeerMessage};
 
 /// At most so many slots with small pages are copied in the place of one with full pages.
-const SMALL_FOR_FULL: u64 = 16;
+const MAX_CONCURRENCY_FACTOR: u64 = 16;
 /// The same while the driver's rounds are long: pages come together, and requests wait until all of them are applied.
-const SMALL_WHEN_BUSY: usize = 4;
+const BUSY_CONCURRENCY_FACTOR: usize = 4;
 
 impl AntiEntropy {
     /// A slot starts over: it must catch up like one that was never here.
-    pub(in crate::shard) fn start_over<D: Disk>(
+    pub(in crate::shard) fn reset_slot<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         gets: &mut Gets,
@@ -45,8 +45,8 @@ impl AntiEntropy {
         core.staged();
         core.entry_counts.forget(slot);
         core.counters.mark_possible_gap(slot);
-        self.forget_heard(slot);
-        self.closing.forget(slot);
+        self.forget_peer_clocks(slot);
+        self.folding.forget(slot);
     }
 
     /// Ends the exchanges about some slots: an answer belongs to the copy that asked for it.
@@ -64,38 +64,40 @@ impl AntiEntropy {
 
     /// Queues a slot to be copied from a peer, unless it is being copied already.
     pub(in crate::shard) fn pull_from(&mut self, slot: Slot, peer: MemberNumber) {
-        if !self.under_way.contains(&slot) {
+        if !self.in_flight.contains(&slot) {
             self.queue.entry(slot).or_insert(peer);
         }
     }
 
     /// How many slots are copied at a time: so many with full pages, and more of those that bring little. After a short
     /// outage nearly all slots lack a few writes, and each would wait for those before it.
-    fn at_once(&self, full: usize, page_bytes: u64) -> usize {
-        let little = page_bytes / self.usual_page.unwrap_or(page_bytes).max(1);
-        full * little.clamp(1, SMALL_FOR_FULL) as usize
+    fn concurrency(&self, full: usize, page_bytes: u64) -> usize {
+        let little = page_bytes / self.average_page_bytes.unwrap_or(page_bytes).max(1);
+        full * little.clamp(1, MAX_CONCURRENCY_FACTOR) as usize
     }
 
     /// A page had so many bytes.
-    pub(super) fn learn_page(&mut self, bytes: u64) {
-        self.usual_page = Some(self.usual_page.map_or(bytes, |fast| (fast * 7 + bytes) / 8));
+    pub(super) fn note_page_size(&mut self, bytes: u64) {
+        self.average_page_bytes =
+            Some(self.average_page_bytes.map_or(bytes, |fast| (fast * 7 + bytes) / 8));
     }
 
     /// Begins exchanges for queued slots, as many as may be under way.
     pub(in crate::shard) fn pull_more<D: Disk>(&mut self, core: &mut Core<D>) {
-        let mut at_once = self.at_once(core.config.asks_max, core.config.page_bytes);
+        let mut at_once = self.concurrency(core.config.asks_max, core.config.page_bytes);
         if core.load_shedder.is_busy() {
-            at_once = at_once.min(core.config.asks_max * SMALL_WHEN_BUSY);
+            at_once = at_once.min(core.config.asks_max * BUSY_CONCURRENCY_FACTOR);
         }
-        self.bursts.begin(core.now.elapsed);
-        while self.under_way.len() < at_once && !self.queue.is_empty() {
-            let coming = self.under_way.len() as u64 * self.usual_page.unwrap_or(0);
+        self.bursts.refill(core.now.elapsed);
+        while self.in_flight.len() < at_once && !self.queue.is_empty() {
+            let coming = self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0);
             if !core.pacer.may_pull(core.now.elapsed, coming) {
                 return;
             }
-            let page = self.usual_page.unwrap_or(core.config.page_bytes);
+            let page = self.average_page_bytes.unwrap_or(core.config.page_bytes);
             let is_for_step = self.queue.keys().next().is_some_and(|slot| core.is_incoming(*slot));
-            if self.frames_lately >= SOME_FRAMES && !self.bursts.take(page, is_for_step) {
+            if self.recent_frames >= BURST_LIMIT_FRAMES && !self.bursts.try_take(page, is_for_step)
+            {
                 return;
             }
             let Some((slot, peer)) = self.queue.pop_first() else { return };
@@ -103,24 +105,24 @@ impl AntiEntropy {
             if !up || !core.can_accept_pages() {
                 continue;
             }
-            self.under_way.insert(slot);
+            self.in_flight.insert(slot);
             let nonce = core.rng.random();
             let exchange = Exchange { peer, slot, nonce, after: None, began: None, epoch: None };
             let id = core.ids.draw();
             let wake = core.now.elapsed + core.config.ask_timeout;
-            ask(core, id, &exchange);
+            request_page(core, id, &exchange);
             self.exchanges.insert(id, wake, 0, exchange);
         }
     }
 
     /// A page was applied and there are more.
-    pub(in crate::shard) fn ask_on<D: Disk>(
+    pub(in crate::shard) fn request_next_page<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         exchange: Exchange,
     ) {
-        ask(core, id, &exchange);
+        request_page(core, id, &exchange);
         self.exchanges.rearm(id, core.now.elapsed + core.config.ask_timeout);
         self.exchanges.restore(id, exchange);
     }
@@ -133,7 +135,7 @@ impl AntiEntropy {
         exchange: &Exchange,
     ) {
         self.exchanges.remove(id);
-        self.under_way.remove(&exchange.slot);
+        self.in_flight.remove(&exchange.slot);
         self.pull_more(core);
     }
 
@@ -153,7 +155,7 @@ impl AntiEntropy {
     }
 }
 
-pub(super) fn ask<D: Disk>(core: &mut Core<D>, id: u64, exchange: &Exchange) {
+pub(super) fn request_page<D: Disk>(core: &mut Core<D>, id: u64, exchange: &Exchange) {
     let ask = Ask {
         nonce: exchange.nonce,
         clock: core.store.clock(exchange.slot).clone(),
@@ -172,10 +174,10 @@ mod tests {
     fn slots_that_bring_little_are_copied_side_by_side() {
         let mut sync = AntiEntropy::default();
         let mut at_once = |page| {
-            (0..99).for_each(|_| sync.learn_page(page));
-            sync.at_once(8, 1 << 20)
+            (0..99).for_each(|_| sync.note_page_size(page));
+            sync.concurrency(8, 1 << 20)
         };
         assert_eq!([2 << 20, 300, 1 << 18].map(&mut at_once), [8, 128, 32]);
-        assert_eq!(AntiEntropy::default().at_once(8, 1 << 20), 8, "nothing is known yet");
+        assert_eq!(AntiEntropy::default().concurrency(8, 1 << 20), 8, "nothing is known yet");
     }
 }

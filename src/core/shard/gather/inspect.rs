@@ -80,7 +80,7 @@ pub(in crate::shard) fn counted<D: Disk>(
     let hints = hints.count_class(class, classes);
     let recovering = core.recovery.count_class(class, classes);
     let missed = core.recovery.waits_for(view, class, classes).into_iter().collect();
-    let behind = sync.behind(class, classes);
+    let behind = sync.slots_behind(class, classes);
     let mut counted = Counted { hints, recovering, missed, behind, ..Counted::default() };
     for slot in core.store.occupied().filter(|slot| slot.shard(classes) == class) {
         let first_live = view.ring.replica_set(slot).iter().find(|replica| view.is_up(**replica));

@@ -19,13 +19,13 @@ use crate::storage::Disk;
 
 /// The dots that other replicas are believed to have, for slots with deletes in the log.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Deletes {
-    heard: BTreeMap<Slot, Vec<(MemberNumber, DotSet)>>,
+pub(in crate::shard) struct PeerClocks {
+    by_slot: BTreeMap<Slot, Vec<(MemberNumber, DotSet)>>,
 }
 
 impl AntiEntropy {
     /// A peer sent its clock of a slot.
-    pub(in crate::shard) fn heard<D: Disk>(
+    pub(in crate::shard) fn note_peer_clock<D: Disk>(
         &mut self,
         core: &Core<D>,
         from: MemberNumber,
@@ -33,29 +33,29 @@ impl AntiEntropy {
         clock: &DotSet,
     ) {
         if core.store.has_deletes(slot) {
-            let heard = self.deletes.heard.entry(slot).or_default();
+            let heard = self.peer_clocks.by_slot.entry(slot).or_default();
             heard.retain(|(member, _)| *member != from);
             heard.push((from, clock.clone()));
         }
     }
 
     /// The slot starts over: other replicas must report their clocks of it again.
-    pub(in crate::shard) fn forget_heard(&mut self, slot: Slot) {
-        self.deletes.heard.remove(&slot);
+    pub(in crate::shard) fn forget_peer_clocks(&mut self, slot: Slot) {
+        self.peer_clocks.by_slot.remove(&slot);
     }
 
     /// A peer's clock of a slot equals the own one.
-    pub(in crate::shard) fn equal<D: Disk>(
+    pub(in crate::shard) fn note_equal_slot<D: Disk>(
         &mut self,
         core: &Core<D>,
         from: MemberNumber,
         slot: Slot,
     ) {
-        self.heard(core, from, slot, core.store.clock(slot));
+        self.note_peer_clock(core, from, slot, core.store.clock(slot));
     }
 
     /// A peer's clocks of all slots of a partition and class equal the own ones.
-    pub(in crate::shard) fn equal_in<D: Disk>(
+    pub(in crate::shard) fn note_equal_partition<D: Disk>(
         &mut self,
         core: &Core<D>,
         from: MemberNumber,
@@ -67,7 +67,7 @@ impl AntiEntropy {
         let logged = core.store.slots_with_deletes_from(ring.partitions[index].first);
         let within = logged.take_while(|slot| ring.partition_index(*slot) == index);
         for slot in within.filter(|slot| slot.shard(classes) == class) {
-            self.equal(core, from, slot);
+            self.note_equal_slot(core, from, slot);
         }
     }
 
@@ -77,7 +77,7 @@ impl AntiEntropy {
             if !holds(Rule::TrimDeletes) {
                 break;
             }
-            let low = self.low_water(core, slot);
+            let low = self.low_water_mark(core, slot);
             self.trim(core, slot, &low);
         }
         while core.store.delete_count() > core.config.delete_log_max {
@@ -88,10 +88,10 @@ impl AntiEntropy {
     }
 
     /// The dots that all replicas of a slot are believed to have.
-    fn low_water<D: Disk>(&self, core: &Core<D>, slot: Slot) -> DotSet {
+    fn low_water_mark<D: Disk>(&self, core: &Core<D>, slot: Slot) -> DotSet {
         let mut low = core.store.clock(slot).clone();
         let Some(view) = &core.view else { return DotSet::EMPTY };
-        let heard = self.deletes.heard.get(&slot).map_or(&[][..], Vec::as_slice);
+        let heard = self.peer_clocks.by_slot.get(&slot).map_or(&[][..], Vec::as_slice);
         for replica in view.ring.replica_set(slot).iter().filter(|replica| **replica != view.me) {
             match heard.iter().find(|(member, _)| member == replica) {
                 Some((_, theirs)) => low = low.meet(theirs),
@@ -108,7 +108,7 @@ impl AntiEntropy {
         core.store.stage_mark(slot, low);
         core.staged();
         if core.store.deletes(slot).next().is_none() {
-            self.forget_heard(slot);
+            self.forget_peer_clocks(slot);
         }
     }
 }

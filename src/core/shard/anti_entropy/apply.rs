@@ -15,7 +15,7 @@ use crate::wire::SyncPage;
 
 /// Whether a page is valid for this copy. An invalid one comes from a peer with a fault, or that lost its memory
 /// during the exchange.
-pub(super) fn fits<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> bool {
+pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> bool {
     let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
     let positions: Vec<Position> = page.entries.iter().map(|(key, _)| position(key)).collect();
     let in_order = positions.is_sorted_by(|a, b| a < b)
@@ -41,14 +41,14 @@ pub(super) fn fits<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> bool
 }
 
 /// Joins a page into the own copy of the slot.
-pub(super) fn absorb<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPage) {
+pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPage) {
     let last = page.upto.is_none();
     let whole_slot = last && page.after.is_none() && page.began == page.clock;
     if !holds(Rule::AdoptLast) {
         core.merge_clock(slot, &page.began);
     }
     if whole_slot {
-        core.store.keep_together(room_for(core, slot, page));
+        core.store.keep_together(batch_bytes(core, slot, page));
     }
     let mut deleted: BTreeMap<&Key, Vec<Dot>> = BTreeMap::new();
     for (dot, key) in &page.deletes {
@@ -56,12 +56,12 @@ pub(super) fn absorb<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPage) {
     }
     for (key, entry) in &page.entries {
         let deletes = deleted.remove(key).unwrap_or_default();
-        absorb_entry(core, slot, key, entry, &deletes, &page.clock, whole_slot);
+        apply_entry(core, slot, key, entry, &deletes, &page.clock, whole_slot);
     }
     if let Some(mark) = &page.mark {
         let gone = if holds(Rule::NotListedIsGone) { not_listed(core, slot, page) } else { vec![] };
         for key in gone {
-            absorb_entry(core, slot, &key, &Entry::default(), &[], &page.clock, whole_slot);
+            apply_entry(core, slot, &key, &Entry::default(), &[], &page.clock, whole_slot);
         }
         if holds(Rule::InheritMark) && !mark.is_within(core.store.mark(slot)) {
             core.store.stage_mark(slot, mark);
@@ -88,7 +88,7 @@ fn not_listed<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> Vec<Key> 
 
 /// Joins one entry of a page, and the deletes of its key. When the page's clock is adopted in the
 /// same batch, it need not go into the residual context.
-fn absorb_entry<D: Disk>(
+fn apply_entry<D: Disk>(
     core: &mut Core<D>,
     slot: Slot,
     key: &Key,
@@ -135,7 +135,7 @@ fn absorb_entry<D: Disk>(
 }
 
 /// How many bytes of a batch a page may take, generously.
-fn room_for<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> u64 {
+fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> u64 {
     let dots = set_bytes;
     let value = |value: &Option<Value>| {
         value.as_ref().map_or(0, |value| {
