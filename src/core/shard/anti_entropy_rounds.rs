@@ -16,26 +16,26 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let Some(view) = self.core.view.clone() else { return };
-        let held_back = self.outgoing.held_back(&self.core, &view);
+        let held_back = self.outgoing.covered_slots(&self.core, &view);
         self.drop_old_copies(&view, held_back);
         let Some(peer) = self.round_peer(&view) else { return };
         if self.core.can_accept_pages() {
             self.anti_entropy.begin_rounds(&mut self.core, &view, peer);
         }
-        self.outgoing.ask_going(&mut self.core, &view, peer);
+        self.outgoing.request_clocks(&mut self.core, &view, peer);
     }
 
     /// The peer of the round that begins: one that a ring step waits for, and from time to time the next of all in
     /// turn.
     fn round_peer(&mut self, view: &View) -> Option<MemberNumber> {
-        let waited_for = self.outgoing.seat_peers(&self.core, view);
+        let waited_for = self.outgoing.transition_peers(&self.core, view);
         if let Some(peer) = self.anti_entropy.next_transition_peer(&waited_for) {
             return Some(peer);
         }
         if self.core.disk_has_room() {
             self.anti_entropy.strip_residuals(&mut self.core);
             self.anti_entropy.trim_deletes(&mut self.core);
-            self.scrub.read_some(&mut self.core);
+            self.scrub.scan_next(&mut self.core);
         }
         let strays = self.outgoing.stray_peers(&self.core, view);
         self.anti_entropy.next_peer(view, strays)

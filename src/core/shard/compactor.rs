@@ -12,16 +12,16 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Compacted, Counters, Disk, HintId, VictimSegments};
 
 /// The pause between two steps, so that requests come in between.
-const PAUSE: Duration = Duration::from_millis(2);
+const STEP_PAUSE: Duration = Duration::from_millis(2);
 /// The least time between the beginnings of two passes, unless there is much to free: each looks at all keys. It is up
 /// to half as long again, by chance, because replicas have the same dead data and should not all be slow together.
-const PASS: Duration = Duration::from_secs(4);
+const MIN_PASS_INTERVAL: Duration = Duration::from_secs(4);
 /// How soon to look again whether a segment is still read from.
-const RELEASE_AGAIN: Duration = Duration::from_millis(20);
+const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The pause when there is no room to move anything.
-const ROOM_AGAIN: Duration = Duration::from_secs(1);
+const NO_SPACE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause after a value that cannot be read. It may be repaired meanwhile.
-const READ_AGAIN: Duration = Duration::from_secs(60);
+const READ_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The state of the compaction.
 #[derive(Debug, Default)]
@@ -34,33 +34,33 @@ pub(super) struct Compactor {
 
 impl Compactor {
     /// When the next step is due, if there is one.
-    pub(super) fn due<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+    pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
         let next = if core.store.may_wait() { self.next.max(self.next_pass) } else { self.next };
         (core.store.compacts() || core.store.emptied().is_some()).then_some(next)
     }
 
     /// Takes the next step if it is due. `needed` says whether a request may still need a value from the given
     /// segments. Returns a hint that has rotted, and must go before the next step.
-    pub(super) fn go_on<D: Disk>(
+    pub(super) fn step<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         needed: impl Fn(&VictimSegments) -> bool,
     ) -> Option<HintId> {
         let (now, mut corrupt) = (core.now.elapsed, None);
-        if self.due(core).is_none_or(|due| due > now) {
+        if self.next_deadline(core).is_none_or(|due| due > now) {
             return None;
         }
         let Core { store, config, counters, retired_counters: retired, rng, .. } = core;
         if store.begins_pass() {
-            self.next_pass = now + PASS.mul_f64(rng.random_range(1.0..1.5));
+            self.next_pass = now + MIN_PASS_INTERVAL.mul_f64(rng.random_range(1.0..1.5));
         }
         let reached = || retired.as_ref().unwrap_or(counters).reached().collect();
         let wait = match store
             .compact(|| Counters { actor_nonce: config.actor_nonce, reached: reached() })
         {
-            Ok(Compacted::More) => PAUSE,
-            Ok(Compacted::NoRoom) => ROOM_AGAIN,
-            Ok(Compacted::Emptied) => RELEASE_AGAIN,
+            Ok(Compacted::More) => STEP_PAUSE,
+            Ok(Compacted::NoRoom) => NO_SPACE_RETRY_DELAY,
+            Ok(Compacted::Emptied) => RELEASE_RETRY_DELAY,
             Err(value) if value.corrupt_hint.is_some() => {
                 log::error!(
                     "shard {}: a write of key {} that was kept for another node is damaged on this disk; it is dropped",
@@ -68,7 +68,7 @@ impl Compactor {
                     value.key
                 );
                 corrupt = value.corrupt_hint;
-                PAUSE
+                STEP_PAUSE
             }
             Err(value) => {
                 log::error!(
@@ -78,7 +78,7 @@ impl Compactor {
                     value.why
                 );
                 core.report_corrupt(value.slot, &value.key);
-                READ_AGAIN
+                READ_RETRY_DELAY
             }
         };
         let free = |going| core.loads.len() == 0 && !needed(going) || !holds(Rule::ReadsFirst);

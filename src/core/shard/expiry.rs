@@ -34,31 +34,31 @@ use crate::storage::{Disk, Expiry};
 use crate::wire::{Basis, Get, Level, Put};
 
 /// Removals in flight at a time, without those that clients' reads cause. Each takes two round trips.
-const AT_ONCE: usize = 32;
+const MAX_REMOVALS_IN_FLIGHT: usize = 32;
 /// The most values that are looked at in one step.
-const LOOKED_MAX: usize = 1024;
+const MAX_SCANNED_PER_STEP: usize = 1024;
 /// The bytes that a delete takes from the budget of copying: so there are at least 128 deletes a second.
-const COST: u64 = 8 << 10;
+const REMOVAL_COST_BYTES: u64 = 8 << 10;
 /// The pause between two steps, so that requests come in between.
-const PAUSE: Duration = Duration::from_millis(2);
+const STEP_PAUSE: Duration = Duration::from_millis(2);
 /// The pause before values are looked at again that are still there.
-const AGAIN: Duration = Duration::from_secs(1);
+const RESCAN_DELAY: Duration = Duration::from_secs(1);
 /// The longest wait for a value's time: the node's clock may be set meanwhile.
-const LOOK: Duration = Duration::from_secs(60);
+const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// How much later each further replica deletes a value. Many values at once take a while, and need no help.
-const TURN_MS: u64 = 30_000;
+const REPLICA_STAGGER_MS: u64 = 30_000;
 
 /// The removal of expired values.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     /// The reads of removals, and the deletes with the read that waits for each.
-    under_way: BTreeMap<u64, Option<u64>>,
+    in_flight: BTreeMap<u64, Option<u64>>,
     /// How many removals there are.
-    own: usize,
+    removal_count: usize,
     /// The walk has looked at the expired values up to this one.
     last: Option<Expiry>,
     /// When it begins anew, once it has looked at all: some may still be there, or have come late.
-    again: Option<Duration>,
+    rescan_at: Option<Duration>,
     /// When the next step may come.
     next: Duration,
 }
@@ -75,49 +75,51 @@ fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
         return false;
     }
     let turn = live.position(|replica| *replica == view.me);
-    turn.is_some_and(|turn| at.saturating_add(turn as u64 * TURN_MS) <= core.now.wall_ms)
+    turn.is_some_and(|turn| at.saturating_add(turn as u64 * REPLICA_STAGGER_MS) <= core.now.wall_ms)
 }
 
 impl Removals {
     /// When the next step is due, if any value expires.
-    pub(super) fn due<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
-        if self.own >= AT_ONCE || core.store.poisoned().is_some() {
+    pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        if self.removal_count >= MAX_REMOVALS_IN_FLIGHT || core.store.poisoned().is_some() {
             return None;
         }
         let now = core.now;
         let wait = |(at, ..): Expiry| Duration::from_millis(at.saturating_sub(now.wall_ms));
         let next = core.store.expiring(self.last).next();
-        let next = next.map(|next| now.elapsed + wait(next).min(LOOK));
-        next.into_iter().chain(self.again).min().map(|due| due.max(self.next))
+        let next = next.map(|next| now.elapsed + wait(next).min(MAX_SLEEP));
+        next.into_iter().chain(self.rescan_at).min().map(|due| due.max(self.next))
     }
 
     /// Takes the next step if it is due.
-    pub(super) fn go_on<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets) {
+    pub(super) fn step<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets) {
         let now = core.now;
-        if self.due(core).is_none_or(|due| due > now.elapsed) {
+        if self.next_deadline(core).is_none_or(|due| due > now.elapsed) {
             return;
         }
         if !core.pacer.may_pull(now.elapsed, 0) {
             self.next = core.pacer.next_pull_at();
             return;
         }
-        self.next = now.elapsed + PAUSE;
-        if self.again.take_if(|again| *again <= now.elapsed).is_some() {
+        self.next = now.elapsed + STEP_PAUSE;
+        if self.rescan_at.take_if(|again| *again <= now.elapsed).is_some() {
             self.last = None;
         }
-        for _ in 0..LOOKED_MAX {
+        for _ in 0..MAX_SCANNED_PER_STEP {
             let next = core.store.expiring(self.last).next();
             let Some(next) = next.filter(|(at, ..)| *at <= now.wall_ms) else {
                 if self.last.is_some() {
-                    self.again.get_or_insert(now.elapsed + AGAIN);
+                    self.rescan_at.get_or_insert(now.elapsed + RESCAN_DELAY);
                 }
                 return;
             };
             self.last = Some(next);
             if has_turn(core, next) {
                 self.remove(core, gets, next);
-                core.pacer.record_pulled(now.elapsed, COST);
-                if self.own >= AT_ONCE || !core.pacer.may_pull(now.elapsed, 0) {
+                core.pacer.record_pulled(now.elapsed, REMOVAL_COST_BYTES);
+                if self.removal_count >= MAX_REMOVALS_IN_FLIGHT
+                    || !core.pacer.may_pull(now.elapsed, 0)
+                {
                     return;
                 }
             }
@@ -128,8 +130,8 @@ impl Removals {
     fn remove<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets, (_, token, dot): Expiry) {
         let Some(key) = core.store.key_of(token, dot) else { return };
         let id = core.ids.draw();
-        self.under_way.insert(id, None);
-        self.own += 1;
+        self.in_flight.insert(id, None);
+        self.removal_count += 1;
         let get =
             Get { key, floor: Bytes::new(), level: Level::Quorum, timeout_ms: 0, forwarded: false };
         gets.coordinate(core, ReplyTo::Shard(id), token, get, DotSet::EMPTY, Purpose::Remove(id));
@@ -137,7 +139,7 @@ impl Removals {
 
     /// Whether removals are in flight.
     pub(super) fn is_busy(&self) -> bool {
-        self.own > 0
+        self.removal_count > 0
     }
 
     /// Deletes values that a read hides, at quorum.
@@ -149,7 +151,7 @@ impl Removals {
         hidden: ExpiredValues,
     ) {
         let id = core.ids.draw();
-        self.under_way.insert(id, Some(hidden.read));
+        self.in_flight.insert(id, Some(hidden.read));
         let delete = Put {
             basis: Basis::Context(core.seal_context(&hidden.key, &hidden.context)),
             key: hidden.key,
@@ -166,9 +168,9 @@ impl Removals {
     }
 
     /// A removal or a delete has ended, whatever its outcome. Returns the read that waits for it.
-    pub(super) fn ended(&mut self, id: u64) -> Option<u64> {
-        let read = self.under_way.remove(&id)?;
-        self.own -= usize::from(read.is_none());
+    pub(super) fn on_finished(&mut self, id: u64) -> Option<u64> {
+        let read = self.in_flight.remove(&id)?;
+        self.removal_count -= usize::from(read.is_none());
         read
     }
 }

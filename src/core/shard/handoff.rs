@@ -22,39 +22,40 @@ use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage};
 
 /// How many slots' clocks are asked for at once before a copy is dropped. An answer is no longer than a page.
-const GOING_PER_ROUND: usize = 1024;
+const MAX_CLOCKS_PER_REQUEST: usize = 1024;
 
 /// A slot whose copy will be dropped.
 #[derive(Debug)]
-struct Going {
+struct OutgoingSlot {
     /// The epoch of its replica set: a member of another set may have had a copy, and dropped it.
     since: Epoch,
     /// The replicas that durably have everything in this copy.
-    by: BTreeSet<MemberNumber>,
+    confirmed_by: BTreeSet<MemberNumber>,
     /// The actors that the copy names, computed on first use: it accepts no more writes.
-    names: OnceCell<BTreeSet<Actor>>,
+    actors: OnceCell<BTreeSet<Actor>>,
 }
 
-impl Going {
+impl OutgoingSlot {
     fn new(since: Epoch) -> Self {
-        Going { since, by: BTreeSet::new(), names: OnceCell::new() }
+        OutgoingSlot { since, confirmed_by: BTreeSet::new(), actors: OnceCell::new() }
     }
 
     /// Whether enough replicas have it: all of them. A leaving node does not wait for those that are down if a majority
     /// has it.
     fn is_covered(&self, view: &View, replica_set: &[MemberNumber]) -> bool {
-        let having = replica_set.iter().filter(|replica| self.by.contains(replica)).count();
+        let having =
+            replica_set.iter().filter(|replica| self.confirmed_by.contains(replica)).count();
         let leaves = view.leaves() && having > replica_set.len() / 2;
         replica_set
             .iter()
-            .all(|replica| self.by.contains(replica) || leaves && !view.is_up(*replica))
+            .all(|replica| self.confirmed_by.contains(replica) || leaves && !view.is_up(*replica))
     }
 }
 
 /// The copies here that will be dropped.
 #[derive(Debug, Default)]
 pub(super) struct OutgoingSlots {
-    slots: BTreeMap<Slot, Going>,
+    slots: BTreeMap<Slot, OutgoingSlot>,
     /// The last request to each peer, by class, and the slot where the next one begins.
     asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
     /// Clocks that are sent once they are durable.
@@ -64,7 +65,7 @@ pub(super) struct OutgoingSlots {
 
 impl OutgoingSlots {
     /// Whether any copy here will or may be dropped.
-    pub(super) fn goes(&self) -> bool {
+    pub(super) fn has_outgoing(&self) -> bool {
         !self.slots.is_empty()
     }
 
@@ -76,7 +77,11 @@ impl OutgoingSlots {
         view: &View,
     ) -> BTreeSet<MemberNumber> {
         let peers = self.strays(core, view).flat_map(|(slot, going)| {
-            view.ring.replica_set(slot).iter().copied().filter(|peer| !going.by.contains(peer))
+            view.ring
+                .replica_set(slot)
+                .iter()
+                .copied()
+                .filter(|peer| !going.confirmed_by.contains(peer))
         });
         peers.filter(|peer| view.is_up(*peer)).collect()
     }
@@ -87,7 +92,7 @@ impl OutgoingSlots {
         &'a self,
         core: &'a Core<D>,
         view: &'a View,
-    ) -> impl Iterator<Item = (Slot, &'a Going)> {
+    ) -> impl Iterator<Item = (Slot, &'a OutgoingSlot)> {
         let going = self.slots.iter().map(|(slot, going)| (*slot, going));
         going.filter(|(slot, _)| {
             let former = view.ring.partition(*slot).former.contains(&view.me);
@@ -98,7 +103,7 @@ impl OutgoingSlots {
     /// The actors that these copies name.
     pub(super) fn stray_actors<D: Disk>(&self, core: &Core<D>) -> BTreeSet<Actor> {
         let strays = core.view.iter().flat_map(|view| self.strays(core, view));
-        let named = strays.map(|(slot, going)| going.names.get_or_init(|| core.actors_in(slot)));
+        let named = strays.map(|(slot, going)| going.actors.get_or_init(|| core.actors_in(slot)));
         named.flatten().copied().collect()
     }
 
@@ -111,7 +116,7 @@ impl OutgoingSlots {
 
     /// Members that are up and that a ring step waits for: this node must copy from them, or they must have the data
     /// that it drops.
-    pub(super) fn seat_peers<D: Disk>(
+    pub(super) fn transition_peers<D: Disk>(
         &self,
         core: &Core<D>,
         view: &View,
@@ -121,7 +126,8 @@ impl OutgoingSlots {
             let partition = view.ring.partition(*slot);
             let waits = partition.former.contains(&view.me) && partition.settling().is_none();
             if waits && !core.store.clock(*slot).is_empty() {
-                peers.extend(partition.row.iter().filter(|peer| !going.by.contains(peer)));
+                peers
+                    .extend(partition.row.iter().filter(|peer| !going.confirmed_by.contains(peer)));
             }
         }
         peers.retain(|peer| *peer != view.me && view.is_up(*peer));
@@ -141,7 +147,7 @@ impl OutgoingSlots {
     }
 
     /// Asks a replica for its clocks of slots whose copy here will be dropped.
-    pub(super) fn ask_going<D: Disk>(
+    pub(super) fn request_clocks<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         view: &View,
@@ -150,16 +156,16 @@ impl OutgoingSlots {
         let classes = classes(core.config.shards, view, peer);
         for class in core.own_classes(classes) {
             let from = self.asked.get(&(peer, class)).map_or(leading_slot(0), |(_, at)| *at);
-            let wanted = |(slot, going): &(&Slot, &Going)| {
+            let wanted = |(slot, going): &(&Slot, &OutgoingSlot)| {
                 slot.shard(classes) == class
-                    && !going.by.contains(&peer)
+                    && !going.confirmed_by.contains(&peer)
                     && view.ring.replica_set(**slot).contains(&peer)
                     && view.ring.partition(**slot).settling().is_none()
                     && !core.store.clock(**slot).is_empty()
             };
             let after = self.slots.range(from..).chain(self.slots.range(..from));
             let slots: Vec<Slot> =
-                after.filter(wanted).map(|(slot, _)| *slot).take(GOING_PER_ROUND).collect();
+                after.filter(wanted).map(|(slot, _)| *slot).take(MAX_CLOCKS_PER_REQUEST).collect();
             let Some(last) = slots.last().copied() else { continue };
             let request = core.ids.draw();
             let next = Slot::new(last.number() + 1).unwrap_or(leading_slot(0));
@@ -170,7 +176,7 @@ impl OutgoingSlots {
     }
 
     /// Sends clocks once they are durable: the requester drops what they cover.
-    pub(super) fn send_clocks_durable<D: Disk>(
+    pub(super) fn send_clocks_after_fsync<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         to: MemberNumber,
@@ -187,7 +193,12 @@ impl OutgoingSlots {
     }
 
     /// The clocks are durable now, or never will be.
-    pub(super) fn clocks_durable<D: Disk>(&mut self, core: &mut Core<D>, id: u64, durable: bool) {
+    pub(super) fn on_clocks_durable<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        durable: bool,
+    ) {
         // Under a newer ring they would pass for clocks sent after its fence.
         if let Some((to, head, epoch, clocks)) = self.waiting.remove(&id)
             && durable
@@ -199,7 +210,7 @@ impl OutgoingSlots {
 
     /// A new ring: notes which copies will be dropped, and returns their slots. What is known of one stays while its
     /// replica set does.
-    pub(super) fn learn<D: Disk>(&mut self, core: &Core<D>, view: &View) -> Vec<Slot> {
+    pub(super) fn on_view<D: Disk>(&mut self, core: &Core<D>, view: &View) -> Vec<Slot> {
         let mut known = std::mem::take(&mut self.slots);
         let all = view.ring.partitions.iter().enumerate();
         let lost = all.clone().filter(|(_, partition)| partition.former.contains(&view.me));
@@ -224,11 +235,11 @@ impl OutgoingSlots {
     /// The copy of a slot will be dropped: the replica set lost this node, or a repaired log brought back a dropped
     /// copy.
     pub(super) fn add(&mut self, view: &View, slot: Slot) {
-        self.slots.insert(slot, Going::new(view.ring.partition(slot).since));
+        self.slots.insert(slot, OutgoingSlot::new(view.ring.partition(slot).since));
     }
 
     /// The slots whose data all replicas have, although the copy here is still there.
-    pub(super) fn held_back<D: Disk>(&self, core: &Core<D>, view: &View) -> Vec<Slot> {
+    pub(super) fn covered_slots<D: Disk>(&self, core: &Core<D>, view: &View) -> Vec<Slot> {
         let covered = self.slots.iter().filter(|(slot, going)| {
             going.is_covered(view, view.ring.replica_set(**slot))
                 && !core.store.clock(**slot).is_empty()
@@ -255,7 +266,7 @@ impl OutgoingSlots {
         for (slot, clock) in clocks.clocks.iter().filter(|_| head.epoch == view.ring.epoch) {
             let has_all = core.store.clock(*slot).is_within(clock) || !holds(Rule::DropCovered);
             if let Some(going) = self.slots.get_mut(slot).filter(|_| has_all) {
-                going.by.insert(from);
+                going.confirmed_by.insert(from);
                 covered
                     .extend(going.is_covered(view, view.ring.replica_set(*slot)).then_some(*slot));
             }

@@ -86,7 +86,7 @@ use hints::Hints;
 use keys::Lists;
 use put::Puts;
 use scrub::Scrub;
-use vote::Listing;
+use vote::ActorVotes;
 
 pub use config::ShardConfig;
 pub use event::{Effect, Event, Gathered, Now, Origin};
@@ -120,7 +120,7 @@ pub struct Shard<D: Disk> {
     /// Values that are read to see whether they have rotted.
     scrub: Scrub,
     /// Actor IDs that may be listed as retired.
-    listing: Listing,
+    listing: ActorVotes,
     /// The removal of old segments from the log.
     compactor: Compactor,
     /// The removal of expired values.
@@ -143,7 +143,7 @@ impl<D: Disk> Shard<D> {
             outgoing: OutgoingSlots::default(),
             anti_entropy: AntiEntropy::default(),
             scrub: Scrub::default(),
-            listing: Listing::default(),
+            listing: ActorVotes::default(),
             compactor: Compactor::default(),
             removals: Removals::default(),
             core: Core::new(store, config),
@@ -170,11 +170,13 @@ impl<D: Disk> Shard<D> {
         let view = self.core.view.as_ref()?;
         let hints = self.hints.next_retry(view, self.core.now.elapsed);
         let pull = self.anti_entropy.next_pull(&self.core);
-        let (round, look) =
-            (self.anti_entropy.next_round(self.outgoing.goes()), self.listing.due());
+        let (round, look) = (
+            self.anti_entropy.next_round(self.outgoing.has_outgoing()),
+            self.listing.next_deadline(),
+        );
         let wake = self.next_wake().map(|(wake, _)| wake);
-        let compaction = self.compactor.due(&self.core);
-        let removal = self.removals.due(&self.core);
+        let compaction = self.compactor.next_deadline(&self.core);
+        let removal = self.removals.next_deadline(&self.core);
         let next =
             [wake, self.next_fast_path_timer(), round, hints, pull, look, compaction, removal];
         next.into_iter().flatten().min()

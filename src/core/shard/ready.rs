@@ -30,7 +30,7 @@ impl<D: Disk> Shard<D> {
                 Ready::AllDurable(dues, durable) => {
                     dues.into_iter().for_each(|due| self.after_fsync(due, durable));
                 }
-                Ready::Corrupt(slot, key) => self.scrub.read_again(&mut self.core, slot, &key),
+                Ready::Corrupt(slot, key) => self.scrub.verify_key(&mut self.core, slot, &key),
                 Ready::NoReplica(reply_to, request, failure) => {
                     self.on_no_replica(reply_to, request, failure);
                 }
@@ -40,7 +40,7 @@ impl<D: Disk> Shard<D> {
                     self.removals.remove_hidden(core, puts, hints, hidden);
                 }
                 Ready::InternalRequestEnded(id, is_met) => {
-                    if let Some(read) = self.removals.ended(id) {
+                    if let Some(read) = self.removals.on_finished(id) {
                         self.gets.on_expired_deleted(&mut self.core, read, is_met);
                     }
                 }
@@ -69,8 +69,8 @@ impl<D: Disk> Shard<D> {
             AfterRead::Page(drafted) => send_page(core, drafted, values, whole),
             AfterRead::Push(pushed) => push_values(core, pushed, values),
             AfterRead::Scrub(slot, key, places) => self.on_scrubbed(slot, key, places, &values),
-            AfterRead::Reapply(slot, key) => self.values_again(slot, &key, values),
-            AfterRead::Inspect(looked) => self.gathers.show(core, looked, values),
+            AfterRead::Reapply(slot, key) => self.replay_values(slot, &key, values),
+            AfterRead::Inspect(looked) => self.gathers.on_values_loaded(core, looked, values),
             AfterRead::Uncovered(beside) => self.puts.report_uncovered(core, beside, values, whole),
         }
     }
@@ -105,9 +105,9 @@ impl<D: Disk> Shard<D> {
                 self.puts.on_local_failed(core, id);
             }
             AfterFsync::Answer(id) => core.on_answer_durable(id, durable),
-            AfterFsync::FoldReport(id) => self.anti_entropy.report_closing(core, id, durable),
-            AfterFsync::FenceVerdict(id) => self.listing.answer_refused(core, id, durable),
-            AfterFsync::Clocks(id) => self.outgoing.clocks_durable(core, id, durable),
+            AfterFsync::FoldReport(id) => self.anti_entropy.send_fold_report(core, id, durable),
+            AfterFsync::FenceVerdict(id) => self.listing.send_verdicts(core, id, durable),
+            AfterFsync::Clocks(id) => self.outgoing.on_clocks_durable(core, id, durable),
             AfterFsync::Report(report) if durable => core.on_report_durable(report),
             AfterFsync::Report(_) => {}
         }
@@ -167,6 +167,6 @@ impl<D: Disk> Shard<D> {
             self.rebuild(slot, &view);
             self.core.retire_if_dots_are_lost();
         }
-        self.scrub.heal(&mut self.core, slot, key, corrupt);
+        self.scrub.begin_repair(&mut self.core, slot, key, corrupt);
     }
 }

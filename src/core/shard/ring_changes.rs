@@ -14,7 +14,7 @@ impl<D: Disk> Shard<D> {
         if !self.core.update_transitions(view) {
             return;
         }
-        for slot in self.outgoing.learn(&self.core, view) {
+        for slot in self.outgoing.on_view(&self.core, view) {
             self.drop_if_without_clock(slot);
         }
         for index in 0..view.ring.partitions.len() {
@@ -77,10 +77,10 @@ impl<D: Disk> Shard<D> {
         };
         if !more.is_empty() {
             let more = more.to_vec();
-            let again = self.start_over_if_older(&more);
+            let again = self.reset_stale_slots(&more);
             self.core.store.stage_dead(&more);
             self.core.staged();
-            self.take_again(again);
+            self.replay(again);
             // Data that a peer read before it refused these actors may still be on its way.
             self.anti_entropy.end_exchanges(&mut self.core, |_| true);
             self.hints.drop_retired(&mut self.core, &more);
@@ -88,7 +88,7 @@ impl<D: Disk> Shard<D> {
             self.anti_entropy.forget_reports();
         }
         if self.core.view.is_none() && self.core.store.recovering() && holds(Rule::StartOver) {
-            self.renew_what_was_another_members(view);
+            self.rebuild_inherited_slots(view);
         }
         self.core.retire_if_needed(view);
     }

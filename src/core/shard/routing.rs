@@ -31,7 +31,7 @@ macro_rules! each_list {
             $shard.lists.waiting.$method($($argument)?),
             $shard.hints.deliveries.$method($($argument)?),
             $shard.anti_entropy.exchanges.$method($($argument)?),
-            $shard.scrub.heals.$method($($argument)?),
+            $shard.scrub.repairs.$method($($argument)?),
         ]
     };
 }
@@ -100,7 +100,7 @@ impl<D: Disk> Shard<D> {
             return;
         }
         self.core.silent.on_message(from);
-        if !self.usable(from, &mut frame) {
+        if !self.resolve_frame(from, &mut frame) {
             return;
         }
         if self.core.is_of_another_epoch(&frame) {
@@ -138,7 +138,7 @@ impl<D: Disk> Shard<D> {
             PeerMessage::Declined(Decline::OtherRing) => self.on_epoch_mismatch(from, head.request),
             PeerMessage::Declined(Decline::Unsettled) => self.on_unsettled(from, head.request),
             PeerMessage::Declined(Decline::Damaged) => {
-                if !self.scrub.heal_declined(core, head.request, from) {
+                if !self.scrub.on_declined(core, head.request, from) {
                     self.on_peer_lost(from, head.request);
                 }
             }
@@ -166,30 +166,32 @@ impl<D: Disk> Shard<D> {
                 }
             },
             PeerMessage::ClosingWanted(wanted) => {
-                self.anti_entropy.on_closing_wanted(core, from, head, wanted)
+                self.anti_entropy.on_fold_request(core, from, head, wanted)
             }
             PeerMessage::Closing(reports) => {
-                self.anti_entropy.on_closing(core, from, head, reports)
+                self.anti_entropy.on_fold_report(core, from, head, reports)
             }
             PeerMessage::Ask(ask) => self.anti_entropy.on_ask(core, from, head, ask),
             PeerMessage::Page(page) => self.anti_entropy.on_page(core, from, head, page),
             PeerMessage::Inspect(inspect) => on_inspect(core, &self.hints, from, head, inspect),
             PeerMessage::Inspected(inspected) => {
-                self.gathers.inspected(core, head.request, from, inspected)
+                self.gathers.on_inspected(core, head.request, from, inspected)
             }
             PeerMessage::Count(count) => {
                 on_count(core, &self.hints, &self.anti_entropy, from, head, count)
             }
             PeerMessage::Counted(counted) => match self.lists.waiting.take(head.request) {
                 // A member of an earlier release cannot list keys, and was asked for its counts instead.
-                Some(draft) => self.lists.lost(core, head.request, draft, from),
-                None => self.gathers.counted(core, head.request, from, head.slot.number(), counted),
+                Some(draft) => self.lists.on_peer_lost(core, head.request, draft, from),
+                None => {
+                    self.gathers.on_counted(core, head.request, from, head.slot.number(), counted)
+                }
             },
             PeerMessage::List(list) => on_list(core, &self.hints, from, head, &list),
             PeerMessage::Listed(listed) => {
                 if let Some(draft) = self.lists.waiting.take(head.request) {
                     let part = (from, head.slot.number());
-                    self.lists.listed(core, head.request, draft, part, listed);
+                    self.lists.on_listed(core, head.request, draft, part, listed);
                 }
             }
         }
@@ -240,7 +242,7 @@ impl<D: Disk> Shard<D> {
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_epoch_mismatch(core, id, get, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
-            self.lists.other_ring(core, id, draft, from);
+            self.lists.on_other_ring(core, id, draft, from);
         } else {
             self.on_peer_lost(from, id);
         }
@@ -274,15 +276,15 @@ impl<D: Disk> Shard<D> {
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_peer_lost(core, id, forward, from);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
-            self.gathers.lost(core, id, gather, from);
+            self.gathers.on_peer_lost(core, id, gather, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
-            self.lists.lost(core, id, draft, from);
+            self.lists.on_peer_lost(core, id, draft, from);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
             self.hints.on_peer_lost(core, id, delivery, from);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
             self.anti_entropy.exchange_lost(core, id, exchange, from);
-        } else if let Some(heal) = self.scrub.heals.take(id) {
-            self.scrub.heal_lost(core, id, heal, from);
+        } else if let Some(heal) = self.scrub.repairs.take(id) {
+            self.scrub.on_peer_lost(core, id, heal, from);
         }
     }
 
@@ -305,8 +307,8 @@ impl<D: Disk> Shard<D> {
             self.hints.retry_later(core, id, delivery);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
             self.anti_entropy.end_exchange(core, id, &exchange);
-        } else if let Some(heal) = self.scrub.heals.take(id) {
-            self.scrub.heal_on(core, id, heal);
+        } else if let Some(heal) = self.scrub.repairs.take(id) {
+            self.scrub.ask_next_replica(core, id, heal);
         } else {
             unreachable!("nothing is worked on between events");
         }
@@ -328,8 +330,8 @@ impl<D: Disk> Shard<D> {
             self.gets.on_fetched(core, id, get, from, fetched);
         } else if let Some(seek) = self.puts.retry_lookups.take(id) {
             self.puts.on_lookup_fetched(core, &mut self.hints, id, seek, from, fetched);
-        } else if let Some(heal) = self.scrub.heals.take(id) {
-            self.scrub.heal_fetched(core, id, heal, from, fetched);
+        } else if let Some(heal) = self.scrub.repairs.take(id) {
+            self.scrub.on_fetched(core, id, heal, from, fetched);
         }
     }
 
@@ -350,11 +352,11 @@ impl<D: Disk> Shard<D> {
         self.look_for_retired_actors();
         self.anti_entropy.pull_more(&mut self.core);
         let gets = &self.gets;
-        let corrupt = self.compactor.go_on(&mut self.core, |going| gets.needs_segments(going));
+        let corrupt = self.compactor.step(&mut self.core, |going| gets.needs_segments(going));
         if let Some(hint) = corrupt {
-            self.give_up_hint(hint);
+            self.discard_hint(hint);
         }
-        self.removals.go_on(&mut self.core, &mut self.gets);
+        self.removals.step(&mut self.core, &mut self.gets);
         self.run_ready();
     }
 
@@ -381,7 +383,7 @@ impl<D: Disk> Shard<D> {
     /// Looks for actors that the ring does not list. Slots that no other member has are folded after each walk.
     fn look_for_retired_actors(&mut self) {
         if self.listing.look_for_retired_actors(&mut self.core) {
-            self.anti_entropy.fold_alone(&mut self.core);
+            self.anti_entropy.fold_unshared_slots(&mut self.core);
         }
     }
 }

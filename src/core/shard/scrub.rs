@@ -37,25 +37,25 @@ pub(super) struct Scrub {
     /// Keys being read or healed: each once at a time.
     busy: BTreeSet<Key>,
     /// Rotten values being fetched from other replicas.
-    pub(super) heals: Waiting<Heal>,
+    pub(super) repairs: Waiting<ValueRepair>,
 }
 
 /// A key of which values are fetched from other replicas.
 #[derive(Debug)]
-pub(super) struct Heal {
+pub(super) struct ValueRepair {
     slot: Slot,
     key: Key,
     /// The unreadable values, and where they are stored.
     corrupt: BTreeMap<Dot, ValuePointer>,
     asked: MemberNumber,
-    spare: VecDeque<MemberNumber>,
+    candidates: VecDeque<MemberNumber>,
     /// The replicas that may have the values, because they have not said otherwise.
-    unheard: BTreeSet<MemberNumber>,
+    unanswered: BTreeSet<MemberNumber>,
 }
 
 impl Scrub {
     /// Reads the next few entries.
-    pub(super) fn read_some<D: Disk>(&mut self, core: &mut Core<D>) {
+    pub(super) fn scan_next<D: Disk>(&mut self, core: &mut Core<D>) {
         let now = core.now.elapsed;
         let next_walk = *self.next_walk.get_or_insert(now + core.config.scrub_interval);
         if self.at.is_none() {
@@ -83,7 +83,7 @@ impl Scrub {
     }
 
     /// Reads all values of a key, because one of them could not be read just now.
-    pub(super) fn read_again<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, key: &Key) {
+    pub(super) fn verify_key<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, key: &Key) {
         if let Some(entry) = core.store.entry(slot, key) {
             self.read(core, slot, key.clone(), entry);
         }
@@ -103,8 +103,13 @@ impl Scrub {
     }
 
     /// Asks the next replica that is up.
-    pub(super) fn heal_on<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut heal: Heal) {
-        while let Some(replica) = heal.spare.pop_front() {
+    pub(super) fn ask_next_replica<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        mut heal: ValueRepair,
+    ) {
+        while let Some(replica) = heal.candidates.pop_front() {
             if core.is_up(replica) {
                 let token = Token::of(&heal.key);
                 let entry = core.local_entry(heal.slot, &heal.key);
@@ -114,16 +119,16 @@ impl Scrub {
                 let fetch = Fetch { key: heal.key.clone(), have, synced };
                 core.send(replica, Head::key(token, id), PeerMessage::Fetch(fetch));
                 heal.asked = replica;
-                self.heals.rearm(id, core.now.elapsed + core.config.ask_timeout);
-                return self.heals.restore(id, heal);
+                self.repairs.rearm(id, core.now.elapsed + core.config.ask_timeout);
+                return self.repairs.restore(id, heal);
             }
         }
-        self.heals.remove(id);
+        self.repairs.remove(id);
         self.busy.remove(&heal.key);
         let dots: Vec<String> = heal.corrupt.keys().map(Dot::to_string).collect();
         let fact =
             format!("values {} of key {} cannot be read from this disk", dots.join(" "), heal.key);
-        if !heal.unheard.is_empty() {
+        if !heal.unanswered.is_empty() {
             log::error!("{fact}, and not all other replicas answer; the node will ask again later");
         } else if core.note_unreadable(&heal.key, heal.corrupt.into_keys().collect()) {
             log::error!(
@@ -134,46 +139,46 @@ impl Scrub {
     }
 
     /// A replica says that it cannot read its own copy. Returns whether the request was one of the scrubbing.
-    pub(super) fn heal_declined<D: Disk>(
+    pub(super) fn on_declined<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         from: MemberNumber,
     ) -> bool {
-        let Some(mut heal) = self.heals.take(id) else { return false };
-        heal.unheard.remove(&from);
-        self.heal_lost(core, id, heal, from);
+        let Some(mut heal) = self.repairs.take(id) else { return false };
+        heal.unanswered.remove(&from);
+        self.on_peer_lost(core, id, heal, from);
         true
     }
 
     /// The replica asked will not answer.
-    pub(super) fn heal_lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        heal: Heal,
+        heal: ValueRepair,
         from: MemberNumber,
     ) {
         if heal.asked == from {
-            self.heal_on(core, id, heal);
+            self.ask_next_replica(core, id, heal);
         } else {
-            self.heals.restore(id, heal);
+            self.repairs.restore(id, heal);
         }
     }
 
     /// A replica answered with its copy: values that rotted here are stored again.
-    pub(super) fn heal_fetched<D: Disk>(
+    pub(super) fn on_fetched<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        mut heal: Heal,
+        mut heal: ValueRepair,
         from: MemberNumber,
         fetched: Fetched,
     ) {
         if heal.asked != from {
-            return self.heals.restore(id, heal);
+            return self.repairs.restore(id, heal);
         }
-        heal.unheard.remove(&from);
+        heal.unanswered.remove(&from);
         drop_deleted(core, &heal, &fetched);
         let mut brought: BTreeMap<Dot, Value> = BTreeMap::new();
         fetched.entry.map(|dot, value| brought.extend(value.map(|value| (dot, value))));
@@ -208,16 +213,16 @@ impl Scrub {
         let now = core.local_entry(heal.slot, &heal.key);
         heal.corrupt.retain(|dot, place| now.value(*dot) == Some(place));
         if heal.corrupt.is_empty() {
-            self.heals.remove(id);
+            self.repairs.remove(id);
             self.busy.remove(&heal.key);
             core.unreadable.remove(&heal.key);
         } else {
-            self.heal_on(core, id, heal);
+            self.ask_next_replica(core, id, heal);
         }
     }
 
     /// Fetches values that cannot be read here from another replica.
-    pub(super) fn heal<D: Disk>(
+    pub(super) fn begin_repair<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         slot: Slot,
@@ -234,11 +239,18 @@ impl Scrub {
         let others =
             view.ring.replica_set(slot).iter().copied().filter(|replica| *replica != view.me);
         let unheard = others.clone().filter(|replica| !view.ring.lost.contains(replica)).collect();
-        let heal = Heal { slot, key, corrupt, asked: view.me, spare: others.collect(), unheard };
+        let heal = ValueRepair {
+            slot,
+            key,
+            corrupt,
+            asked: view.me,
+            candidates: others.collect(),
+            unanswered: unheard,
+        };
         let id = core.ids.draw();
         let wake = core.now.elapsed + core.config.ask_timeout;
-        self.heals.begin(id, wake, 0);
-        self.heal_on(core, id, heal);
+        self.repairs.begin(id, wake, 0);
+        self.ask_next_replica(core, id, heal);
     }
 }
 
@@ -248,7 +260,7 @@ fn is_former(view: &View, slot: Slot) -> bool {
 }
 
 /// Has a former replica drop the unreadable values that a replica has seen deleted or replaced.
-fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &Heal, fetched: &Fetched) {
+fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &ValueRepair, fetched: &Fetched) {
     if !core.view.as_ref().is_some_and(|view| is_former(view, heal.slot))
         || !core.can_accept_pages()
     {

@@ -22,16 +22,16 @@ use crate::storage::{Disk, HintHead, HintId, ValuePointer};
 use crate::wire::Reason;
 
 /// Values of a key, and where they are stored.
-type OfKey = (Slot, Key, Vec<(Dot, ValuePointer)>);
+type KeyValues = (Slot, Key, Vec<(Dot, ValuePointer)>);
 
 /// Bytes of values that are written again before they are made durable.
-const RENEWED_AT_ONCE: u64 = 16 << 20;
+const REBUILD_BATCH_BYTES: u64 = 16 << 20;
 
 /// The data that are applied again once slots have started over.
 #[derive(Debug, Default)]
-pub(super) struct Again {
+pub(super) struct Replay {
     written: Vec<(Key, Delta<Value>)>,
-    values: Vec<OfKey>,
+    values: Vec<KeyValues>,
 }
 
 /// The values of a slot that are stored in such places, by key, without those of retired actors.
@@ -40,7 +40,7 @@ fn values_of<D: Disk>(
     slot: Slot,
     dead: &[Actor],
     lies: impl Fn(ValuePointer) -> bool,
-) -> Vec<OfKey> {
+) -> Vec<KeyValues> {
     let of_key = |((_, key), entry): ((Token, Key), Entry<ValuePointer>)| {
         let mut values = entry.values().to_vec();
         values.retain(|(dot, place)| lies(*place) && !dead.contains(&dot.actor));
@@ -62,7 +62,7 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key,
 }
 
 /// Applies a delta again, as it was written: as if it had been on its way all the time.
-fn write_again<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<Value>) {
+fn reapply<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<Value>) {
     if !core.is_fenced(slot, key, &delta, Reason::Hint) {
         core.apply(slot, key, delta);
     }
@@ -71,11 +71,11 @@ fn write_again<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<
 impl<D: Disk> Shard<D> {
     /// Starts over the slots that hold dots of listed actors that this copy never refused. Returns the data that came
     /// since this process began: perhaps no other copy has them.
-    pub(super) fn start_over_if_older(&mut self, listed: &[Actor]) -> Again {
+    pub(super) fn reset_stale_slots(&mut self, listed: &[Actor]) -> Replay {
         let never: Vec<Actor> =
             listed.iter().copied().filter(|actor| !self.core.store.refuses(*actor)).collect();
         if never.is_empty() || !holds(Rule::StartOver) {
-            return Again::default();
+            return Replay::default();
         }
         let holds_some = |slot: &Slot| {
             let clock = self.core.store.clock(*slot);
@@ -83,7 +83,7 @@ impl<D: Disk> Shard<D> {
         };
         let slots: BTreeSet<Slot> = self.core.store.slots().filter(holds_some).collect();
         if slots.is_empty() {
-            return Again::default();
+            return Replay::default();
         }
         log::warn!(
             "shard {}: this copy is older than the ring's list of retired actor IDs; {} slots start over and \
@@ -105,13 +105,13 @@ impl<D: Disk> Shard<D> {
         for slot in slots {
             self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         }
-        Again { written, values }
+        Replay { written, values }
     }
 
     /// Applies the data again that came since this process began: remembered writes at once, the rest when it is read.
-    pub(super) fn take_again(&mut self, again: Again) {
+    pub(super) fn replay(&mut self, again: Replay) {
         for (key, delta) in again.written {
-            write_again(&mut self.core, Token::of(&key).slot(), &key, delta);
+            reapply(&mut self.core, Token::of(&key).slot(), &key, delta);
         }
         for (slot, key, values) in again.values {
             self.core.load(values, AfterRead::Reapply(slot, key));
@@ -121,16 +121,16 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Values that must be applied again were read.
-    pub(super) fn values_again(&mut self, slot: Slot, key: &Key, values: Values) {
+    pub(super) fn replay_values(&mut self, slot: Slot, key: &Key, values: Values) {
         for (dot, value) in values {
-            write_again(&mut self.core, slot, key, as_written(dot, value));
+            reapply(&mut self.core, slot, key, as_written(dot, value));
         }
         self.mark_outgoing_again(slot);
     }
 
     /// Drops a hint that cannot be read. If this node coordinated its write, or one that it replaced, no other node may
     /// have that dot.
-    pub(super) fn give_up_hint(&mut self, hint: HintId) {
+    pub(super) fn discard_hint(&mut self, hint: HintId) {
         if let Some(HintHead { slot, delta, .. }) = self.core.store.hint(hint) {
             let mut dots = delta.dots().chain(delta.replaced.iter().copied());
             if dots.any(|dot| Some(dot.actor) == self.core.actor()) {
@@ -144,7 +144,7 @@ impl<D: Disk> Shard<D> {
     /// For a node that starts anew with another member's disk, when it gets its first ring. Where that member's copy
     /// counted, replicas may have folded retired actors without its dots, so such copies must not name these actors any
     /// more. Blocks: no request is served yet, and there may be much to do.
-    pub(super) fn renew_what_was_another_members(&mut self, view: &View) {
+    pub(super) fn rebuild_inherited_slots(&mut self, view: &View) {
         let nobodys = |slot: &Slot| {
             let partition = view.ring.partition(*slot);
             !partition.row.contains(&view.me) && !partition.former.contains(&view.me)
@@ -156,7 +156,7 @@ impl<D: Disk> Shard<D> {
         let mut staged = 0;
         for slot in slots.collect::<Vec<_>>() {
             staged += self.rebuild(slot, view);
-            if staged >= RENEWED_AT_ONCE {
+            if staged >= REBUILD_BATCH_BYTES {
                 staged = 0;
                 if let Err(why) = self.core.store.make_durable() {
                     return log::error!("shard {}: {why}", self.core.config.shard);
@@ -173,7 +173,7 @@ impl<D: Disk> Shard<D> {
         let bytes = places.map(|(_, place)| u64::from(place.len)).sum();
         let written = renewals_of(&self.core, slot, view.ring.dead.actors());
         self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
-        self.take_again(Again { written, values });
+        self.replay(Replay { written, values });
         bytes
     }
 }

@@ -33,13 +33,13 @@ use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 
 /// Clocks and contexts checked at a time. The last slot is always finished.
-const SETS_PER_LOOK: usize = 1_024;
+const SETS_PER_SCAN: usize = 1_024;
 /// Actors reported at a time. Once some of them are listed there is room for more.
-const SEEN_MAX: usize = 4_096;
+const MAX_REPORTED_ACTORS: usize = 4_096;
 
 /// The walk over all clocks.
 #[derive(Debug, Default)]
-pub(super) struct Listing {
+pub(super) struct ActorVotes {
     /// When it goes on. `None` before the first view.
     next: Option<Duration>,
     /// The slot where it goes on.
@@ -47,15 +47,15 @@ pub(super) struct Listing {
     /// The actors that this walk has seen so far.
     seen: BTreeSet<Actor>,
     /// The actors that the previous walk reported.
-    told: BTreeSet<Actor>,
+    reported: BTreeSet<Actor>,
     /// Answers that wait until they are durable.
     answers: BTreeMap<u64, Vec<(Actor, Verdict)>>,
     next_answer: u64,
 }
 
-impl Listing {
+impl ActorVotes {
     /// When the walk goes on.
-    pub(super) fn due(&self) -> Option<Duration> {
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
         self.next
     }
 
@@ -88,7 +88,7 @@ impl Listing {
     }
 }
 
-impl Listing {
+impl ActorVotes {
     /// Checks some more clocks for actors that the ring does not list. `true` when all have been.
     pub(super) fn look_for_retired_actors<D: Disk>(&mut self, core: &mut Core<D>) -> bool {
         let now = core.now.elapsed;
@@ -104,7 +104,7 @@ impl Listing {
         };
         let mut looked = 0;
         for slot in core.store.slots().skip_while(|slot| *slot < from) {
-            if looked >= SETS_PER_LOOK {
+            if looked >= SETS_PER_SCAN {
                 self.at = Some(slot);
                 return false;
             }
@@ -120,18 +120,18 @@ impl Listing {
             }
         }
         let mut seen = std::mem::take(&mut self.seen);
-        while seen.len() > SEEN_MAX {
+        while seen.len() > MAX_REPORTED_ACTORS {
             seen.pop_last();
         }
-        if seen != self.told {
+        if seen != self.reported {
             core.effects.push(Effect::Seen(seen.iter().copied().collect()));
-            self.told = seen;
+            self.reported = seen;
         }
         true
     }
 
     /// The contents of an answer are durable, or never will be.
-    pub(super) fn answer_refused<D: Disk>(&mut self, core: &mut Core<D>, id: u64, durable: bool) {
+    pub(super) fn send_verdicts<D: Disk>(&mut self, core: &mut Core<D>, id: u64, durable: bool) {
         if let Some(verdicts) = self.answers.remove(&id)
             && durable
         {

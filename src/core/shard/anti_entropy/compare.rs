@@ -189,7 +189,7 @@ impl AntiEntropy {
             clocks.push((slot, clock));
         }
         if durable {
-            old.send_clocks_durable(core, from, head, Clocks { clocks });
+            old.send_clocks_after_fsync(core, from, head, Clocks { clocks });
         } else {
             core.send(from, head, PeerMessage::Clocks(Clocks { clocks }));
         }

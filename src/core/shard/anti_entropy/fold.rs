@@ -61,7 +61,7 @@ const SLOTS_PER_ROUND: usize = 1_024;
 
 /// What the shard remembers between rounds, and about refusals.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct RetiredDots {
+pub(in crate::shard) struct Folding {
     /// What other replicas have of listed actors, for slots that are behind the list.
     reports: BTreeMap<Slot, BTreeMap<MemberNumber, DotSet>>,
     /// How many actors each slot's clock has closed at least, by slot number. Each round asks, and a look at all clocks would hold
@@ -75,13 +75,13 @@ pub(in crate::shard) struct RetiredDots {
     /// The newest ring that each member is known to have, per class of slots: its shards learn of a ring one by one.
     epochs: BTreeMap<(MemberNumber, u16), Epoch>,
     /// Some of them, because every frame asks: the last ones that were looked up.
-    latest: Vec<(MemberNumber, u16, Epoch)>,
+    epoch_cache: Vec<(MemberNumber, u16, Epoch)>,
 }
 
 /// As many as there are other replicas, usually.
-const LATEST: usize = 4;
+const EPOCH_CACHE_SIZE: usize = 4;
 
-impl RetiredDots {
+impl Folding {
     /// A slot starts over.
     pub(super) fn forget(&mut self, slot: Slot) {
         self.reports.remove(&slot);
@@ -104,15 +104,15 @@ impl RetiredDots {
     /// The newest ring that a member is known to have in a class, given its current message. The first message in a
     /// class is compared with what the member said in other classes.
     #[inline]
-    fn newest(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
-        let known = self.latest.iter().find(|latest| (latest.0, latest.1) == (from, class));
+    fn newest_epoch(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
+        let known = self.epoch_cache.iter().find(|latest| (latest.0, latest.1) == (from, class));
         if let Some((_, _, newest)) = known.filter(|(_, _, newest)| epoch <= *newest) {
             return *newest;
         }
         let newest = self.look_up_newest(from, class, epoch);
-        self.latest.retain(|latest| (latest.0, latest.1) != (from, class));
-        self.latest.insert(0, (from, class, newest));
-        self.latest.truncate(LATEST);
+        self.epoch_cache.retain(|latest| (latest.0, latest.1) != (from, class));
+        self.epoch_cache.insert(0, (from, class, newest));
+        self.epoch_cache.truncate(EPOCH_CACHE_SIZE);
         newest
     }
 
@@ -138,12 +138,16 @@ impl<D: Disk> Shard<D> {
     ) -> Epoch {
         let view = self.core.view.as_ref();
         let classes = view.map_or(1, |view| classes(self.core.config.shards, view, from));
-        self.anti_entropy.folding.newest(from, slot.shard(classes), epoch)
+        self.anti_entropy.folding.newest_epoch(from, slot.shard(classes), epoch)
     }
 
     /// Makes the sets of a member's message usable. `false` when it must not be used: it then counts as lost, and a
     /// request that waits for it goes on.
-    pub(in crate::shard) fn usable(&mut self, from: MemberNumber, frame: &mut Frame) -> bool {
+    pub(in crate::shard) fn resolve_frame(
+        &mut self,
+        from: MemberNumber,
+        frame: &mut Frame,
+    ) -> bool {
         let (head, kind) = (Head::of(frame), frame.message.kind());
         let newest = self.newest_ring_of(from, frame.slot, frame.epoch);
         match frame.message.resolve(self.core.store.dead()) {
@@ -188,7 +192,7 @@ fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame, newest: Epoch) -> bool {
 
 impl AntiEntropy {
     /// Asks a peer which dots of listed actors it has, for slots that are behind the list.
-    pub(in crate::shard) fn ask_closing<D: Disk>(
+    pub(in crate::shard) fn request_fold_reports<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         view: &View,
@@ -219,7 +223,7 @@ impl AntiEntropy {
     }
 
     /// A peer asks which dots of listed actors are here. The answer waits until they are durable.
-    pub(in crate::shard) fn on_closing_wanted<D: Disk>(
+    pub(in crate::shard) fn on_fold_request<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         from: MemberNumber,
@@ -253,7 +257,7 @@ impl AntiEntropy {
     }
 
     /// The contents of a report are durable now, or never will be.
-    pub(in crate::shard) fn report_closing<D: Disk>(
+    pub(in crate::shard) fn send_fold_report<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -267,7 +271,7 @@ impl AntiEntropy {
     }
 
     /// A peer reports its dots of listed actors: perhaps some actors can be folded now.
-    pub(in crate::shard) fn on_closing<D: Disk>(
+    pub(in crate::shard) fn on_fold_report<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         from: MemberNumber,
@@ -283,13 +287,13 @@ impl AntiEntropy {
         for (slot, report) in reports.reports {
             if core.is_in_shard(slot) && view.takes(slot) && view.share(slot, from) {
                 self.folding.reports.entry(slot).or_default().insert(from, report);
-                self.fold_what_is_covered(core, &view, slot);
+                self.fold_covered_actors(core, &view, slot);
             }
         }
     }
 
     /// Folds the next listed actors of a slot, as far as the own copy has every dot of them that any replica has.
-    fn fold_what_is_covered<D: Disk>(&mut self, core: &mut Core<D>, view: &View, slot: Slot) {
+    fn fold_covered_actors<D: Disk>(&mut self, core: &mut Core<D>, view: &View, slot: Slot) {
         let own = core.store.clock(slot);
         // A joining replica, or an old one that has not dropped its copy, may have dots that no replica has yet.
         let parties = view.ring.partition(slot).parties();
@@ -329,7 +333,7 @@ impl AntiEntropy {
     }
 
     /// Folds slots that no other member has, and so none reports.
-    pub(in crate::shard) fn fold_alone<D: Disk>(&mut self, core: &mut Core<D>) {
+    pub(in crate::shard) fn fold_unshared_slots<D: Disk>(&mut self, core: &mut Core<D>) {
         let Some(view) = core.view.clone() else { return };
         let listed = core.store.dead().count();
         let alone = |slot: &Slot| {
@@ -337,7 +341,7 @@ impl AntiEntropy {
                 && view.ring.partition(*slot).parties() == [view.me]
         };
         for slot in core.store.slots().filter(alone).collect::<Vec<_>>() {
-            self.fold_what_is_covered(core, &view, slot);
+            self.fold_covered_actors(core, &view, slot);
         }
     }
 

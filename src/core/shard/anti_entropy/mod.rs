@@ -42,7 +42,7 @@ use crate::storage::Disk;
 
 use bursts::BurstLimiter;
 use delete_log::PeerClocks;
-use fold::RetiredDots;
+use fold::Folding;
 use page::Exchange;
 
 pub(super) use page::{push_values, send_page};
@@ -87,7 +87,7 @@ pub(super) struct AntiEntropy {
     /// The exchanges about them.
     pub(super) exchanges: Waiting<Exchange>,
     pub(super) peer_clocks: PeerClocks,
-    pub(super) folding: RetiredDots,
+    pub(super) folding: Folding,
     /// Where the next round of stripping residual contexts begins.
     strip_from: Option<Slot>,
 }
@@ -214,7 +214,7 @@ impl AntiEntropy {
         let classes = classes(core.config.shards, view, peer);
         for class in core.own_classes(classes) {
             self.begin_round(core, view, peer, class, classes);
-            self.ask_closing(core, view, peer, class, classes);
+            self.request_fold_reports(core, view, peer, class, classes);
         }
     }
 }
@@ -229,14 +229,15 @@ impl AntiEntropy {
     pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
         self.update_shared(&view);
-        if self.next_round.is_none() || !old.seat_peers(core, &view).is_empty() {
+        if self.next_round.is_none() || !old.transition_peers(core, &view).is_empty() {
             self.schedule(core, old);
         }
     }
 
     /// Sets when the next round begins, unless one begins sooner.
     fn schedule<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
-        let waits = core.view.as_ref().is_some_and(|view| !old.seat_peers(core, view).is_empty());
+        let waits =
+            core.view.as_ref().is_some_and(|view| !old.transition_peers(core, view).is_empty());
         let interval = match (waits, self.recent_frames >= SLOW_TRANSITION_FRAMES) {
             (true, false) => core.config.transition_interval,
             (true, true) => core.config.transition_interval * TRANSITION_SLOWDOWN,

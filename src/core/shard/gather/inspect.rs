@@ -27,16 +27,21 @@ pub(in crate::shard) fn on_inspect<D: Disk>(
     inspect: Inspect,
 ) {
     if core.loads.len() < core.config.loads_max {
-        look(core, hints, Viewer::Member(from, head), inspect.key);
+        load_key_details(core, hints, Viewer::Member(from, head), inspect.key);
     }
 }
 
 /// This node's own part of a question.
-pub(in crate::shard) fn look_for<D: Disk>(core: &mut Core<D>, hints: &Hints, id: u64, key: Key) {
-    look(core, hints, Viewer::Own(id), key);
+pub(in crate::shard) fn inspect_locally<D: Disk>(
+    core: &mut Core<D>,
+    hints: &Hints,
+    id: u64,
+    key: Key,
+) {
+    load_key_details(core, hints, Viewer::Own(id), key);
 }
 
-fn look<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
+fn load_key_details<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, key: Key) {
     let slot = Token::of(&key).slot();
     let (entry, clock) = (core.local_entry(slot, &key), core.store.clock(slot).clone());
     let hints = hints.hints_for(core, &key);
@@ -63,13 +68,13 @@ pub(in crate::shard) fn on_count<D: Disk>(
 ) {
     let Some(view) = core.view.clone() else { return };
     if core.holds_class(count.class, count.classes) {
-        let counted = counted(core, hints, sync, &view, &count);
+        let counted = local_counts(core, hints, sync, &view, &count);
         core.send(from, head, PeerMessage::Counted(counted));
     }
 }
 
 /// This node's counts of a class of slots.
-pub(in crate::shard) fn counted<D: Disk>(
+pub(in crate::shard) fn local_counts<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
     sync: &AntiEntropy,
@@ -130,7 +135,7 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
 
 impl Gathers {
     /// The values are loaded.
-    pub(in crate::shard) fn show<D: Disk>(
+    pub(in crate::shard) fn on_values_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         looked: PendingInspection,
@@ -151,7 +156,7 @@ impl Gathers {
         match viewer {
             Viewer::Own(id) => {
                 let me = core.me();
-                self.inspected(core, id, me, inspected);
+                self.on_inspected(core, id, me, inspected);
             }
             Viewer::Member(from, head) => core.send(from, head, PeerMessage::Inspected(inspected)),
         }

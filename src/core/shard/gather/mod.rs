@@ -22,7 +22,7 @@ use crate::wire::{
     Question, Recovering, SiblingLine, SiblingList, UnreadableKey,
 };
 
-use inspect::{counted, look_for};
+use inspect::{inspect_locally, local_counts};
 
 pub(super) use inspect::{on_count, on_inspect};
 
@@ -127,10 +127,10 @@ impl Gathers {
             }
         }
         let (class, classes) = (core.config.shard, core.config.shards);
-        let own = counted(core, hints, sync, &view, &Count { class, classes, bucket, limit });
+        let own = local_counts(core, hints, sync, &view, &Count { class, classes, bucket, limit });
         gather.waiting.insert((view.me, class));
         self.insert(core, id, gather);
-        self.counted(core, id, view.me, class, own);
+        self.on_counted(core, id, view.me, class, own);
     }
 
     fn ask_about<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, origin: Origin, key: Key) {
@@ -149,7 +149,7 @@ impl Gathers {
         }
         gather.waiting.insert((core.me(), 0));
         self.insert(core, id, gather);
-        look_for(core, hints, id, key);
+        inspect_locally(core, hints, id, key);
     }
 
     fn insert<D: Disk>(&mut self, core: &Core<D>, id: u64, gather: Gather) {
@@ -158,7 +158,7 @@ impl Gathers {
     }
 
     /// A member, or this node itself, reports what it has of a key.
-    pub(super) fn inspected<D: Disk>(
+    pub(super) fn on_inspected<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -171,11 +171,11 @@ impl Gathers {
         {
             replicas.insert(from, inspected);
         }
-        self.settle(core, id, gather);
+        self.finish_if_complete(core, id, gather);
     }
 
     /// A member, or this node itself, reports what it counted in a class of slots.
-    pub(super) fn counted<D: Disk>(
+    pub(super) fn on_counted<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -214,11 +214,11 @@ impl Gathers {
                 }
             }
         }
-        self.settle(core, id, gather);
+        self.finish_if_complete(core, id, gather);
     }
 
     /// The lane to a member broke.
-    pub(super) fn lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -230,7 +230,7 @@ impl Gathers {
         if gather.waiting.len() < before {
             gather.missing.insert(from);
         }
-        self.settle(core, id, gather);
+        self.finish_if_complete(core, id, gather);
     }
 
     /// Time is over.
@@ -238,10 +238,10 @@ impl Gathers {
         let late: BTreeSet<MemberNumber> = gather.waiting.iter().map(|(from, _)| *from).collect();
         gather.missing.extend(late);
         gather.waiting.clear();
-        self.settle(core, id, gather);
+        self.finish_if_complete(core, id, gather);
     }
 
-    fn settle<D: Disk>(&mut self, core: &mut Core<D>, id: u64, gather: Gather) {
+    fn finish_if_complete<D: Disk>(&mut self, core: &mut Core<D>, id: u64, gather: Gather) {
         if !gather.waiting.is_empty() {
             return self.waiting.restore(id, gather);
         }

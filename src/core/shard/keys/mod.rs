@@ -15,8 +15,8 @@
 
 mod join;
 mod merge;
-mod reach;
-mod walk;
+mod range;
+mod scan;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,16 +35,16 @@ use crate::storage::Disk;
 use crate::wire::{Answer, FailureCode, KeyPage, KeysWanted, List, Listed, Message, PeerMessage};
 
 pub use merge::merge_pages;
-pub(super) use walk::on_list;
+pub(super) use scan::on_list;
 
 /// A member may always send this much, however many are asked.
 const ANSWER_BYTES_MIN: usize = 16 << 10;
 /// After this part of the time a page goes without late members, if there is a quorum without them.
-const PATIENCE_DIVISOR: u32 = 4;
+const STRAGGLER_WAIT_DIVISOR: u32 = 4;
 
 /// The page that a client asks for.
 #[derive(Debug, Clone)]
-struct PageWanted {
+struct PageRequest {
     wanted: KeysWanted,
     from: Token,
     limit: u32,
@@ -63,7 +63,7 @@ struct ReplicaList {
 #[derive(Debug)]
 pub(super) struct PageDraft {
     origin: Origin,
-    asked: PageWanted,
+    asked: PageRequest,
     deadline: Duration,
     /// The ring under which all members are asked.
     ring: Arc<Ring>,
@@ -98,7 +98,7 @@ impl Lists {
         };
         let limit = limit.clamp(1, core.config.list_max);
         let deadline = core.now.elapsed + core.config.question_timeout;
-        self.begin(core, hints, origin, PageWanted { wanted, from, limit }, deadline);
+        self.begin(core, hints, origin, PageRequest { wanted, from, limit }, deadline);
     }
 
     /// Asks all replicas that are up, and the members that may keep hints.
@@ -107,12 +107,12 @@ impl Lists {
         core: &mut Core<D>,
         hints: &Hints,
         origin: Origin,
-        asked: PageWanted,
+        asked: PageRequest,
         deadline: Duration,
     ) {
         let Some(view) = core.view.clone() else { return };
         let (id, own_shards) = (core.ids.draw(), core.config.shards);
-        let through = reach::last_token(core, &view, &asked);
+        let through = range::last_token(core, &view, &asked);
         let mut members = replicas(&view.ring, asked.from, through);
         if members.iter().any(|member| !view.is_up(*member)) {
             members.extend(view.ring.members.iter().map(|member| member.number));
@@ -125,10 +125,10 @@ impl Lists {
             let is_me = member == view.me;
             let classes = if is_me { own_shards } else { classes(own_shards, &view, member) };
             for class in core.own_classes(classes) {
-                let PageWanted { wanted, from, limit } = asked.clone();
+                let PageRequest { wanted, from, limit } = asked.clone();
                 let list = List { class, classes, from, through, wanted, limit, bytes };
                 if is_me {
-                    let listed = walk::listed(core, hints, &view, &list);
+                    let listed = scan::list_local_keys(core, hints, &view, &list);
                     parts.push(ReplicaList { member, class, classes, listed });
                 } else {
                     let head = Head::slot(leading_slot(class), id);
@@ -141,13 +141,13 @@ impl Lists {
         let other_ring = false;
         let draft =
             PageDraft { origin, asked, deadline, ring, through, waiting, parts, other_ring };
-        let patience = core.config.question_timeout / PATIENCE_DIVISOR;
+        let patience = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
         self.waiting.begin(id, (core.now.elapsed + patience).min(deadline), 0);
-        self.go_on(core, id, draft);
+        self.advance(core, id, draft);
     }
 
     /// A replica sent its keys.
-    pub(super) fn listed<D: Disk>(
+    pub(super) fn on_listed<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -160,11 +160,11 @@ impl Lists {
         }
         let classes = core.classes_with(member);
         draft.parts.push(ReplicaList { member, class, classes, listed });
-        self.go_on(core, id, draft);
+        self.advance(core, id, draft);
     }
 
     /// A member does not answer, or is of a release that cannot list keys.
-    pub(super) fn lost<D: Disk>(
+    pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -172,11 +172,11 @@ impl Lists {
         from: MemberNumber,
     ) {
         draft.waiting.retain(|(member, _)| *member != from);
-        self.go_on(core, id, draft);
+        self.advance(core, id, draft);
     }
 
     /// A member knows another ring than this node.
-    pub(super) fn other_ring<D: Disk>(
+    pub(super) fn on_other_ring<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
@@ -184,7 +184,7 @@ impl Lists {
         from: MemberNumber,
     ) {
         draft.other_ring = true;
-        self.lost(core, id, draft, from);
+        self.on_peer_lost(core, id, draft, from);
     }
 
     /// Some members are late, or it is time to ask again under a newer ring.
@@ -208,7 +208,7 @@ impl Lists {
         self.finish(core, id, &draft, page, &missing);
     }
 
-    fn go_on<D: Disk>(&mut self, core: &mut Core<D>, id: u64, draft: PageDraft) {
+    fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, draft: PageDraft) {
         if !draft.waiting.is_empty() {
             return self.waiting.restore(id, draft);
         }

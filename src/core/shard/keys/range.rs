@@ -4,18 +4,18 @@
 //! stop. So a range with far more keys than fit costs work for nothing, and one with far fewer costs many pages. Keys are
 //! spread evenly by their tokens, so a few of them tell how long a range should be.
 
-use super::PageWanted;
+use super::PageRequest;
 use crate::ring::{MemberNumber, Ring, SLOTS, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::storage::Disk;
 
 /// Keys that are looked at to see how many of them are wanted.
-const SAMPLE: usize = 256;
+const SAMPLE_KEYS: usize = 256;
 /// The tokens of a slot.
 const SLOT_TOKENS: u128 = 1 << 50;
 
 /// The last token of a range that has about as many wanted keys as the page may have.
-pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageWanted) -> Token {
+pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageRequest) -> Token {
     let slots = own_slots(&view.ring, view.me) / u128::from(core.config.shards);
     let keys = u128::from(core.store.key_count());
     let (seen, wanted) = sample(core, asked);
@@ -34,14 +34,14 @@ fn own_slots(ring: &Ring, me: MemberNumber) -> u128 {
 }
 
 /// Looks at the first keys here from the beginning of the page on: how many there are, and how many of them are wanted.
-fn sample<D: Disk>(core: &Core<D>, asked: &PageWanted) -> (u128, u128) {
+fn sample<D: Disk>(core: &Core<D>, asked: &PageRequest) -> (u128, u128) {
     if asked.wanted.has_all() {
         return (0, 0);
     }
     let slots = (asked.from.slot().number()..SLOTS).filter_map(Slot::new);
     let keys = slots.flat_map(|slot| core.store.keys_from(slot, asked.from));
     let (mut seen, mut wanted) = (0, 0);
-    for key in keys.take(SAMPLE) {
+    for key in keys.take(SAMPLE_KEYS) {
         seen += 1;
         wanted += u128::from(asked.wanted.has(&key.bytes()));
     }

@@ -31,7 +31,7 @@ pub(in crate::shard) fn on_list<D: Disk>(
         return;
     }
     let answer = if head.epoch == core.epoch() {
-        PeerMessage::Listed(listed(core, hints, &view, list))
+        PeerMessage::Listed(list_local_keys(core, hints, &view, list))
     } else {
         PeerMessage::Declined(Decline::OtherRing)
     };
@@ -39,7 +39,12 @@ pub(in crate::shard) fn on_list<D: Disk>(
 }
 
 /// The keys of this node in a range of tokens, as far as the budget goes.
-pub(super) fn listed<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: &List) -> Listed {
+pub(super) fn list_local_keys<D: Disk>(
+    core: &Core<D>,
+    hints: &Hints,
+    view: &View,
+    list: &List,
+) -> Listed {
     let mut budget = Budget {
         keys: list.limit as usize,
         bytes: list.bytes as usize,
@@ -50,7 +55,7 @@ pub(super) fn listed<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: 
     for slot in numbers.filter_map(Slot::new).filter(|slot| slot.shard(list.classes) == list.class)
     {
         let first = slot.first_token().max(list.from);
-        if budget.is_used() && first > list.from {
+        if budget.is_exhausted() && first > list.from {
             return Listed { through: Token(first.0 - 1), slots };
         }
         budget.steps = budget.steps.saturating_sub(1);
@@ -87,7 +92,7 @@ fn add_keys<D: Disk>(
         if key.token > list.through {
             break;
         }
-        budget.reach(key.token, last, first > list.from)?;
+        budget.visit(key.token, last, first > list.from)?;
         last = Some(key.token);
         let bytes = key.bytes();
         if !list.wanted.has(&bytes) {
@@ -125,7 +130,7 @@ fn add_hinted<D: Disk>(
     let end =
         Slot::new(of_slot.slot.number() + 1).map_or(u64::MAX, |next| next.first_token().0 - 1);
     for (token, key) in hints.keys_of(first..=Token(end).min(list.through)) {
-        budget.reach(token, last, first > list.from)?;
+        budget.visit(token, last, first > list.from)?;
         last = Some(token);
         if list.wanted.has(key.as_bytes()) {
             let (entry, clock) = hints.entry_of(core, &key);
@@ -147,8 +152,8 @@ struct Budget {
 
 impl Budget {
     /// Goes on to a key, or ends before its token. All keys of one token go together, and those of the first one always do.
-    fn reach(&mut self, token: Token, last: Option<Token>, began: bool) -> ControlFlow<Token> {
-        if self.is_used() && (began || last.is_some()) && last != Some(token) {
+    fn visit(&mut self, token: Token, last: Option<Token>, began: bool) -> ControlFlow<Token> {
+        if self.is_exhausted() && (began || last.is_some()) && last != Some(token) {
             return ControlFlow::Break(Token(token.0 - 1));
         }
         self.steps = self.steps.saturating_sub(1);
@@ -161,7 +166,7 @@ impl Budget {
         self.bytes = self.bytes.saturating_sub(OVERHEAD + bytes);
     }
 
-    fn is_used(&self) -> bool {
+    fn is_exhausted(&self) -> bool {
         self.keys == 0 || self.bytes == 0 || self.steps == 0
     }
 }
