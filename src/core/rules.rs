@@ -181,7 +181,7 @@ pub enum Rule {
     /// The coordinator joins its own copy again in the step in which it mints a renewal.
     OwnCopyAgain,
     /// Anti-entropy sends an entry for the dot of a renewal as for that of a value.
-    SyncRenewals,
+    AntiEntropyRenewals,
     /// A list does not take a value for deleted that a replica merely hides.
     ListHidden,
     /// Nor does the context of a read cover such a value.
@@ -318,7 +318,7 @@ impl Rule {
         Rule::RenewalClosed,
         Rule::RenewalBases,
         Rule::OwnCopyAgain,
-        Rule::SyncRenewals,
+        Rule::AntiEntropyRenewals,
         Rule::ListHidden,
         Rule::HiddenIsUnseen,
         Rule::EqualIsQuiet,

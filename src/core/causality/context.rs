@@ -68,7 +68,7 @@ fn mac(secret: &Secret, key: &[u8], sealed: &[u8]) -> [u8; MAC_BYTES] {
 /// Makes the token that a client may hand back with its next write to this key.
 pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
     let mut token = Vec::with_capacity(64);
-    put_token(secret, key.as_bytes(), &mut token, |out| {
+    put_sealed_context(secret, key.as_bytes(), &mut token, |out| {
         context.encode(out);
         true
     });
@@ -76,7 +76,7 @@ pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
 }
 
 /// Appends the same for a context that `put_context` appends. Returns whether that could.
-pub fn put_token(
+pub fn put_sealed_context(
     secret: &Secret,
     key: &[u8],
     out: &mut Vec<u8>,
@@ -172,7 +172,7 @@ mod tests {
     fn waits_for_a_ring_that_lists_as_many_dead() {
         let dead = RetiredActors::new(vec![Actor::new(3, 7)]).expect("one actor");
         let mut closed = context();
-        closed.union(&DotSet::of_dead(1, &dead));
+        closed.union(&DotSet::of_retired(1, &dead));
         let (key, open) = (key("cart", "ann"), open_context);
         let token = seal_context(&SECRET, &key, &closed);
         assert_eq!(open(&SECRET, &RetiredActors::NONE, &key, &token), Err(ContextError::Ahead));

@@ -17,16 +17,16 @@ use crate::rules::{Rule, holds};
 /// The counters of one actor are a contiguous *base* and a *cloud* above it, see [`Runs`].
 #[derive(Debug, Clone, Default)]
 pub struct DotSet {
-    rows: Vec<(Actor, Runs)>,
+    by_actor: Vec<(Actor, Runs)>,
     closed: u32,
     /// The ring's list, or a prefix that is long enough for `closed`. It serves look-ups and is not part of the
     /// contents. Empty while `closed` is 0, and until a set that was read from bytes is resolved.
-    dead: RetiredActors,
+    retired: RetiredActors,
 }
 
 impl PartialEq for DotSet {
     fn eq(&self, other: &Self) -> bool {
-        self.rows == other.rows && self.closed == other.closed
+        self.by_actor == other.by_actor && self.closed == other.closed
     }
 }
 
@@ -34,7 +34,8 @@ impl Eq for DotSet {}
 
 impl DotSet {
     /// The set with nothing in it.
-    pub const EMPTY: DotSet = DotSet { rows: Vec::new(), closed: 0, dead: RetiredActors::NONE };
+    pub const EMPTY: DotSet =
+        DotSet { by_actor: Vec::new(), closed: 0, retired: RetiredActors::NONE };
 
     /// The set of one dot.
     pub fn of(dot: Dot) -> Self {
@@ -47,20 +48,20 @@ impl DotSet {
     ///
     /// # Panics
     /// If the list is shorter.
-    pub fn of_dead(closed: u32, dead: &RetiredActors) -> Self {
+    pub fn of_retired(closed: u32, dead: &RetiredActors) -> Self {
         assert!(closed <= dead.count(), "only listed actors are closed");
         let dead = if closed == 0 { RetiredActors::NONE } else { dead.clone() };
-        DotSet { rows: Vec::new(), closed, dead }
+        DotSet { by_actor: Vec::new(), closed, retired: dead }
     }
 
     /// Whether nothing is in it.
     pub fn is_empty(&self) -> bool {
-        self.rows.is_empty() && self.closed == 0
+        self.by_actor.is_empty() && self.closed == 0
     }
 
     /// The actors with their counters, ascending.
-    pub fn rows(&self) -> impl ExactSizeIterator<Item = (Actor, &Runs)> {
-        self.rows.iter().map(|(actor, runs)| (*actor, runs))
+    pub fn by_actor(&self) -> impl ExactSizeIterator<Item = (Actor, &Runs)> {
+        self.by_actor.iter().map(|(actor, runs)| (*actor, runs))
     }
 
     /// How many retired actors this set covers completely.
@@ -71,7 +72,7 @@ impl DotSet {
     /// The retired actors that it covers completely.
     #[cfg(test)]
     pub fn closed_actors(&self) -> &[Actor] {
-        &self.dead.actors()[..self.closed as usize]
+        &self.retired.actors()[..self.closed as usize]
     }
 
     /// Whether it covers an actor completely, up to any counter.
@@ -79,30 +80,30 @@ impl DotSet {
         if self.closed == 0 {
             return false;
         }
-        assert!(self.closed <= self.dead.count(), "a set is resolved before it is asked");
-        self.dead.place(actor).is_some_and(|place| place <= self.closed)
+        assert!(self.closed <= self.retired.count(), "a set is resolved before it is asked");
+        self.retired.place(actor).is_some_and(|place| place <= self.closed)
     }
 
     /// The counters of the wanted actors, with `closed` as it is.
     pub fn about(&self, wanted: impl Fn(Actor) -> bool) -> DotSet {
-        let rows = self.rows.iter().filter(|(actor, _)| wanted(*actor)).cloned().collect();
-        DotSet { rows, closed: self.closed, dead: self.dead.clone() }
+        let by_actor = self.by_actor.iter().filter(|(actor, _)| wanted(*actor)).cloned().collect();
+        DotSet { by_actor, closed: self.closed, retired: self.retired.clone() }
     }
 
     fn find(&self, actor: Actor) -> Result<usize, usize> {
-        self.rows.binary_search_by_key(&actor, |row| row.0)
+        self.by_actor.binary_search_by_key(&actor, |row| row.0)
     }
 
     fn runs(&self, actor: Actor) -> Option<&Runs> {
-        self.find(actor).ok().map(|at| &self.rows[at].1)
+        self.find(actor).ok().map(|at| &self.by_actor[at].1)
     }
 
     fn runs_mut(&mut self, actor: Actor) -> &mut Runs {
         let at = self.find(actor).unwrap_or_else(|at| {
-            self.rows.insert(at, (actor, Runs::default()));
+            self.by_actor.insert(at, (actor, Runs::default()));
             at
         });
-        &mut self.rows[at].1
+        &mut self.by_actor[at].1
     }
 
     /// Whether `dot` is in it.
@@ -135,12 +136,12 @@ impl DotSet {
     /// Adds everything that is in `other`.
     pub fn union(&mut self, other: &DotSet) {
         if other.closed > self.closed {
-            (self.closed, self.dead) = (other.closed, other.dead.clone());
-            let mut rows = std::mem::take(&mut self.rows);
-            rows.retain(|(actor, _)| !self.covers_all_of(*actor));
-            self.rows = rows;
+            (self.closed, self.retired) = (other.closed, other.retired.clone());
+            let mut by_actor = std::mem::take(&mut self.by_actor);
+            by_actor.retain(|(actor, _)| !self.covers_all_of(*actor));
+            self.by_actor = by_actor;
         }
-        for (actor, runs) in other.rows() {
+        for (actor, runs) in other.by_actor() {
             if !self.covers_all_of(actor) {
                 self.runs_mut(actor).union(runs);
             }
@@ -151,9 +152,9 @@ impl DotSet {
     pub fn meet(&self, other: &DotSet) -> DotSet {
         let (less, more) = if self.closed < other.closed { (self, other) } else { (other, self) };
         let mut both = DotSet::EMPTY;
-        (both.closed, both.dead) = (less.closed, less.dead.clone());
+        (both.closed, both.retired) = (less.closed, less.retired.clone());
         // An actor that `more` covers has some dots in `less`, or is covered there too.
-        both.rows.extend(less.rows().filter_map(|(actor, runs)| {
+        both.by_actor.extend(less.by_actor().filter_map(|(actor, runs)| {
             let theirs = match more.runs(actor) {
                 Some(theirs) => runs.meet(theirs),
                 None if more.covers_all_of(actor) => runs.clone(),
@@ -166,7 +167,7 @@ impl DotSet {
 
     /// The dots that it names and `other` does not.
     pub fn minus(&self, other: &DotSet) -> DotSet {
-        let left = self.rows().map(|(actor, runs)| {
+        let left = self.by_actor().map(|(actor, runs)| {
             let named = other.runs(actor).into_iter().flat_map(Runs::iter);
             let left = named.fold(runs.clone(), |runs, (first, last)| {
                 let mut left = runs.meet(&Runs::up_to(first - 1));
@@ -175,23 +176,23 @@ impl DotSet {
             });
             (actor, left)
         });
-        DotSet { rows: left.filter(|(_, runs)| !runs.is_empty()).collect(), ..DotSet::EMPTY }
+        DotSet { by_actor: left.filter(|(_, runs)| !runs.is_empty()).collect(), ..DotSet::EMPTY }
     }
 
     /// The contiguous bases: the part of a clock that a causally closed context may take.
     pub fn bases(&self) -> DotSet {
-        let bases = self.rows().filter(|(_, runs)| runs.base() > 0);
+        let bases = self.by_actor().filter(|(_, runs)| runs.base() > 0);
         DotSet {
-            rows: bases.map(|(actor, runs)| (actor, Runs::up_to(runs.base()))).collect(),
+            by_actor: bases.map(|(actor, runs)| (actor, Runs::up_to(runs.base()))).collect(),
             closed: self.closed,
-            dead: self.dead.clone(),
+            retired: self.retired.clone(),
         }
     }
 
     /// This residual context without the dots up to `clock`'s contiguous base. A dot in the clock's *cloud* must stay:
     /// dots below it are still missing, and they may name the very values that this context covers.
     pub fn stripped_by(&self, clock: &DotSet) -> DotSet {
-        let open = self.rows().filter(|(actor, _)| !clock.covers_all_of(*actor));
+        let open = self.by_actor().filter(|(actor, _)| !clock.covers_all_of(*actor));
         let left = open.map(|(actor, runs)| {
             let left = if holds(Rule::Contiguous) {
                 runs.above(clock.base(actor))
@@ -200,11 +201,11 @@ impl DotSet {
             };
             (actor, left)
         });
-        let rows = left.filter(|(_, runs)| !runs.is_empty()).collect();
+        let by_actor = left.filter(|(_, runs)| !runs.is_empty()).collect();
         if self.closed > clock.closed {
-            DotSet { rows, closed: self.closed, dead: self.dead.clone() }
+            DotSet { by_actor, closed: self.closed, retired: self.retired.clone() }
         } else {
-            DotSet { rows, ..DotSet::EMPTY }
+            DotSet { by_actor, ..DotSet::EMPTY }
         }
     }
 
@@ -214,13 +215,13 @@ impl DotSet {
             Some(theirs) => runs.is_within(theirs),
             None => other.covers_all_of(actor),
         };
-        self.closed <= other.closed && self.rows().all(within)
+        self.closed <= other.closed && self.by_actor().all(within)
     }
 
     /// Whether the other set has a dot that this one lacks although it has a later one of the same actor. An actor's writes
     /// travel in their order, so that one is not under way: it was missed.
     pub fn has_gap_in(&self, other: &DotSet) -> bool {
-        self.rows().any(|(actor, runs)| {
+        self.by_actor().any(|(actor, runs)| {
             runs.base() < runs.highest() && other.contains(Dot::new(actor, runs.base() + 1))
         })
     }
@@ -244,8 +245,8 @@ impl DotSet {
     /// | per row: counters | [`Runs::encode`] | at least one run |
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_varint(u64::from(self.closed));
-        out.put_varint(self.rows.len() as u64);
-        for (actor, runs) in self.rows() {
+        out.put_varint(self.by_actor.len() as u64);
+        for (actor, runs) in self.by_actor() {
             out.put_u64_le(actor.bits());
             runs.encode(out);
         }
@@ -257,24 +258,24 @@ impl DotSet {
         let closed = u32::try_from(reader.varint()?)
             .map_err(|_| Malformed("more closed actors than there can be"))?;
         let count = reader.count(11)?;
-        let mut rows: Vec<(Actor, Runs)> = Vec::with_capacity(count);
+        let mut by_actor: Vec<(Actor, Runs)> = Vec::with_capacity(count);
         for _ in 0..count {
             let actor = Actor::from_bits(reader.u64_le()?);
             let runs = Runs::decode(reader)?;
             if runs.is_empty() {
                 return Err(Malformed("an actor without a counter"));
             }
-            if rows.last().is_some_and(|(before, _)| *before >= actor) {
+            if by_actor.last().is_some_and(|(before, _)| *before >= actor) {
                 return Err(Malformed("actors out of order"));
             }
-            rows.push((actor, runs));
+            by_actor.push((actor, runs));
         }
-        Ok(DotSet::unresolved(rows, closed))
+        Ok(DotSet::unresolved(by_actor, closed))
     }
 
     /// A set that was read. It must be resolved before it is asked for dots that it does not name.
-    pub(super) fn unresolved(rows: Vec<(Actor, Runs)>, closed: u32) -> Self {
-        DotSet { rows, closed, dead: RetiredActors::NONE }
+    pub(super) fn unresolved(by_actor: Vec<(Actor, Runs)>, closed: u32) -> Self {
+        DotSet { by_actor, closed, retired: RetiredActors::NONE }
     }
 }
 
@@ -286,8 +287,8 @@ impl Resolve for DotSet {
         if self.closed > dead.count() {
             return Err(Unresolved::Ahead(self.closed));
         }
-        self.dead = dead.clone();
-        match self.rows.iter().find(|(actor, _)| self.covers_all_of(*actor)) {
+        self.retired = dead.clone();
+        match self.by_actor.iter().find(|(actor, _)| self.covers_all_of(*actor)) {
             Some((actor, _)) => Err(Unresolved::Twice(*actor)),
             None => Ok(()),
         }

@@ -38,7 +38,9 @@ mod version_vector;
 #[cfg(test)]
 mod tests;
 
-pub use context::{ContextError, Secret, open_borrowed, open_context, put_token, seal_context};
+pub use context::{
+    ContextError, Secret, open_borrowed, open_context, put_sealed_context, seal_context,
+};
 pub use dot::{Actor, Dot};
 pub use dotset::DotSet;
 pub use entry::{Applied, Delta, Entry};

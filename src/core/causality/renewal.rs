@@ -29,7 +29,7 @@ use crate::rules::{Rule, holds};
 const NAMES_VALUE: u8 = 1;
 const HAS_DEADLINE: u8 = 2;
 /// The flags, two dots, the beginning and an empty context.
-const LEAST_BYTES: usize = 1 + 9 + 9 + 1 + 2;
+const MIN_ENCODED_BYTES: usize = 1 + 9 + 9 + 1 + 2;
 
 /// A new deadline for one value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -153,17 +153,17 @@ impl Renewals {
 
     /// About how many bytes [`Renewals::encode`] appends.
     pub fn bytes(&self) -> u64 {
-        let rows = |context: &DotSet| -> usize {
-            context.rows().map(|(_, runs)| 9 + 3 * runs.run_count()).sum()
+        let context_bytes = |context: &DotSet| -> usize {
+            context.by_actor().map(|(_, runs)| 9 + 3 * runs.run_count()).sum()
         };
-        self.0.iter().map(|(_, renewal)| 36 + rows(&renewal.context) as u64).sum()
+        self.0.iter().map(|(_, renewal)| 36 + context_bytes(&renewal.context) as u64).sum()
     }
 
     /// About how much memory they take.
     pub fn memory(&self) -> u64 {
-        let rows = |(_, renewal): &(Dot, Renewal)| renewal.context.rows().len();
-        let rows: usize = self.0.iter().map(rows).sum();
-        (size_of_val(&self.0[..]) + rows * size_of::<(Actor, super::Runs)>()) as u64
+        let actor_count = |(_, renewal): &(Dot, Renewal)| renewal.context.by_actor().len();
+        let actors: usize = self.0.iter().map(actor_count).sum();
+        (size_of_val(&self.0[..]) + actors * size_of::<(Actor, super::Runs)>()) as u64
     }
 
     /// Appends the encoding in the table above.
@@ -183,7 +183,7 @@ impl Renewals {
 
     /// Reads what [`Renewals::encode`] wrote for one or more renewals, and refuses all other bytes.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let count = reader.count(LEAST_BYTES)?;
+        let count = reader.count(MIN_ENCODED_BYTES)?;
         let all: Vec<_> = (0..count).map(|_| decode_one(reader)).collect::<Result<_, _>>()?;
         if all.is_empty() || !all.is_sorted_by(|(one, _), (next, _)| one < next) {
             return Err(Malformed("a list of renewals is empty or out of order"));

@@ -26,7 +26,7 @@ pub struct RetiredActors(Option<Arc<List>>);
 struct List {
     order: Vec<Actor>,
     /// Places, sorted by actor.
-    places: Vec<(Actor, u32)>,
+    positions: Vec<(Actor, u32)>,
 }
 
 /// An actor is listed as retired twice.
@@ -77,7 +77,7 @@ impl RetiredActors {
         places.sort_unstable();
         match places.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(pair) => Err(ListedTwice(pair[0].0)),
-            None => Ok(RetiredActors(Some(Arc::new(List { order, places })))),
+            None => Ok(RetiredActors(Some(Arc::new(List { order, positions: places })))),
         }
     }
 
@@ -110,8 +110,8 @@ impl RetiredActors {
     /// An actor's place in the list, from 1.
     pub fn place(&self, actor: Actor) -> Option<u32> {
         let list = self.0.as_ref()?;
-        let at = list.places.binary_search_by_key(&actor, |(actor, _)| *actor).ok()?;
-        Some(list.places[at].1)
+        let at = list.positions.binary_search_by_key(&actor, |(actor, _)| *actor).ok()?;
+        Some(list.positions[at].1)
     }
 
     /// Whether an actor is in the list.

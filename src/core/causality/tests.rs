@@ -375,7 +375,7 @@ fn made(changes: &[Change], list: &RetiredActors) -> (DotSet, BTreeSet<Dot>) {
             }
             Change::Fold(count) => {
                 let count = (*count).min(list.actors().len());
-                set.union(&DotSet::of_dead(count as u32, list));
+                set.union(&DotSet::of_retired(count as u32, list));
                 let folded = &list.actors()[..count];
                 all.extend(universe().filter(|dot| folded.contains(&dot.actor)));
             }

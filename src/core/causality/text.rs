@@ -49,7 +49,7 @@ impl DotSet {
     /// The set that a text shows; a dot is a set of one. Words that this release does not know are left out, so that later
     /// ones can add some.
     pub fn of_text(text: &str) -> Self {
-        let (mut rows, mut closed) = (BTreeMap::<Actor, Runs>::new(), 0);
+        let (mut by_actor, mut closed) = (BTreeMap::<Actor, Runs>::new(), 0);
         for word in text.trim_matches(['{', '}']).split(' ') {
             if let Some(count) = word.strip_prefix("closed=") {
                 closed = count.parse().unwrap_or(0);
@@ -61,11 +61,11 @@ impl DotSet {
                 if let (Ok(first @ 1..), Ok(last)) = (first.parse(), last.parse())
                     && first <= last
                 {
-                    rows.entry(actor).or_default().insert_run(first, last);
+                    by_actor.entry(actor).or_default().insert_run(first, last);
                 }
             }
         }
-        DotSet::unresolved(rows.into_iter().collect(), closed)
+        DotSet::unresolved(by_actor.into_iter().collect(), closed)
     }
 
     /// Its text without braces, and with these names for actors.
@@ -74,11 +74,11 @@ impl DotSet {
             true => format!("{first}"),
             false => format!("{first}-{last}"),
         };
-        let row = |(actor, runs): (Actor, &Runs)| {
+        let actor_text = |(actor, runs): (Actor, &Runs)| {
             format!("{}:{}", name(actor), runs.iter().map(run).collect::<Vec<_>>().join(","))
         };
         let closed = (self.closed() > 0).then(|| format!("closed={}", self.closed()));
-        self.rows().map(row).chain(closed).collect::<Vec<_>>().join(" ")
+        self.by_actor().map(actor_text).chain(closed).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -105,7 +105,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_set_comes_back_from_its_text(set in sets(), closed in 0..3u32) {
-            let set = DotSet::unresolved(set.rows().map(|(at, runs)| (at, runs.clone())).collect(), closed);
+            let set = DotSet::unresolved(set.by_actor().map(|(at, runs)| (at, runs.clone())).collect(), closed);
             let read = DotSet::of_text(&set.to_string());
             prop_assert_eq!(read.to_string(), set.to_string());
         }

@@ -14,13 +14,13 @@
 use std::borrow::Cow;
 
 /// The characters between the name and the milliseconds.
-const MARK: &str = "\0+";
+const SEPARATOR: &str = "\0+";
 
 /// The text for a writer's name and a lifetime in milliseconds.
 pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
     match ttl_ms {
         None => Cow::Borrowed(name),
-        Some(ms) => Cow::Owned(format!("{name}{MARK}{ms}")),
+        Some(ms) => Cow::Owned(format!("{name}{SEPARATOR}{ms}")),
     }
 }
 
@@ -33,7 +33,7 @@ pub fn split(text: &str) -> (&str, Option<u64>) {
     }
     let digits = text.bytes().rev().take_while(u8::is_ascii_digit).count();
     let (front, digits) = text.split_at(text.len() - digits);
-    let ttl = front.strip_suffix(MARK).and_then(|name| Some((name, milliseconds(digits)?)));
+    let ttl = front.strip_suffix(SEPARATOR).and_then(|name| Some((name, milliseconds(digits)?)));
     ttl.map_or((text, None), |(name, ms)| (name, Some(ms)))
 }
 

@@ -17,12 +17,12 @@ pub struct VersionVectorRef<'a> {
     bytes: &'a [u8],
     closed: u32,
     /// The rows, without their count.
-    rows: &'a [u8],
+    by_actor: &'a [u8],
 }
 
 /// The next actor of a set, and up to which counter all its dots are in it.
 #[inline(always)]
-fn row(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
+fn read_actor(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
     let actor = Actor::from_bits(reader.u64_le().ok()?);
     // One run, which begins at 1.
     if reader.take(2).ok()? != [1, 1] {
@@ -41,14 +41,14 @@ impl<'a> VersionVectorRef<'a> {
         let from = reader.rest();
         let mut before = None;
         for _ in 0..count {
-            let (actor, _) = row(reader)?;
+            let (actor, _) = read_actor(reader)?;
             if before.replace(actor).is_some_and(|before| before >= actor) {
                 return None;
             }
         }
         let left = reader.rest().len();
-        let (bytes, rows) = (&whole[..whole.len() - left], &from[..from.len() - left]);
-        Some(VersionVectorRef { bytes, closed, rows })
+        let (bytes, by_actor) = (&whole[..whole.len() - left], &from[..from.len() - left]);
+        Some(VersionVectorRef { bytes, closed, by_actor })
     }
 
     /// The output of [`DotSet::encode`] for this set.
@@ -57,21 +57,22 @@ impl<'a> VersionVectorRef<'a> {
     }
 
     /// Each actor, ascending, and up to which counter its dots are in the set.
-    pub fn rows(&self) -> impl Iterator<Item = (Actor, u64)> + use<'a> {
-        let mut reader = Reader::new(self.rows);
-        std::iter::from_fn(move || row(&mut reader))
+    pub fn by_actor(&self) -> impl Iterator<Item = (Actor, u64)> + use<'a> {
+        let mut reader = Reader::new(self.by_actor);
+        std::iter::from_fn(move || read_actor(&mut reader))
     }
 
     /// Whether it names this dot. (It may cover more: every dot of the retired actors that it closes.)
     #[inline]
     pub fn names(&self, dot: Dot) -> bool {
-        self.rows().any(|(actor, last)| actor == dot.actor && dot.counter <= last)
+        self.by_actor().any(|(actor, last)| actor == dot.actor && dot.counter <= last)
     }
 
     /// Whether a clock has all of it, without a gap.
     #[inline]
     pub fn is_below(&self, clock: &DotSet) -> bool {
-        self.closed <= clock.closed() && self.rows().all(|(actor, last)| last <= clock.base(actor))
+        self.closed <= clock.closed()
+            && self.by_actor().all(|(actor, last)| last <= clock.base(actor))
     }
 
     /// Appends the set that has all of this one and a dot.
@@ -98,7 +99,7 @@ impl<'a> VersionVectorRef<'a> {
         out.put_varint(self.closed.into());
         let count_at = out.len();
         out.put_byte(0);
-        let (mut ours, mut theirs) = (self.rows().peekable(), other.rows().peekable());
+        let (mut ours, mut theirs) = (self.by_actor().peekable(), other.by_actor().peekable());
         let mut count = 0;
         loop {
             let next = match (ours.peek(), theirs.peek()) {
@@ -110,7 +111,7 @@ impl<'a> VersionVectorRef<'a> {
             };
             ours.next_if(|row| row.0 == next.0);
             theirs.next_if(|row| row.0 == next.0);
-            put_row(out, next);
+            put_actor(out, next);
             count += 1;
         }
         // With more actors their count takes more bytes.
@@ -120,7 +121,7 @@ impl<'a> VersionVectorRef<'a> {
 }
 
 #[inline]
-fn put_row(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
+fn put_actor(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
     let mut front = [1; 10];
     front[..8].copy_from_slice(&actor.bits().to_le_bytes());
     out.extend_from_slice(&front);
@@ -131,12 +132,12 @@ impl DotSet {
     /// Appends the encoding of this set if it has no gaps. Otherwise it appends nothing, and returns `false`.
     #[inline]
     pub fn put_without_gaps(&self, out: &mut Vec<u8>) -> bool {
-        if self.rows().any(|(_, runs)| runs.has_gap() || runs.base() == 0) {
+        if self.by_actor().any(|(_, runs)| runs.has_gap() || runs.base() == 0) {
             return false;
         }
         out.put_varint(self.closed().into());
-        out.put_varint(self.rows().len() as u64);
-        self.rows().for_each(|(actor, runs)| put_row(out, (actor, runs.base())));
+        out.put_varint(self.by_actor().len() as u64);
+        self.by_actor().for_each(|(actor, runs)| put_actor(out, (actor, runs.base())));
         true
     }
 }

@@ -163,7 +163,7 @@ impl<D: Disk> Shard<D> {
             MessageRef::Fetched(fetched) => {
                 let folded = |(actor, _)| core.store.clock(slot).covers_all_of(actor);
                 let is_behind =
-                    epoch < newest || epoch < core.epoch() && fetched.clock.rows().any(folded);
+                    epoch < newest || epoch < core.epoch() && fetched.clock.by_actor().any(folded);
                 !is_behind && self.gets.on_fetched_fast(core, request, from, &fetched)
             }
         }

@@ -99,7 +99,7 @@ impl ActorVotes {
         let (Some(own), dead) = (core.actor(), core.store.dead().clone()) else { return false };
         let from = self.at.take().unwrap_or(leading_slot(0));
         let others = |set: &DotSet| -> Vec<Actor> {
-            let actors = set.rows().map(|(actor, _)| actor);
+            let actors = set.by_actor().map(|(actor, _)| actor);
             actors.filter(|actor| *actor != own && !dead.contains(*actor)).collect()
         };
         let mut looked = 0;

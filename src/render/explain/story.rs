@@ -247,7 +247,7 @@ fn actor_names(explanation: &Explanation, values: &[Told<'_>]) -> BTreeMap<Actor
     let applied = replicas.flat_map(|shown| [shown.clock_dots(), shown.residual_dots()]);
     let actors: BTreeSet<Actor> = written
         .chain(applied)
-        .flat_map(|set| set.rows().map(|(actor, _)| actor).collect::<Vec<_>>())
+        .flat_map(|set| set.by_actor().map(|(actor, _)| actor).collect::<Vec<_>>())
         .collect();
     let names: BTreeMap<MemberNumber, &String> =
         explanation.names.iter().map(|(number, name)| (*number, name)).collect();

@@ -60,7 +60,7 @@ fn write(store: &mut Store<MemoryDisk>) {
     store.stage_refused(dot(3, 1).actor);
     store.stage_refused(dot(4, 1).actor);
     store.stage_dead(&[dot(3, 1).actor, dot(5, 1).actor]);
-    let folded = DotSet::of_dead(2, store.dead());
+    let folded = DotSet::of_retired(2, store.dead());
     store.stage_clock(slot, &folded);
     store.stage_start_over(Slot::new(9).expect("a slot"));
     settle(store);

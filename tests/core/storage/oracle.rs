@@ -218,7 +218,7 @@ impl Writer {
     fn context(&mut self) -> DotSet {
         if self.rng.random_bool(0.2) {
             let closed = self.rng.random_range(0..=self.state.dead.count());
-            return DotSet::of_dead(closed, &self.state.dead);
+            return DotSet::of_retired(closed, &self.state.dead);
         }
         let count = self.rng.random_range(0..3);
         let dot = |rng: &mut ChaCha8Rng| Dot::new(Actor::new(9, 1), rng.random_range(1..9));
@@ -329,7 +329,7 @@ impl Writer {
                 self.state.marks.remove(&number);
             }
             _ => {
-                let folded = DotSet::of_dead(self.state.dead.count(), &self.state.dead);
+                let folded = DotSet::of_retired(self.state.dead.count(), &self.state.dead);
                 if !folded.is_empty() {
                     store.stage_clock(slot, &folded);
                     self.state.clocks.entry(number).or_default().union(&folded);

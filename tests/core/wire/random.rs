@@ -36,7 +36,7 @@ fn set() -> impl Strategy<Value = DotSet> {
     (dots, prop_oneof![3 => Just(0), 1 => 0..=3u32]).prop_map(|(dots, closed)| {
         let dead = RetiredActors::new((1..=3).map(Actor::from_bits).collect()).expect("each once");
         let mut set: DotSet = dots.into_iter().collect();
-        set.union(&DotSet::of_dead(closed, &dead));
+        set.union(&DotSet::of_retired(closed, &dead));
         set
     })
 }

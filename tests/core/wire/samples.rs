@@ -466,7 +466,7 @@ fn lane_sample(kind: Kind) -> Sample {
         Kind::Closing => {
             let dead =
                 RetiredActors::new(vec![dot(5, 1).actor, dot(1, 1).actor]).expect("each once");
-            let mut report = DotSet::of_dead(1, &dead);
+            let mut report = DotSet::of_retired(1, &dead);
             report.insert(dot(1, 1));
             message_sample(
                 Message::Peer(PeerMessage::Closing(Closing {

@@ -215,7 +215,7 @@ pub(crate) fn unclosed(
     let listed = ring.dead.count();
     for dump in dumps {
         let over = |clock: &DotSet| {
-            let mut actors = clock.rows().map(|(actor, _)| actor);
+            let mut actors = clock.by_actor().map(|(actor, _)| actor);
             actors.any(|actor| !live.contains(&actor) && !ring.dead.contains(actor))
         };
         if let Some((key, left)) = dump.residuals.iter().find(|(_, left)| over(left)) {

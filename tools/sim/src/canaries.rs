@@ -80,7 +80,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::RenewalClosed, "a_renewal_that_was_replaced_does_not_count_again"),
     (Rule::RenewalBases, "a_renewal_replaces_none_that_it_was_not_shown"),
     (Rule::OwnCopyAgain, "renewals_through_one_node_are_ordered"),
-    (Rule::SyncRenewals, "anti_entropy_brings_renewals"),
+    (Rule::AntiEntropyRenewals, "anti_entropy_brings_renewals"),
     (Rule::QuorumLook, "a_replica_that_missed_a_renewal_deletes_nothing"),
     (Rule::HiddenIsUnseen, "a_value_that_is_hidden_in_a_split_comes_back"),
     (Rule::TimeFirst, "a_value_is_judged_by_the_time_before_the_replicas_were_asked"),
@@ -129,7 +129,7 @@ pub const RENEWALS: &[Rule] = &[
     Rule::RenewalClosed,
     Rule::RenewalBases,
     Rule::OwnCopyAgain,
-    Rule::SyncRenewals,
+    Rule::AntiEntropyRenewals,
     Rule::ListHidden,
     Rule::HiddenIsUnseen,
 ];

@@ -290,7 +290,9 @@ impl AntiEntropy {
 
 /// Whether a peer's clock names dots that the own one lacks. That it has closed more retired actors does not count.
 fn lacks_writes(own: &DotSet, theirs: &DotSet) -> bool {
-    theirs.rows().any(|(actor, runs)| !own.covers_all_of(actor) && own.base(actor) < runs.base())
+    theirs
+        .by_actor()
+        .any(|(actor, runs)| !own.covers_all_of(actor) && own.base(actor) < runs.base())
 }
 
 /// For each partition a hash of the clocks of its slots of one class. Partitions without any are

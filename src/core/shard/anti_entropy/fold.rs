@@ -186,7 +186,7 @@ fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame, newest: Epoch) -> bool {
     };
     let went_back = frame.epoch < newest;
     let own = core.store.clock(frame.slot);
-    let folded = || clock.rows().any(|(actor, _)| own.covers_all_of(actor));
+    let folded = || clock.by_actor().any(|(actor, _)| own.covers_all_of(actor));
     (went_back || frame.epoch < core.epoch() && folded()) && holds(Rule::RingWentBack)
 }
 
@@ -327,7 +327,7 @@ impl AntiEntropy {
             0
         };
         if folded > 0 {
-            let fold = DotSet::of_dead(closed + folded as u32, dead);
+            let fold = DotSet::of_retired(closed + folded as u32, dead);
             self.fold(core, slot, &fold);
         }
     }
@@ -348,7 +348,7 @@ impl AntiEntropy {
     fn fold<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, fold: &DotSet) {
         core.merge_clock(slot, fold);
         // A replica behind the mark is sent a full list, so the mark rises only where it can forget something.
-        if core.store.mark(slot).rows().any(|(actor, _)| fold.covers_all_of(actor)) {
+        if core.store.mark(slot).by_actor().any(|(actor, _)| fold.covers_all_of(actor)) {
             core.store.stage_mark(slot, fold);
             core.staged();
         }

@@ -173,8 +173,8 @@ fn plan_page<D: Disk>(
     for (key, entry, deleted) in entries_and_deletes(core, slot, after, theirs) {
         let lacking = entry.values().iter().filter(|(dot, _)| !theirs.contains(*dot));
         let lacking: Vec<(Dot, ValuePointer)> = lacking.copied().collect();
-        let lacks_renewal =
-            entry.renewals().dots().any(|dot| !theirs.contains(dot)) && holds(Rule::SyncRenewals);
+        let lacks_renewal = entry.renewals().dots().any(|dot| !theirs.contains(dot))
+            && holds(Rule::AntiEntropyRenewals);
         let is_known = lacking.is_empty() && deleted.is_empty() && !lacks_renewal;
         if !full && is_known && entry.residual().is_empty() {
             continue;

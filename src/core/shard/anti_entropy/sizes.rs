@@ -22,7 +22,7 @@ pub(in crate::shard) fn page_size(page: &SyncPage) -> u64 {
 
 /// How many bytes a set of dots takes, generously.
 pub(in crate::shard) fn set_bytes(set: &DotSet) -> u64 {
-    let runs: usize = set.rows().map(|(_, runs)| 1 + runs.run_count()).sum();
+    let runs: usize = set.by_actor().map(|(_, runs)| 1 + runs.run_count()).sum();
     DOT_BYTES * runs as u64
 }
 

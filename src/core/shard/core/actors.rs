@@ -121,7 +121,8 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn actors_in(&self, slot: Slot) -> BTreeSet<Actor> {
         let residues = self.entry_counts.residues_of(slot);
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));
-        let replica_sets = |set: &DotSet| set.rows().map(|(actor, _)| actor).collect::<Vec<_>>();
+        let replica_sets =
+            |set: &DotSet| set.by_actor().map(|(actor, _)| actor).collect::<Vec<_>>();
         let mut actors: BTreeSet<Actor> =
             replica_sets(self.store.clock(slot)).into_iter().collect();
         for entry in entries {

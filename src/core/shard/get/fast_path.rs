@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use super::expired::ExpiryState;
 use super::{GetRequest, Gets, Purpose};
-use crate::causality::{Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_token};
+use crate::causality::{
+    Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_sealed_context,
+};
 use crate::fields::{Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
@@ -252,7 +254,7 @@ fn answer<D: Disk>(
 ) -> bool {
     let mut context = std::mem::take(&mut core.scratch);
     context.clear();
-    let whole = put_token(core.secret(), key, &mut context, put_seen);
+    let whole = put_sealed_context(core.secret(), key, &mut context, put_seen);
     let (to, header) = core.reply_header(read.reply_to, read.token, Kind::GetReply);
     let frame = core.posts.write(header, |out| {
         // As many replicas answered as were needed; no value is left out; the answer comes from replicas.

@@ -62,7 +62,7 @@ pub(super) fn list_local_keys<D: Disk>(
         let is_replica = is_reader(view.ring.partition(slot), view.me);
         let clock = if is_replica { core.store.clock(slot).clone() } else { DotSet::EMPTY };
         let counts = !is_replica || !core.is_catching_up(slot);
-        budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.rows().count()));
+        budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.by_actor().count()));
         let mut of_slot = ListedSlot { slot, counts, clock, expired: Vec::new(), keys: Vec::new() };
         let ended = match is_replica {
             true => add_keys(core, view, list, &mut budget, first, &mut of_slot),

@@ -9,7 +9,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{AckState, PutRequest, Puts};
-use crate::causality::{Dot, DotSet, ValueRef, VersionVectorRef, open_borrowed, put_token};
+use crate::causality::{
+    Dot, DotSet, ValueRef, VersionVectorRef, open_borrowed, put_sealed_context,
+};
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
@@ -171,11 +173,11 @@ impl Puts {
 
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(written);
-        put_token(core.secret(), put.key, &mut bytes, |out| {
-            match VersionVectorRef::read(&mut Reader::new(seen)) {
-                Some(context) if !overwrites => context.put_with(dot, core.store.dead(), out),
-                _ => core.store.clock(slot).put_without_gaps(out),
-            }
+        put_sealed_context(core.secret(), put.key, &mut bytes, |out| match VersionVectorRef::read(
+            &mut Reader::new(seen),
+        ) {
+            Some(context) if !overwrites => context.put_with(dot, core.store.dead(), out),
+            _ => core.store.clock(slot).put_without_gaps(out),
         });
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
         for member in others.up() {

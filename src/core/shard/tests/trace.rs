@@ -24,7 +24,7 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 
 /// `{n1:1-3 n2:1}`.
 pub(super) fn set(set: &DotSet) -> String {
-    let rows = set.rows().map(|(actor, runs)| {
+    let rows = set.by_actor().map(|(actor, runs)| {
         let name = dot(Dot::new(actor, 0)).trim_end_matches(":0").to_owned();
         let runs = runs.iter().map(|(first, last)| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }

@@ -192,5 +192,5 @@ fn hint_bytes(head: &HintHead) -> u64 {
 
 /// About how many bytes a record with a set of dots has.
 fn set_bytes(set: &DotSet) -> u64 {
-    8 + set.rows().map(|(_, runs)| 8 + 2 * runs.run_count() as u64).sum::<u64>()
+    8 + set.by_actor().map(|(_, runs)| 8 + 2 * runs.run_count() as u64).sum::<u64>()
 }

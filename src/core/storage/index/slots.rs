@@ -218,8 +218,10 @@ impl Index {
     pub(in crate::storage) fn expect_fingerprints(&self) {
         for slots in self.fingerprints.stale() {
             let clocks = slots.clone().map(|slot| self.clock(slot));
-            black_box(clocks.clone().map(|clock| clock.rows().len()).sum::<usize>());
-            black_box(clocks.flat_map(DotSet::rows).fold(0, |sum, (actor, _)| sum ^ actor.bits()));
+            black_box(clocks.clone().map(|clock| clock.by_actor().len()).sum::<usize>());
+            black_box(
+                clocks.flat_map(DotSet::by_actor).fold(0, |sum, (actor, _)| sum ^ actor.bits()),
+            );
             black_box(slots.fold(0, |sum, slot| sum ^ self.clock_fingerprint(slot)));
         }
     }
@@ -234,10 +236,12 @@ impl Index {
     pub(in crate::storage) fn touch(&self, tokens: &[Token]) -> u64 {
         let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
         let heads = slots.clone().map(|(slot, _)| {
-            slot.bytes ^ slot.clock.rows().len() as u64 ^ slot.keys.memory() as u64
+            slot.bytes ^ slot.clock.by_actor().len() as u64 ^ slot.keys.memory() as u64
         });
         let lists = slots.clone().map(|(slot, token)| {
-            slot.clock.rows().fold(slot.keys.touch_place(token), |sum, (_, runs)| sum ^ runs.base())
+            slot.clock
+                .by_actor()
+                .fold(slot.keys.touch_place(token), |sum, (_, runs)| sum ^ runs.base())
         });
         let near = slots.clone().map(|(slot, token)| slot.keys.touch_tokens(token));
         let cells = slots.filter_map(|(slot, token)| slot.keys.likely(token));

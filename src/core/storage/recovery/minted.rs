@@ -41,7 +41,7 @@ impl Minted {
             Record::Entry { slot, dots, .. } => self.dots(*slot, dots.iter().copied()),
             Record::Clock { slot, clock } | Record::Mark { slot, mark: clock } => {
                 let highest = |actor: Actor| Dot::new(actor, clock.highest(actor));
-                self.dots(*slot, clock.rows().map(|(actor, _)| highest(actor)));
+                self.dots(*slot, clock.by_actor().map(|(actor, _)| highest(actor)));
             }
             Record::Hint { slot, delta, .. } => self.dots(*slot, delta.dots()),
             Record::HintDone { .. }

@@ -27,7 +27,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         for dump in evidence.dumps {
             let left = match (dump.residuals.get(&key), dump.live.get(&key)) {
                 (Some(residual), _) => {
-                    let mut actors = residual.rows().map(|(actor, _)| actor);
+                    let mut actors = residual.by_actor().map(|(actor, _)| actor);
                     if actors.all(|actor| !evidence.actors.contains(&actor)) {
                         counts.explained += 1;
                         continue;

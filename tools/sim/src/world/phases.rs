@@ -216,7 +216,7 @@ impl World {
         let mut live = self.cluster.nodes.iter().flat_map(|node| node.actors());
         live.any(|actor| {
             !self.closing.spared.contains(&actor)
-                && clocks().any(|clock| clock.rows().any(|(named, _)| named == actor))
+                && clocks().any(|clock| clock.by_actor().any(|(named, _)| named == actor))
         })
     }
 

@@ -43,7 +43,7 @@ impl Cluster {
         let mut named = BTreeSet::new();
         for shard in self.places.values().filter_map(|place| place.shard.as_ref()) {
             for slot in shard.store().slots() {
-                named.extend(shard.store().clock(slot).rows().map(|(actor, _)| actor));
+                named.extend(shard.store().clock(slot).by_actor().map(|(actor, _)| actor));
             }
         }
         let over = |actor: &Actor| actor.nonce() < self.lives[&actor.member()];

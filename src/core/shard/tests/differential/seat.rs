@@ -436,7 +436,7 @@ pub(super) fn needed(level: Level, replica_set: usize) -> usize {
 
 pub(super) fn dots(set: &DotSet) -> Dots {
     let mut all = BTreeSet::new();
-    for (actor, runs) in set.rows() {
+    for (actor, runs) in set.by_actor() {
         for (first, last) in runs.iter() {
             all.extend((first..=last).map(|n| (actor.bits(), n)));
         }
