@@ -19,9 +19,9 @@ fn cluster(filled: u32) -> Cluster {
 
 /// Bytes of slot sync in this time.
 fn bytes_in(cluster: &mut Cluster, time: Duration) -> u64 {
-    let before = cluster.sync_bytes;
+    let before = cluster.anti_entropy_bytes;
     cluster.wait(time);
-    cluster.sync_bytes - before
+    cluster.anti_entropy_bytes - before
 }
 
 fn put(cluster: &mut Cluster, node: u16, request: u64) {

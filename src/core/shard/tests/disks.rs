@@ -64,7 +64,7 @@ fn what_is_acknowledged_when_it_is_written_may_be_lost_and_is_no_damage() {
             assert_eq!(reply.outcome, Outcome::Ok, "and for nothing more");
         }
         // This starts it again, on a sound log.
-        cluster.strike(1, true);
+        cluster.kill_and_restart(1, true);
     }
 }
 
@@ -135,7 +135,7 @@ fn a_crash_while_a_hint_is_replaced_leaves_one() {
         }
         let kept = cluster.shard(4, slot).metrics().hints_superseded;
         let reached = cluster.disk(4).fault_reached();
-        cluster.strike(4, false);
+        cluster.kill_and_restart(4, false);
         if kept > 0 {
             replaced += 1;
             let hints = cluster.shard(4, slot).store().hints().count();

@@ -155,7 +155,7 @@ fn sync_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
     run.cluster.heal();
     run.cluster.wait(Duration::from_secs(3));
     let reached = run.cluster.disk(node).fault_reached();
-    run.cluster.strike(node, crash == Crash::PowerLoss);
+    run.cluster.kill_and_restart(node, crash == Crash::PowerLoss);
     run.check(&format!("call {n} at n{node}, {crash:?}"));
     reached
 }
@@ -178,7 +178,7 @@ fn restart_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
     run.cluster.heal();
     run.cluster.wait(Duration::from_millis(300));
     let fault = if crash == Crash::FailOnce { Fault::Once } else { Fault::ForEver };
-    let reached = run.cluster.stumble(node, n, fault, crash == Crash::PowerLoss);
+    let reached = run.cluster.fail_during_restart(node, n, fault, crash == Crash::PowerLoss);
     run.check(&format!("call {n} of a restart of n{node}, {crash:?}"));
     reached
 }
@@ -221,7 +221,7 @@ fn write_with_a_failure(node: u16, n: u64, crash: Crash, (what, level): (&str, L
     // A power loss hits all nodes.
     let power = crash == Crash::PowerLoss;
     let struck = run.cluster.nodes().filter(|it| power || *it == node);
-    struck.for_each(|it| run.cluster.strike(it, power));
+    struck.for_each(|it| run.cluster.kill_and_restart(it, power));
 
     let why = format!("{what} at {level:?}, call {n} at n{node}, {crash:?}");
     let slot = Token::of(&key("k")).slot();

@@ -96,7 +96,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 if let Some(step) = steps.next() {
                     let words = Vec::from_iter(step.split(' ').map(str::to_owned));
                     let late = [rng.random_range(1..=4)];
-                    cluster.step_rows(&words, &late).expect("each step follows the one before");
+                    cluster.step_ring(&words, &late).expect("each step follows the one before");
                 }
             }
             _ => cluster.settle(),

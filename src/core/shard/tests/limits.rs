@@ -177,7 +177,7 @@ fn who_keeps_hints_for_a_seat_and_takes_it_takes_them_in_by_and_by() {
     let pending = |cluster: &Cluster| cluster.shard(4, slot).metrics().hints_pending;
     assert_eq!(pending(&cluster), HINTS);
     for step in ["prepare n4 for n3", "switch"] {
-        cluster.step_rows(&words(step), &[]).expect("a step of the row");
+        cluster.step_ring(&words(step), &[]).expect("a step of the row");
         cluster.settle();
     }
     cluster.wait(Duration::from_secs(5));
@@ -203,7 +203,7 @@ fn with_hints() -> Cluster {
 #[test]
 fn hints_that_cannot_be_read_hold_up_no_others() {
     let mut cluster = with_hints();
-    (0..6).for_each(|corrupt| cluster.rot(4, &put(&format!("k{corrupt}"), 1).key));
+    (0..6).for_each(|corrupt| cluster.corrupt(4, &put(&format!("k{corrupt}"), 1).key));
     cluster.start(3);
     cluster.all_up();
     cluster.wait(Duration::from_secs(60));

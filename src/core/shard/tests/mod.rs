@@ -12,8 +12,8 @@ mod failures;
 mod fast_path;
 mod keys;
 mod limits;
+mod script;
 mod steps;
-mod story;
 mod trace;
 
 use std::panic::catch_unwind;
@@ -21,17 +21,17 @@ use std::path::{Path, PathBuf};
 
 use crate::rules::{Rule, without};
 
-use story::Story;
+use script::ScriptRunner;
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/shard")
 }
 
-fn ends_as_told(name: &str) -> bool {
+fn matches_golden(name: &str) -> bool {
     let path = folder().join(name);
     let told = std::fs::read_to_string(&path)
         .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    goldenscript::generate(&mut Story::default(), &told).expect("the script runs") == told
+    goldenscript::generate(&mut ScriptRunner::default(), &told).expect("the script runs") == told
 }
 
 /// The script that guards each rule kept in this folder.
@@ -126,7 +126,7 @@ const GUARDED: [(Rule, &str); 86] = [
 
 /// The scripts share two threads, because in unoptimised code one would take longer than all other tests together.
 #[test]
-fn every_script_ends_as_told() {
+fn every_script_matches_its_golden_output() {
     let files = std::fs::read_dir(folder()).expect("the folder is there");
     let paths: Vec<_> = files.map(|file| file.expect("readable").path()).collect();
     assert!(paths.len() >= GUARDED.len());
@@ -141,15 +141,15 @@ fn play(path: &Path) {
     let text = std::fs::read_to_string(path).expect("readable");
     assert!(text.starts_with("# "), "{}: begins with what it shows", path.display());
     // Set UPDATE_GOLDENFILES=1 to write the new output into the script, then review the diff.
-    goldenscript::run(&mut Story::default(), path).expect("the script runs");
+    goldenscript::run(&mut ScriptRunner::default(), path).expect("the script runs");
 }
 
 #[test]
 fn every_rule_is_needed_by_its_script() {
     for (rule, name) in GUARDED {
-        assert!(ends_as_told(name), "{name}");
+        assert!(matches_golden(name), "{name}");
         // A log that does not open any more ends it with a panic.
-        let broken = || catch_unwind(|| ends_as_told(name)).unwrap_or(false);
+        let broken = || catch_unwind(|| matches_golden(name)).unwrap_or(false);
         assert!(!without(rule, broken), "{name} ends the same without {rule:?}");
     }
 }

@@ -24,7 +24,7 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 
 /// `{n1:1-3 n2:1}`.
 pub(super) fn set(set: &DotSet) -> String {
-    let rows = set.by_actor().map(|(actor, runs)| {
+    let actors = set.by_actor().map(|(actor, runs)| {
         let name = dot(Dot::new(actor, 0)).trim_end_matches(":0").to_owned();
         let runs = runs.iter().map(|(first, last)| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }
@@ -32,7 +32,7 @@ pub(super) fn set(set: &DotSet) -> String {
         format!("{name}:{}", runs.collect::<Vec<_>>().join(","))
     });
     let closed = (set.closed() > 0).then(|| format!("closed={}", set.closed()));
-    format!("{{{}}}", rows.chain(closed).collect::<Vec<_>>().join(" "))
+    format!("{{{}}}", actors.chain(closed).collect::<Vec<_>>().join(" "))
 }
 
 fn text(value: &Value) -> String {
@@ -66,10 +66,10 @@ fn name(member: MemberNumber) -> String {
 /// A message on its way.
 pub(super) fn message(from: u16, to: u16, frame: &Frame, lost: bool) -> String {
     let arrow = if lost { "-x" } else { "->" };
-    format!("n{from} {arrow} n{to} {}", said(&frame.message))
+    format!("n{from} {arrow} n{to} {}", describe(&frame.message))
 }
 
-pub(super) fn said(message: &Message) -> String {
+pub(super) fn describe(message: &Message) -> String {
     match message {
         Message::Put(put) => {
             let kind = match &put.value {
@@ -85,11 +85,11 @@ pub(super) fn said(message: &Message) -> String {
         Message::Failure(failure) => format!("failed ({:?}): {failure}", failure.code),
         Message::Question(question) => format!("{question:?}"),
         Message::Answer(answer) => format!("{answer:?}"),
-        Message::Peer(message) => said_to_member(message),
+        Message::Peer(message) => describe_peer_message(message),
     }
 }
 
-fn said_to_member(message: &PeerMessage) -> String {
+fn describe_peer_message(message: &PeerMessage) -> String {
     match message {
         PeerMessage::Store(store) => {
             let reason = match store.reason {
@@ -221,7 +221,7 @@ fn get_reply(reply: &GetReply) -> String {
 /// An effect, as scripts show it.
 pub(super) fn effect(node: u16, effect: &Effect) -> String {
     match effect {
-        Effect::Reply(_, frame) => format!("n{node} => client {}", said(&frame.message)),
+        Effect::Reply(_, frame) => format!("n{node} => client {}", describe(&frame.message)),
         Effect::Send(to, frame) => message(node, to.0, frame, false),
         Effect::Report(report) => {
             let Report { first, since, stage, by: _ } = report;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a fault happens at once, and only when it is called for.
 
-use super::super::differential::Fell;
+use super::super::differential::Shutdown;
 use super::{Cluster, SEGMENT_BYTES};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
@@ -20,19 +20,19 @@ impl Cluster {
                 }
             }
         }
-        self.tell_views();
+        self.publish_views();
     }
 
     /// `node` considers `other` down, and no other node knows.
     pub(in crate::shard) fn suspect(&mut self, node: u16, other: u16) {
         self.down.insert((node, other));
-        self.tell_views();
+        self.publish_views();
     }
 
     /// The node stops. All others notice.
     pub(in crate::shard) fn stop(&mut self, node: u16) {
-        self.fell(node, Fell::Stopped);
-        for ((at, _), place) in &mut self.places {
+        self.note_shutdown(node, Shutdown::Stopped);
+        for ((at, _), place) in &mut self.hosts {
             if *at == node {
                 place.shard = None;
                 place.disk.kill();
@@ -41,14 +41,14 @@ impl Cluster {
         for other in self.nodes() {
             self.down.insert((other, node));
         }
-        self.tell_views();
+        self.publish_views();
     }
 
     /// The power of a node fails: everything not synced is lost. It starts again at once, in a new process, before any
     /// other node notices.
     pub(in crate::shard) fn crash(&mut self, node: u16) {
-        self.fell(node, Fell::Crashed);
-        for ((at, _), place) in &mut self.places {
+        self.note_shutdown(node, Shutdown::Crashed);
+        for ((at, _), place) in &mut self.hosts {
             if *at == node {
                 place.shard = None;
                 place.disk.restore(&place.synced);
@@ -59,7 +59,7 @@ impl Cluster {
 
     /// Makes the files that a node's logs are ready for: the next segments, and the key files of full ones.
     pub(in crate::shard) fn make_files(&mut self, node: u16) {
-        for ((at, _), place) in &mut self.places {
+        for ((at, _), place) in &mut self.hosts {
             let Some(shard) = place.shard.as_mut().filter(|_| *at == node) else { continue };
             while let Some(job) = shard.store_mut().segment_job() {
                 shard.store_mut().on_segment(job.run());
@@ -70,7 +70,7 @@ impl Cluster {
 
     /// Saves a copy of a node's disks, as of the last sync.
     pub(in crate::shard) fn save(&mut self, node: u16, name: &str) {
-        for ((at, _), place) in &mut self.places {
+        for ((at, _), place) in &mut self.hosts {
             if *at == node {
                 place.saved.insert(name.to_owned(), place.synced.copy(0));
             }
@@ -83,8 +83,8 @@ impl Cluster {
     /// The node's disks are lost, and the saved copy replaces them. It starts in a new process. If `noticed`, the store
     /// says that data are missing.
     pub(in crate::shard) fn restore(&mut self, node: u16, name: &str, noticed: bool) {
-        self.fell(node, Fell::Restored);
-        for ((at, _), place) in &mut self.places {
+        self.note_shutdown(node, Shutdown::Restored);
+        for ((at, _), place) in &mut self.hosts {
             if *at == node {
                 place.shard = None;
                 let saved = place.saved.get(name).expect("a copy was put aside");
@@ -102,12 +102,12 @@ impl Cluster {
 
     /// A node's only disk.
     pub(in crate::shard) fn disk(&self, node: u16) -> &MemoryDisk {
-        &self.places[&(node, 0)].disk
+        &self.hosts[&(node, 0)].disk
     }
 
     /// A node's process is killed, or its power fails; its disk works again, and it starts in a new process.
-    pub(in crate::shard) fn strike(&mut self, node: u16, power: bool) {
-        for ((at, _), place) in &mut self.places {
+    pub(in crate::shard) fn kill_and_restart(&mut self, node: u16, power: bool) {
+        for ((at, _), place) in &mut self.hosts {
             if *at == node {
                 place.shard = None;
                 place.disk.heal();
@@ -123,26 +123,26 @@ impl Cluster {
 
     /// A node's process is killed, and the n-th call of its disk fails as it starts again. It is started once more.
     /// Returns whether there was such a call.
-    pub(in crate::shard) fn stumble(
+    pub(in crate::shard) fn fail_during_restart(
         &mut self,
         node: u16,
         n: u64,
         fault: Fault,
         power: bool,
     ) -> bool {
-        let place = self.places.get_mut(&(node, 0)).expect("a node");
+        let place = self.hosts.get_mut(&(node, 0)).expect("a node");
         place.shard = None;
         place.disk.kill();
         place.disk.fail_call(n, fault);
         let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
         drop(Store::open(place.disk.clone(), options));
         let reached = place.disk.fault_reached();
-        self.strike(node, power);
+        self.kill_and_restart(node, power);
         reached
     }
 
     /// Flips a bit of a key's first value.
-    pub(in crate::shard) fn rot(&mut self, node: u16, key: &Key) {
+    pub(in crate::shard) fn corrupt(&mut self, node: u16, key: &Key) {
         let slot = Token::of(key).slot();
         let index = self.shard_of(node, slot);
         let store = self.shard(node, slot).store();
@@ -150,7 +150,7 @@ impl Cluster {
         let hint = || store.hints().find(|(_, head)| head.key == *key);
         let hinted = || hint().map(|(_, head)| head.delta.values[0]);
         let (_, at) = entry.or_else(hinted).expect("it has the key, or keeps a hint of it");
-        let place = &self.places[&(node, index)];
+        let place = &self.hosts[&(node, index)];
         place.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
     }
 
@@ -160,7 +160,7 @@ impl Cluster {
         let index = self.shard_of(node, slot);
         let entry = self.shard(node, slot).store().entry(slot, key).expect("it has the key");
         let (_, at) = entry.values()[0];
-        let place = self.places.get_mut(&(node, index)).expect("made with the cluster");
+        let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
         place.shard = None;
         place.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
         let (spare, options) = (MemoryDisk::new(0), Options::default());
@@ -168,7 +168,7 @@ impl Cluster {
         salvage(&mut place.disk, spare.clone(), options).expect("memory has room");
         place.disk.restore(&spare);
         place.synced = place.disk.copy(0);
-        self.fell(node, Fell::Salvaged);
+        self.note_shutdown(node, Shutdown::Salvaged);
         self.start(node);
     }
 
@@ -183,13 +183,13 @@ impl Cluster {
                 self.start(node);
             }
         }
-        self.tell_views();
+        self.publish_views();
     }
 
     /// All nodes consider each other up.
     pub(in crate::shard) fn all_up(&mut self) {
         self.down.clear();
-        self.tell_views();
+        self.publish_views();
     }
 
     /// The lane between two nodes breaks: messages under way are lost, and both notice.

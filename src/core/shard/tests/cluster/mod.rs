@@ -12,7 +12,7 @@ use std::time::Duration;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 
-use super::differential::{Fell, Heard, Seating, Watch};
+use super::differential::{ClusterModel, Input, Shutdown, TransitionModel};
 use super::trace;
 use crate::causality::{Actor, Dot, DotSet, Entry, Value};
 use crate::key::Key;
@@ -61,7 +61,7 @@ impl Default for Plan {
 }
 
 /// One shard of a node, its disk, and the syncs not done yet.
-struct Place {
+struct ShardHost {
     shard: Option<Shard<MemoryDisk>>,
     disk: MemoryDisk,
     jobs: Vec<SyncJob<MemorySync>>,
@@ -80,8 +80,8 @@ pub(in crate::shard) struct Cluster {
     /// Nodes without memory for any key.
     pub(in crate::shard) full: BTreeSet<u16>,
     /// How often each node was started: actor IDs are numbered by it, to be readable in traces.
-    lives: BTreeMap<u16, u64>,
-    places: BTreeMap<(u16, u16), Place>,
+    start_counts: BTreeMap<u16, u64>,
+    hosts: BTreeMap<(u16, u16), ShardHost>,
     /// Pairs of a node and a peer that it considers down.
     down: BTreeSet<(u16, u16)>,
     /// Messages from the first to the second of these are lost.
@@ -104,11 +104,11 @@ pub(in crate::shard) struct Cluster {
     verdicts: BTreeMap<(u16, u16, Actor), Verdict>,
     pub(in crate::shard) trace: Vec<String>,
     /// Bytes of slot sync that were sent.
-    pub(in crate::shard) sync_bytes: u64,
+    pub(in crate::shard) anti_entropy_bytes: u64,
     /// Follows every step with a reference.
-    watch: Option<Box<Watch>>,
+    watch: Option<Box<ClusterModel>>,
     /// Follows only replica changes.
-    seating: Option<Box<Seating>>,
+    transition_model: Option<Box<TransitionModel>>,
 }
 
 impl Cluster {
@@ -130,8 +130,8 @@ impl Cluster {
             now: Duration::from_secs(1),
             behind: BTreeMap::new(),
             full: BTreeSet::new(),
-            lives: BTreeMap::new(),
-            places: BTreeMap::new(),
+            start_counts: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             down: BTreeSet::new(),
             cut: BTreeSet::new(),
             held: BTreeSet::new(),
@@ -144,18 +144,23 @@ impl Cluster {
             replies: Vec::new(),
             verdicts: BTreeMap::new(),
             trace: Vec::new(),
-            sync_bytes: 0,
+            anti_entropy_bytes: 0,
             watch: None,
-            seating: None,
+            transition_model: None,
             plan,
         };
         for node in cluster.nodes() {
             for index in 0..cluster.shards(node) {
                 let disk = MemoryDisk::new(u64::from(node));
                 let synced = disk.copy(0);
-                let place =
-                    Place { shard: None, disk, jobs: Vec::new(), synced, saved: BTreeMap::new() };
-                cluster.places.insert((node, index), place);
+                let place = ShardHost {
+                    shard: None,
+                    disk,
+                    jobs: Vec::new(),
+                    synced,
+                    saved: BTreeMap::new(),
+                };
+                cluster.hosts.insert((node, index), place);
             }
             cluster.fill(node);
             cluster.start(node);
@@ -169,7 +174,7 @@ impl Cluster {
         if !self.plan.replica_set.contains(&node) {
             return;
         }
-        let place = self.places.get_mut(&(node, 0)).expect("made just now");
+        let place = self.hosts.get_mut(&(node, 0)).expect("made just now");
         let options = Options::default();
         let (mut store, _) = Store::open(place.disk.clone(), options).expect("an empty disk");
         let mut counters: BTreeMap<Slot, u64> = BTreeMap::new();
@@ -213,17 +218,17 @@ impl Cluster {
     }
 
     pub(in crate::shard) fn shard(&self, node: u16, slot: Slot) -> &Shard<MemoryDisk> {
-        let place = &self.places[&(node, self.shard_of(node, slot))];
+        let place = &self.hosts[&(node, self.shard_of(node, slot))];
         place.shard.as_ref().expect("the node runs")
     }
 
     pub(in crate::shard) fn runs(&self, node: u16) -> bool {
-        self.places[&(node, 0)].shard.is_some()
+        self.hosts[&(node, 0)].shard.is_some()
     }
 
     /// Lets reads of a node's disks complete later than they are asked for.
     pub(in crate::shard) fn delay_reads(&mut self, node: u16) {
-        for ((at, _), place) in &mut self.places {
+        for ((at, _), place) in &mut self.hosts {
             if *at == node {
                 place.disk.delay_reads(1.0);
             }
@@ -232,7 +237,7 @@ impl Cluster {
 
     /// Starts a node in a new process.
     pub(in crate::shard) fn start(&mut self, node: u16) {
-        let actor_nonce = self.lives.entry(node).or_default();
+        let actor_nonce = self.start_counts.entry(node).or_default();
         *actor_nonce += 1;
         let actor_nonce = *actor_nonce;
         self.start_as(node, actor_nonce, None);
@@ -240,7 +245,7 @@ impl Cluster {
 
     /// Restarts a node after a clean stop: the new process resumes the actor ID of the one before.
     pub(in crate::shard) fn resume(&mut self, node: u16) {
-        let actor_nonce = self.lives[&node];
+        let actor_nonce = self.start_counts[&node];
         self.start_as(node, actor_nonce, Some(actor_nonce));
     }
 
@@ -257,7 +262,7 @@ impl Cluster {
             if self.full.contains(&node) {
                 config.key_memory_max = 0;
             }
-            let place = self.places.get_mut(&(node, index)).expect("made with the cluster");
+            let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
             let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce };
             let (store, _) = Store::open(place.disk.clone(), options).expect("a sound disk");
             place.jobs.clear();
@@ -266,10 +271,10 @@ impl Cluster {
                 watch.started((node, index), actor_nonce, shard);
             }
         }
-        if let Some(seating) = &mut self.seating {
+        if let Some(seating) = &mut self.transition_model {
             seating.started(node);
         }
-        self.tell_views();
+        self.publish_views();
     }
 
     fn view(&self, node: u16) -> View {
@@ -287,8 +292,8 @@ impl Cluster {
         }
     }
 
-    fn tell_views(&mut self) {
-        let places: Vec<(u16, u16)> = self.places.keys().copied().collect();
+    fn publish_views(&mut self) {
+        let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
         for (node, index) in places {
             let view = self.view(node);
             self.step(node, index, Event::View(view));
@@ -297,11 +302,11 @@ impl Cluster {
 
     pub(in crate::shard) fn step(&mut self, node: u16, index: u16, event: Event) {
         let now = self.now(node);
-        let place = self.places.get_mut(&(node, index)).expect("made with the cluster");
+        let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
         let Some(shard) = &mut place.shard else { return };
         let mut effects = Vec::new();
-        let followed = self.watch.is_some() || self.seating.is_some();
-        let heard = followed.then(|| Heard::of(&event));
+        let followed = self.watch.is_some() || self.transition_model.is_some();
+        let heard = followed.then(|| Input::of(&event));
         shard.step(now, event, &mut effects);
         let mut flushed = None;
         match shard.flush() {
@@ -317,7 +322,7 @@ impl Cluster {
             shard.store_mut().on_segment(job.run());
             place.synced = place.disk.durable_copy(0);
         }
-        if let (Some(seating), Some(heard)) = (&mut self.seating, &heard) {
+        if let (Some(seating), Some(heard)) = (&mut self.transition_model, &heard) {
             seating.stepped(node, heard, &effects, flushed, shard);
         }
         if let (Some(watch), Some(heard)) = (&mut self.watch, heard) {
@@ -344,7 +349,7 @@ impl Cluster {
 
     /// A shard retired its actor: tells the other shards of its node.
     fn tell_retired(&mut self, teller: (u16, u16), (old, new): (Actor, Actor)) {
-        let places: Vec<(u16, u16)> = self.places.keys().copied().collect();
+        let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
         let others = places.into_iter().filter(|place| place.0 == teller.0 && *place != teller);
         others.for_each(|(node, index)| self.step(node, index, Event::Retire(old, new)));
     }
@@ -372,7 +377,7 @@ impl Cluster {
             || self
                 .held_kind
                 .as_ref()
-                .is_some_and(|kind| trace::said(&frame.message).starts_with(kind.as_str()))
+                .is_some_and(|kind| trace::describe(&frame.message).starts_with(kind.as_str()))
     }
 
     /// Delivers the first message that waits.
@@ -390,13 +395,13 @@ impl Cluster {
 
     fn deliver_at(&mut self, at: usize) {
         let (from, to, frame) = self.net.remove(at).expect("it was found there");
-        let frame = if self.old.contains(&to) { as_before(&frame) } else { frame };
+        let frame = if self.old.contains(&to) { as_oldest_protocol(&frame) } else { frame };
         let lost = self.cut.contains(&(from, to)) || !self.runs(to);
         self.trace.push(trace::message(from, to, &frame, lost));
         if frame.message.is_sync() {
             let mut bytes = Vec::new();
             wire::encode(&frame, &mut bytes).expect("it fits into a frame");
-            self.sync_bytes += bytes.len() as u64;
+            self.anti_entropy_bytes += bytes.len() as u64;
         }
         if !lost {
             let index = self.shard_of(to, frame.slot);
@@ -408,9 +413,9 @@ impl Cluster {
 
     fn complete_reads(&mut self) -> bool {
         let mut any = false;
-        let places: Vec<(u16, u16)> = self.places.keys().copied().collect();
+        let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
         for (node, index) in places {
-            for (ticket, result) in self.places[&(node, index)].disk.take_due_reads() {
+            for (ticket, result) in self.hosts[&(node, index)].disk.take_due_reads() {
                 self.step(node, index, Event::Read(ticket, result));
                 any = true;
             }
@@ -420,7 +425,7 @@ impl Cluster {
 
     fn complete_syncs(&mut self) -> bool {
         let mut any = false;
-        let places: Vec<(u16, u16)> = self.places.keys().copied().collect();
+        let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
         for (node, index) in places {
             if !self.unsyncing.contains(&node) {
                 any |= self.sync(node, index);
@@ -430,7 +435,7 @@ impl Cluster {
     }
 
     fn sync(&mut self, node: u16, index: u16) -> bool {
-        let place = self.places.get_mut(&(node, index)).expect("made with the cluster");
+        let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
         let mut upto: Option<Batch> = None;
         let mut failed = None;
         for job in place.jobs.drain(..) {
@@ -472,7 +477,7 @@ impl Cluster {
 
     /// Lets time pass in which the driver of a node's shards makes no pause.
     pub(in crate::shard) fn work(&mut self, node: u16, time: Duration) {
-        let shards = self.places.iter_mut().filter(|((of, _), _)| *of == node);
+        let shards = self.hosts.iter_mut().filter(|((of, _), _)| *of == node);
         shards
             .filter_map(|(_, place)| place.shard.as_mut())
             .for_each(|shard| shard.worked(time, true));
@@ -483,19 +488,19 @@ impl Cluster {
     pub(in crate::shard) fn wait(&mut self, time: Duration) {
         let end = self.now + time;
         for _ in 0..100_000 {
-            let shards = self.places.values().filter_map(|place| place.shard.as_ref());
+            let shards = self.hosts.values().filter_map(|place| place.shard.as_ref());
             let next = shards.filter_map(Shard::next_deadline).min();
             let Some(next) = next.filter(|next| *next <= end) else {
                 self.now = end;
                 return;
             };
             self.now = self.now.max(next);
-            let places: Vec<(u16, u16)> = self.places.keys().copied().collect();
+            let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
             for (node, index) in places {
                 let due = |shard: &Shard<MemoryDisk>| {
                     shard.next_deadline().is_some_and(|at| at <= self.now)
                 };
-                if self.places[&(node, index)].shard.as_ref().is_some_and(due) {
+                if self.hosts[&(node, index)].shard.as_ref().is_some_and(due) {
                     self.step(node, index, Event::Tick);
                 }
             }
@@ -508,42 +513,42 @@ impl Cluster {
     pub(in crate::shard) fn watch(&mut self, keys: &[Key]) {
         let shards = self.nodes().map(|node| (node, self.shards(node))).collect();
         let (replica_set, config) = (self.plan.replica_set.clone(), self.plan.config.clone());
-        let mut watch = Watch::new(self.ring.clone(), config, replica_set, shards, keys);
-        for ((node, index), place) in &self.places {
+        let mut watch = ClusterModel::new(self.ring.clone(), config, replica_set, shards, keys);
+        for ((node, index), place) in &self.hosts {
             let shard = place.shard.as_ref().expect("the node runs");
-            watch.started((*node, *index), self.lives[node], shard);
+            watch.started((*node, *index), self.start_counts[node], shard);
         }
         self.watch = Some(Box::new(watch));
-        self.tell_views();
+        self.publish_views();
     }
 
     /// From now on a reference follows which nodes are replicas, and whether they count. Each node has one shard.
-    pub(in crate::shard) fn watch_seats(&mut self, keys: &[Key]) {
-        self.seating = Some(Box::new(Seating::new(self.nodes(), keys)));
-        self.tell_views();
+    pub(in crate::shard) fn watch_transitions(&mut self, keys: &[Key]) {
+        self.transition_model = Some(Box::new(TransitionModel::new(self.nodes(), keys)));
+        self.publish_views();
     }
 
     /// The reference that follows replica changes.
-    pub(in crate::shard) fn seated(&self) -> &Seating {
-        self.seating.as_ref().expect("its seats are followed")
+    pub(in crate::shard) fn watched_transitions(&self) -> &TransitionModel {
+        self.transition_model.as_ref().expect("its seats are followed")
     }
 
     /// The first difference between the shards and a reference that follows them.
     pub(in crate::shard) fn difference(&self) -> Option<&str> {
         let copies = self.watch.as_ref().and_then(|watch| watch.difference.as_deref());
-        copies.or(self.seating.as_ref().and_then(|seating| seating.difference.as_deref()))
+        copies.or(self.transition_model.as_ref().and_then(|seating| seating.difference.as_deref()))
     }
 
     /// The reference that follows.
-    pub(in crate::shard) fn watched(&self) -> &Watch {
+    pub(in crate::shard) fn watched(&self) -> &ClusterModel {
         self.watch.as_ref().expect("it is watched")
     }
 
-    fn fell(&mut self, node: u16, how: Fell) {
+    fn note_shutdown(&mut self, node: u16, how: Shutdown) {
         if let Some(watch) = &mut self.watch {
-            watch.fell(node, how);
+            watch.on_shutdown(node, how);
         }
-        if let (Some(seating), Fell::Crashed) = (&mut self.seating, how) {
+        if let (Some(seating), Shutdown::Crashed) = (&mut self.transition_model, how) {
             seating.crashed(node);
         }
     }
@@ -555,7 +560,7 @@ impl Cluster {
 }
 
 /// A message as a member of the first release gets it.
-fn as_before(frame: &Frame) -> Frame {
+fn as_oldest_protocol(frame: &Frame) -> Frame {
     let mut bytes = Vec::new();
     wire::encode_for(PROTOCOL_MIN, frame, &mut bytes).expect("it fits into a frame");
     wire::split(&mut bytes.as_slice().into()).expect("a frame").expect("all of it")

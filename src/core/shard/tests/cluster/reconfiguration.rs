@@ -16,7 +16,7 @@ use crate::shard::Event;
 impl Cluster {
     /// Tells all running nodes that the ring is going to list an actor as retired.
     pub(in crate::shard) fn refuse(&mut self, actor: Actor) {
-        let places: Vec<(u16, u16)> = self.places.keys().copied().collect();
+        let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
         for (node, index) in places {
             self.step(node, index, Event::Refuse(vec![actor]));
         }
@@ -24,13 +24,13 @@ impl Cluster {
 
     /// Lists an actor as retired if all nodes run and confirm, in a ring that the nodes in `late` do not hear of.
     /// Otherwise returns a node that does not confirm.
-    pub(in crate::shard) fn list_dead(&mut self, actor: Actor, late: &[u16]) -> Result<(), u16> {
+    pub(in crate::shard) fn list_retired(&mut self, actor: Actor, late: &[u16]) -> Result<(), u16> {
         self.verdicts.clear();
         self.refuse(actor);
         self.settle();
         let says = |&(node, index): &(u16, u16)| self.verdicts.get(&(node, index, actor));
         let confirms = |place: &&(u16, u16)| says(place) == Some(&Verdict::MayList);
-        if let Some((node, _)) = self.places.keys().find(|place| !confirms(place)) {
+        if let Some((node, _)) = self.hosts.keys().find(|place| !confirms(place)) {
             return Err(*node);
         }
         let Ok(dead) = self.ring.dead.and([actor]) else { return Ok(()) };
@@ -41,17 +41,17 @@ impl Cluster {
     /// The actors of ended processes that clocks still name.
     pub(in crate::shard) fn past_actors(&self) -> Vec<Actor> {
         let mut named = BTreeSet::new();
-        for shard in self.places.values().filter_map(|place| place.shard.as_ref()) {
+        for shard in self.hosts.values().filter_map(|place| place.shard.as_ref()) {
             for slot in shard.store().slots() {
                 named.extend(shard.store().clock(slot).by_actor().map(|(actor, _)| actor));
             }
         }
-        let over = |actor: &Actor| actor.nonce() < self.lives[&actor.member()];
+        let over = |actor: &Actor| actor.nonce() < self.start_counts[&actor.member()];
         named.into_iter().filter(over).collect()
     }
 
     /// All partitions take a step, or a member leaves, in a ring that the nodes in `late` do not hear of.
-    pub(in crate::shard) fn step_rows(
+    pub(in crate::shard) fn step_ring(
         &mut self,
         words: &[String],
         late: &[u16],
@@ -88,17 +88,17 @@ impl Cluster {
             self.behind.entry(*node).or_insert(self.ring.clone());
         }
         self.ring = Arc::new(next);
-        self.tell_views();
+        self.publish_views();
     }
 
     /// A node has the newest ring.
     pub(in crate::shard) fn learns(&mut self, node: u16) {
         self.behind.remove(&node);
-        self.tell_views();
+        self.publish_views();
     }
 
     /// Gives a node an older ring than the others have, as old as its disk, without the last `fewer` retired actors.
-    pub(in crate::shard) fn forget_dead(&mut self, node: u16, fewer: usize) {
+    pub(in crate::shard) fn forget_retired(&mut self, node: u16, fewer: usize) {
         let listed = self.ring.dead.actors();
         let dead = RetiredActors::new(listed[..listed.len() - fewer].to_vec()).expect("each once");
         let epoch = Epoch(self.ring.epoch.0 - fewer as u32);
@@ -108,6 +108,6 @@ impl Cluster {
     /// All nodes have the newest ring.
     pub(in crate::shard) fn all_learn(&mut self) {
         self.behind.clear();
-        self.tell_views();
+        self.publish_views();
     }
 }

@@ -10,9 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::cluster_model::{Checked, ClusterModel, Turn, check};
 use super::reference::{Change, Dot, Dots, Place};
-use super::seat::{Seat, dots};
-use super::watch::{Checked, Turn, Watch, check};
+use super::shard_model::{ShardModel, dots};
 use crate::ring::steps::Verdict;
 use crate::ring::{Ring, enough};
 use crate::shard::Shard;
@@ -23,13 +23,13 @@ use crate::wire::{self, Frame, Message, PeerMessage, Reason};
 /// whether it counted itself.
 pub(super) type Missed = BTreeMap<u16, (Dots, bool)>;
 
-impl Watch {
+impl ClusterModel {
     /// A new ring. It may list more retired actors.
-    pub(super) fn learn_dead(&mut self, turn: &mut Turn<'_>, ring: &Ring) {
-        let seat = &mut turn.seat;
+    pub(super) fn on_ring(&mut self, turn: &mut Turn<'_>, ring: &Ring) {
+        let seat = &mut turn.model;
         seat.epoch = ring.epoch.0;
         let listed: BTreeSet<u64> = ring.dead.actors().iter().map(|actor| actor.bits()).collect();
-        let more: BTreeSet<u64> = listed.difference(&seat.now.dead).copied().collect();
+        let more: BTreeSet<u64> = listed.difference(&seat.now.retired).copied().collect();
         let over = |change: &Change| change.dots().iter().any(|(actor, _)| listed.contains(actor));
         seat.now.hints.retain(|hint| !over(&hint.change));
         if !more.is_empty() {
@@ -41,18 +41,18 @@ impl Watch {
             for slot in &old {
                 self.counts.started_over += 1;
                 seat.now.slots.remove(slot);
-                seat.heard.retain(|(of, _), _| of != slot);
+                seat.peer_clocks.retain(|(of, _), _| of != slot);
             }
             seat.now.recovering |= !old.is_empty();
             seat.now.refused.retain(|actor| !listed.contains(actor));
-            seat.now.dead = listed;
+            seat.now.retired = listed;
             seat.exchanges.clear();
             seat.reports.clear();
-            seat.closing.clear();
+            seat.fold_requests.clear();
             let empty = old.into_iter().map(|slot| (slot, Dots::default()));
             self.went_back(turn.at.0, &empty.collect());
         }
-        if !std::mem::replace(&mut turn.seat.began, true) && turn.seat.now.recovering {
+        if !std::mem::replace(&mut turn.model.began, true) && turn.model.now.recovering {
             self.begin_to_catch_up(turn);
         }
     }
@@ -60,15 +60,15 @@ impl Watch {
     /// Synced data are missing: this copy counts only once it has what other replicas have on their disks now.
     fn begin_to_catch_up(&mut self, turn: &mut Turn<'_>) {
         if !self.replica_set.contains(&turn.at.0) {
-            turn.seat.now.recovering = false;
+            turn.model.now.recovering = false;
             return;
         }
-        for (slot, copy) in turn.seat.now.slots.clone() {
+        for (slot, copy) in turn.model.now.slots.clone() {
             // A new dot makes others ask for dots that only residual contexts here name.
             if copy.entries.values().any(|entry| !entry.residual.within(&copy.clock)) {
-                let dot = turn.seat.mint(slot);
-                turn.seat.slot(slot).clock.add(dot);
-                turn.seat.slot(slot).raise(&Dots::of([dot]));
+                let dot = turn.model.mint(slot);
+                turn.model.slot(slot).clock.add(dot);
+                turn.model.slot(slot).raise(&Dots::of([dot]));
                 self.counts.told_again += 1;
             }
         }
@@ -76,13 +76,13 @@ impl Watch {
         for slot in self.keys.iter().copied().filter(|slot| slot % shards == turn.at.1) {
             let others = self.replica_set.iter().copied().filter(|replica| *replica != node);
             let missed = others.map(|replica| (replica, self.durable(replica, slot))).collect();
-            turn.seat.missed.insert(slot, missed);
+            turn.model.missed.insert(slot, missed);
         }
     }
 
     /// A node went back to these clocks in these slots: no other can catch up with the rest.
     pub(super) fn went_back(&mut self, node: u16, clocks: &BTreeMap<u16, Dots>) {
-        for (slot, missed) in self.seats.values_mut().flat_map(|seat| &mut seat.missed) {
+        for (slot, missed) in self.models.values_mut().flat_map(|seat| &mut seat.missed) {
             if let (Some((then, _)), Some(clock)) = (missed.get_mut(&node), clocks.get(slot)) {
                 *then = then.meet(clock);
             }
@@ -91,7 +91,7 @@ impl Watch {
 
     /// The clock that another replica has on its disk, and whether its copy counts.
     pub(super) fn durable(&self, replica: u16, slot: u16) -> (Dots, bool) {
-        let seat = &self.seats[&(replica, slot % self.shards[&replica])];
+        let seat = &self.models[&(replica, slot % self.shards[&replica])];
         let clock = seat.durable.slots.get(&slot).map(|copy| copy.clock.clone());
         (clock.unwrap_or_default(), !seat.missed.contains_key(&slot))
     }
@@ -99,7 +99,7 @@ impl Watch {
     /// Checks that a copy that lost data counts again only when it has all that a quorum can have acknowledged.
     pub(super) fn check_caught_up(
         &mut self,
-        seat: &mut Seat,
+        seat: &mut ShardModel,
         slot: u16,
         shard: &Shard<MemoryDisk>,
     ) -> Checked {
@@ -126,7 +126,7 @@ impl Watch {
     }
 
     /// Whether a message is used. It is not if it describes a copy from before its node knew of a newer ring.
-    pub(super) fn is_used(&mut self, seat: &mut Seat, from: u16, frame: &Frame) -> bool {
+    pub(super) fn is_used(&mut self, seat: &mut ShardModel, from: u16, frame: &Frame) -> bool {
         let newest = seat.epochs.entry(from).or_default();
         *newest = frame.epoch.0.max(*newest);
         let clock = match &frame.message {
@@ -143,15 +143,15 @@ impl Watch {
     }
 
     /// A peer's report of its dots of listed actors, used if it was asked for.
-    pub(super) fn on_closing(
+    pub(super) fn on_fold_report(
         &mut self,
-        seat: &mut Seat,
+        seat: &mut ShardModel,
         from: u16,
         (class, id): (u16, u64),
         told: &wire::Closing,
     ) {
-        if seat.closing.get(&(from, class)) == Some(&id)
-            && told.listed as usize >= seat.now.dead.len()
+        if seat.fold_requests.get(&(from, class)) == Some(&id)
+            && told.listed as usize >= seat.now.retired.len()
         {
             for (slot, report) in &told.reports {
                 seat.reports.entry(slot.number()).or_default().insert(from, dots(report));
@@ -162,7 +162,7 @@ impl Watch {
     /// Checks that a report of listed actors was true when asked for, and is durable.
     pub(super) fn check_report(
         &self,
-        seat: &mut Seat,
+        seat: &mut ShardModel,
         asked: (u16, u16, u64),
         told: &wire::Closing,
     ) -> Checked {
@@ -184,7 +184,7 @@ impl Watch {
     /// missing here.
     pub(super) fn follow_fold(
         &mut self,
-        seat: &mut Seat,
+        seat: &mut ShardModel,
         slot: u16,
         folded: &BTreeSet<u64>,
     ) -> Checked {
@@ -208,7 +208,7 @@ impl Watch {
     }
 }
 
-impl Seat {
+impl ShardModel {
     /// The actor that it writes as.
     pub(super) fn actor(&self) -> u64 {
         (u64::from(self.member) << 48) | self.actor_nonce
@@ -216,15 +216,17 @@ impl Seat {
 
     /// These actors will be listed as retired: no write of theirs is accepted any more.
     pub(super) fn refuse(&mut self, actors: &[u64]) {
-        let new =
-            actors.iter().filter(|actor| **actor != self.actor() && !self.now.dead.contains(actor));
+        let new = actors
+            .iter()
+            .filter(|actor| **actor != self.actor() && !self.now.retired.contains(actor));
         let new: Vec<u64> = new.copied().collect();
         self.now.refused.extend(new);
     }
 
     /// Whether a verdict on that is true.
     pub(super) fn check_verdict(&self, actor: u64, verdict: Verdict) -> Checked {
-        let durable = self.durable.refused.contains(&actor) || self.durable.dead.contains(&actor);
+        let durable =
+            self.durable.refused.contains(&actor) || self.durable.retired.contains(&actor);
         let of_it = |change: &Change| change.dots().iter().any(|(of, _)| *of == actor);
         let hinted = self.now.hints.iter().any(|hint| of_it(&hint.change));
         let right = match verdict {
@@ -238,8 +240,8 @@ impl Seat {
     /// Whether a change is refused: it has a dot of a retired actor, and that dot is not here.
     pub(super) fn refuses(&self, slot: u16, at: &Place, change: &Change, reason: Reason) -> bool {
         let over = |actor: &u64| match reason {
-            Reason::Write | Reason::Repair => self.is_over(*actor),
-            Reason::Hint => self.now.dead.contains(actor),
+            Reason::Write | Reason::Repair => self.is_retired(*actor),
+            Reason::Hint => self.now.retired.contains(actor),
             Reason::Sync => false,
         };
         let copy = self.now.slots.get(&slot);
@@ -252,7 +254,7 @@ impl Seat {
     }
 
     /// Whether an actor is refused or listed here.
-    pub(super) fn is_over(&self, actor: u64) -> bool {
-        self.now.refused.contains(&actor) || self.now.dead.contains(&actor)
+    pub(super) fn is_retired(&self, actor: u64) -> bool {
+        self.now.refused.contains(&actor) || self.now.retired.contains(&actor)
     }
 }

@@ -11,7 +11,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::super::cluster::{Cluster, Plan};
-use super::seating::next_step;
+use super::transitions::next_step;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::wire::{Basis, Frame, Get, Level, Message, Put};
@@ -22,7 +22,7 @@ pub(super) enum Kind {
     /// Nothing else.
     Plain,
     /// Unused actor IDs are listed as retired, and old copies come back after that.
-    Deaths,
+    Retirements,
     /// Replicas change, and some nodes hear of it late.
     Moves,
     /// Disks lose a part of the written data.
@@ -54,7 +54,7 @@ pub(super) struct History {
 impl History {
     pub(super) fn new(kind: Kind, seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let several = rng.random_bool(0.3) && matches!(kind, Kind::Plain | Kind::Deaths);
+        let several = rng.random_bool(0.3) && matches!(kind, Kind::Plain | Kind::Retirements);
         let shards = if several { vec![2, 1, 4, 2] } else { vec![1] };
         let mut plan = Plan { shards, ..Plan::default() };
         plan.config.anti_entropy_interval = Duration::from_secs(1);
@@ -67,8 +67,8 @@ impl History {
         }
         let mut cluster = Cluster::new(plan);
         match kind {
-            Kind::Plain | Kind::Deaths | Kind::Damage => cluster.watch(&keys()),
-            Kind::Moves => cluster.watch_seats(&keys()),
+            Kind::Plain | Kind::Retirements | Kind::Damage => cluster.watch(&keys()),
+            Kind::Moves => cluster.watch_transitions(&keys()),
         }
         let (contexts, asked) = (Vec::new(), BTreeMap::new());
         let (puts, saved) = (Vec::new(), Vec::new());
@@ -200,7 +200,7 @@ impl History {
     }
 
     /// Actor IDs go out of use and are listed as retired, and copies come back that are older than that.
-    fn death(&mut self) {
+    fn retirement(&mut self) {
         let replica = self.rng.random_range(1..=3);
         match self.rng.random_range(0..10) {
             0..2 if self.cluster.runs(replica) => self.cluster.crash(replica),
@@ -208,14 +208,14 @@ impl History {
                 self.cluster.save(replica, "old");
                 self.saved.push(replica);
             }
-            4..7 => self.bury(),
+            4..7 => self.retire_unused_actor(),
             7..9 if self.saved.contains(&replica) => self.cluster.restore(replica, "old", false),
             _ => self.cluster.wait(Duration::from_secs(4)),
         }
     }
 
     /// Lists an unused actor ID as retired, if no node needs it any more.
-    fn bury(&mut self) {
+    fn retire_unused_actor(&mut self) {
         if self.rng.random_bool(0.5) {
             self.release();
             self.cluster.heal();
@@ -228,7 +228,7 @@ impl History {
         self.cluster.settle();
         if let Some(actor) = self.cluster.past_actors().choose(&mut self.rng).copied() {
             // A node that still needs it says so: then it is not listed this time.
-            let _ = self.cluster.list_dead(actor, &[]);
+            let _ = self.cluster.list_retired(actor, &[]);
         }
         self.cluster.wait(Duration::from_secs(1));
         self.release();
@@ -254,10 +254,13 @@ impl History {
         self.cluster.learns(node);
         let dice = self.rng.random_range(0..10);
         let partition = &self.cluster.ring.partitions[0];
-        let Some(step) = next_step(self.cluster.seated(), partition, members, dice) else { return };
+        let Some(step) = next_step(self.cluster.watched_transitions(), partition, members, dice)
+        else {
+            return;
+        };
         let words: Vec<String> = step.split(' ').map(str::to_owned).collect();
         let late = self.cluster.nodes().filter(|_| self.rng.random_bool(0.15)).collect::<Vec<_>>();
-        self.cluster.step_rows(&words, &late).expect("a step that a row may take");
+        self.cluster.step_ring(&words, &late).expect("a step that a row may take");
     }
 
     fn release(&mut self) {
@@ -267,10 +270,10 @@ impl History {
 
     pub(super) fn step(&mut self) {
         match self.kind {
-            Kind::Deaths if self.rng.random_bool(0.3) => self.death(),
+            Kind::Retirements if self.rng.random_bool(0.3) => self.retirement(),
             Kind::Moves if self.rng.random_bool(0.4) => self.movement(),
             Kind::Damage if self.rng.random_bool(0.1) => self.damage(),
-            Kind::Plain | Kind::Deaths | Kind::Moves | Kind::Damage => {}
+            Kind::Plain | Kind::Retirements | Kind::Moves | Kind::Damage => {}
         }
         match self.rng.random_range(0..16) {
             0..5 => self.write(false),

@@ -22,18 +22,18 @@
 //! hints go. Actors are listed only while replica sets stay as they are, and all nodes hear of that at once.
 
 mod actors;
-mod hears;
+mod cluster_model;
 mod history;
+mod inputs;
+mod outputs;
+mod overwrite_round2;
 mod reference;
 mod salvage;
-mod says;
-mod seat;
-mod seating;
-mod second;
-mod watch;
+mod shard_model;
+mod transitions;
 
-pub(in crate::shard) use seating::Seating;
-pub(in crate::shard) use watch::{Fell, Heard, Watch};
+pub(in crate::shard) use cluster_model::{ClusterModel, Input, Shutdown};
+pub(in crate::shard) use transitions::TransitionModel;
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ use history::{History, Kind};
 const STEPS: usize = 60;
 /// How many histories of each kind are compared in every run of the tests: a few hundred steps of shards each.
 const HISTORIES: [(Kind, u64); 4] =
-    [(Kind::Plain, 40), (Kind::Deaths, 30), (Kind::Moves, 8), (Kind::Damage, 10)];
+    [(Kind::Plain, 40), (Kind::Retirements, 30), (Kind::Moves, 8), (Kind::Damage, 10)];
 
 /// How often each thing happened.
 type Met = BTreeMap<&'static str, u64>;
@@ -61,8 +61,8 @@ fn run(kind: Kind, seed: u64) -> (Option<String>, Met) {
     }
     history.end();
     let met = match kind {
-        Kind::Plain | Kind::Deaths | Kind::Damage => history.cluster.watched().counts.all(),
-        Kind::Moves => history.cluster.seated().counts.all(),
+        Kind::Plain | Kind::Retirements | Kind::Damage => history.cluster.watched().counts.all(),
+        Kind::Moves => history.cluster.watched_transitions().counts.all(),
     };
     let difference = history.cluster.difference();
     (difference.map(|why| format!("{kind:?} {seed}: {why}")), met.into_iter().collect())
@@ -104,10 +104,10 @@ const NOTICED: [(Kind, Rule, u64); 34] = [
     (Kind::Plain, Rule::JoinCovers, 4),
     (Kind::Plain, Rule::UnknownIsSaid, 0),
     (Kind::Plain, Rule::SupersedeSeen, 0),
-    (Kind::Deaths, Rule::LifeFence, 5),
-    (Kind::Deaths, Rule::NoHintsListed, 37),
-    (Kind::Deaths, Rule::CloseCovered, 0),
-    (Kind::Deaths, Rule::StartOver, 0),
+    (Kind::Retirements, Rule::LifeFence, 5),
+    (Kind::Retirements, Rule::NoHintsListed, 37),
+    (Kind::Retirements, Rule::CloseCovered, 0),
+    (Kind::Retirements, Rule::StartOver, 0),
     (Kind::Moves, Rule::SettledCounts, 0),
     (Kind::Moves, Rule::SeatFirst, 0),
     (Kind::Moves, Rule::Fence, 0),

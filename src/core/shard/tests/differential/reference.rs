@@ -149,7 +149,7 @@ impl Change {
 
 /// A replica's answer about one key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct ReplicaAnswer {
     pub(super) dots: BTreeSet<Dot>,
     /// Every dot that it knows of: a covered dot that is not live is gone.
     pub(super) covered: Dots,
@@ -188,7 +188,7 @@ impl Slot {
     }
 
     /// Values, everything covered, and a context that is causally closed.
-    pub(super) fn read(&self, at: &Place) -> Said {
+    pub(super) fn read(&self, at: &Place) -> ReplicaAnswer {
         let entry = self.entry(at);
         said(&self.clock, &entry.residual, entry.values.keys().copied().collect())
     }
@@ -383,18 +383,18 @@ pub(super) fn place(key: &Key) -> Place {
 }
 
 /// The answer of a replica with these live dots, this clock and this residual context.
-pub(super) fn said(clock: &Dots, residual: &Dots, dots: BTreeSet<Dot>) -> Said {
+pub(super) fn said(clock: &Dots, residual: &Dots, dots: BTreeSet<Dot>) -> ReplicaAnswer {
     let mut covered = clock.clone();
     covered.join(residual);
     let mut context = clock.contiguous();
     context.join(residual);
     dots.iter().for_each(|dot| context.add(*dot));
-    Said { dots, covered, context }
+    ReplicaAnswer { dots, covered, context }
 }
 
 /// The joined answer of several replicas: a value survives unless another answer covers its dot without holding it.
-pub(super) fn join<'a>(answers: impl IntoIterator<Item = &'a Said>) -> Said {
-    let mut joined: Option<Said> = None;
+pub(super) fn join<'a>(answers: impl IntoIterator<Item = &'a ReplicaAnswer>) -> ReplicaAnswer {
+    let mut joined: Option<ReplicaAnswer> = None;
     for answer in answers {
         let Some(before) = &mut joined else {
             joined = Some(answer.clone());

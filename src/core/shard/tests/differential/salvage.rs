@@ -9,15 +9,19 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::cluster_model::{Checked, ClusterModel, OfKey, check};
 use super::reference::{Change, Dot, Dots, Entry, Place, Slot, Values};
-use super::seat::{Hint, Image, Seat, dot, dots};
-use super::watch::{Checked, OfKey, Watch, check};
+use super::shard_model::{Hint, Image, ShardModel, dot, dots};
 use crate::shard::Shard;
 use crate::storage::MemoryDisk;
 
-impl Watch {
+impl ClusterModel {
     /// A shard starts on the salvaged part of its log.
-    pub(super) fn follow_salvage(&mut self, seat: &mut Seat, shard: &Shard<MemoryDisk>) -> Checked {
+    pub(super) fn follow_salvage(
+        &mut self,
+        seat: &mut ShardModel,
+        shard: &Shard<MemoryDisk>,
+    ) -> Checked {
         let store = shard.store();
         let before = std::mem::take(&mut seat.now);
         let mut saved = Image { recovering: store.recovering(), ..Image::default() };

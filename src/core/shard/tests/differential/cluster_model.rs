@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::reference::{Change, Dot, Dots, Slot, Written};
-use super::seat::{Hint, Owed, Repairs, ReplyTo, Seat, dot, dots};
+use super::shard_model::{Hint, Owed, Repairs, ReplyTo, ShardModel, dot, dots};
 use crate::key::Key;
 use crate::ring::{Ring, Token};
 use crate::shard::{Effect, Event, Shard, ShardConfig};
@@ -21,7 +21,7 @@ use crate::wire::{self, FailureCode, Frame, Message};
 
 /// An event of a shard.
 #[derive(Debug, Clone)]
-pub(in crate::shard) enum Heard {
+pub(in crate::shard) enum Input {
     /// A client's request.
     Client(u64, Frame),
     /// A member's frame.
@@ -40,22 +40,22 @@ pub(in crate::shard) enum Heard {
     Other,
 }
 
-impl Heard {
+impl Input {
     pub(in crate::shard) fn of(event: &Event) -> Self {
         match event {
-            Event::Client(origin, frame) => Heard::Client(origin.request, frame.clone()),
-            Event::Peer(from, frame) => Heard::Peer(from.0, frame.clone()),
+            Event::Client(origin, frame) => Input::Client(origin.request, frame.clone()),
+            Event::Peer(from, frame) => Input::Peer(from.0, frame.clone()),
             Event::View(view) => {
                 let up = view.ring.members.iter().map(|member| member.number);
                 let up = up.filter(|member| view.is_up(*member)).map(|up| up.0).collect();
-                Heard::View(up, Arc::clone(&view.ring))
+                Input::View(up, Arc::clone(&view.ring))
             }
-            Event::LaneLost(member) => Heard::LaneLost(member.0),
-            Event::Synced(upto) => Heard::Synced(*upto),
-            Event::Tick => Heard::Tick,
-            Event::Refuse(actors) => Heard::Refuse(actors.iter().map(|a| a.bits()).collect()),
+            Event::LaneLost(member) => Input::LaneLost(member.0),
+            Event::Synced(upto) => Input::Synced(*upto),
+            Event::Tick => Input::Tick,
+            Event::Refuse(actors) => Input::Refuse(actors.iter().map(|a| a.bits()).collect()),
             Event::Appended(_) | Event::SyncFailed(_) | Event::Read(..) | Event::Retire(..) => {
-                Heard::Other
+                Input::Other
             }
         }
     }
@@ -63,7 +63,7 @@ impl Heard {
 
 /// How a node's process ended.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::shard) enum Fell {
+pub(in crate::shard) enum Shutdown {
     /// It was killed: written data stay.
     Stopped,
     /// The power failed: data not synced are lost.
@@ -146,14 +146,14 @@ counts!(
 pub(super) type OfKey = (Key, Option<Rc<Written>>);
 
 /// The reference of a whole cluster.
-pub(in crate::shard) struct Watch {
+pub(in crate::shard) struct ClusterModel {
     pub(in crate::shard) difference: Option<String>,
     pub(super) counts: Counts,
     pub(super) ring: Arc<Ring>,
     pub(super) config: ShardConfig,
     pub(super) replica_set: Vec<u16>,
     pub(super) shards: BTreeMap<u16, u16>,
-    pub(super) seats: BTreeMap<(u16, u16), Seat>,
+    pub(super) models: BTreeMap<(u16, u16), ShardModel>,
     pub(super) keys: BTreeSet<u16>,
     /// Clocks by their fingerprints, as they were when they were sent.
     pub(super) clocks: BTreeMap<u64, Dots>,
@@ -172,7 +172,7 @@ pub(super) fn check(so: bool, what: impl FnOnce() -> String) -> Checked {
 
 /// The state of one step.
 pub(super) struct Turn<'a> {
-    pub(super) seat: Seat,
+    pub(super) model: ShardModel,
     pub(super) at: (u16, u16),
     pub(super) now: Duration,
     pub(super) effects: &'a [Effect],
@@ -193,7 +193,7 @@ pub(super) struct Turn<'a> {
     pub(super) overtaken: Vec<(Key, Change)>,
 }
 
-impl Watch {
+impl ClusterModel {
     pub(in crate::shard) fn new(
         ring: Arc<Ring>,
         config: ShardConfig,
@@ -202,15 +202,16 @@ impl Watch {
         keys: &[Key],
     ) -> Self {
         let seats = shards.iter().flat_map(|(node, count)| (0..*count).map(|index| (*node, index)));
-        let seats = seats.map(|at| (at, Seat { member: at.0, ..Seat::default() })).collect();
-        Watch {
+        let seats =
+            seats.map(|at| (at, ShardModel { member: at.0, ..ShardModel::default() })).collect();
+        ClusterModel {
             difference: None,
             counts: Counts::default(),
             ring,
             config,
             replica_set,
             shards,
-            seats,
+            models: seats,
             keys: keys.iter().map(|key| Token::of(key).slot().number()).collect(),
             clocks: BTreeMap::new(),
             written: BTreeMap::new(),
@@ -219,33 +220,33 @@ impl Watch {
     }
 
     /// A node's process ended; it will start again.
-    pub(in crate::shard) fn fell(&mut self, node: u16, how: Fell) {
-        for (_, seat) in self.seats.iter_mut().filter(|((at, _), _)| *at == node) {
+    pub(in crate::shard) fn on_shutdown(&mut self, node: u16, how: Shutdown) {
+        for (_, seat) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
             match how {
-                Fell::Stopped => {}
-                Fell::Salvaged => seat.damaged = true,
-                Fell::Crashed => seat.now = seat.durable.clone(),
-                Fell::Restored => {
+                Shutdown::Stopped => {}
+                Shutdown::Salvaged => seat.damaged = true,
+                Shutdown::Crashed => seat.now = seat.durable.clone(),
+                Shutdown::Restored => {
                     seat.durable = seat.saved.clone().expect("a copy was put aside");
                     seat.now = seat.durable.clone();
                 }
             }
         }
-        if let Fell::Restored = how {
+        if let Shutdown::Restored = how {
             let clocks = self.keys.iter().map(|slot| (*slot, self.durable(node, *slot).0));
             self.went_back(node, &clocks.collect());
         }
         match how {
-            Fell::Salvaged => {}
-            Fell::Stopped => self.counts.stops += 1,
-            Fell::Crashed => self.counts.crashes += 1,
-            Fell::Restored => self.counts.restores += 1,
+            Shutdown::Salvaged => {}
+            Shutdown::Stopped => self.counts.stops += 1,
+            Shutdown::Crashed => self.counts.crashes += 1,
+            Shutdown::Restored => self.counts.restores += 1,
         }
     }
 
     /// A copy of a node's synced disks was saved.
     pub(in crate::shard) fn saved(&mut self, node: u16) {
-        for (_, seat) in self.seats.iter_mut().filter(|((at, _), _)| *at == node) {
+        for (_, seat) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
             seat.saved = Some(seat.durable.clone());
         }
     }
@@ -257,7 +258,7 @@ impl Watch {
         actor_nonce: u64,
         shard: &Shard<MemoryDisk>,
     ) {
-        let mut seat = self.seats.remove(&at).expect("one of the cluster's");
+        let mut seat = self.models.remove(&at).expect("one of the cluster's");
         let saved = match std::mem::take(&mut seat.damaged) {
             true => self.follow_salvage(&mut seat, shard),
             false => Ok(()),
@@ -267,7 +268,7 @@ impl Watch {
         if let (Err(why), None) = (compared, &self.difference) {
             self.difference = Some(format!("n{} as it starts: {why}", at.0));
         }
-        self.seats.insert(at, seat);
+        self.models.insert(at, seat);
     }
 
     /// A shard took a step.
@@ -275,7 +276,7 @@ impl Watch {
         &mut self,
         at: (u16, u16),
         now: Duration,
-        heard: Heard,
+        heard: Input,
         effects: &[Effect],
         flushed: Option<Batch>,
         shard: &Shard<MemoryDisk>,
@@ -284,12 +285,12 @@ impl Watch {
             return;
         }
         self.counts.steps += 1;
-        let seat = self.seats.remove(&at).expect("one of the cluster's");
+        let seat = self.models.remove(&at).expect("one of the cluster's");
         let batch = flushed.unwrap_or(seat.appended);
         let clocks =
             seat.now.slots.iter().map(|(slot, copy)| (*slot, copy.clock.clone())).collect();
         let mut turn = Turn {
-            seat,
+            model: seat,
             at,
             now,
             effects,
@@ -303,45 +304,45 @@ impl Watch {
             batch,
             overtaken: Vec::new(),
         };
-        let ticks = matches!(heard, Heard::Tick);
+        let ticks = matches!(heard, Input::Tick);
         let followed = self.follow(&mut turn, &heard).and_then(|()| {
-            turn.seat.appended = batch;
-            self.compare(&mut turn.seat, at, shard, ticks)
+            turn.model.appended = batch;
+            self.compare(&mut turn.model, at, shard, ticks)
         });
         if let Err(why) = followed {
             let words: String = format!("{heard:?}").chars().take(600).collect();
             self.difference =
                 Some(format!("step {}, n{}: {why}\nheard: {words}", self.counts.steps, at.0));
         }
-        let mut seat = turn.seat;
+        let mut seat = turn.model;
         if let Some(batch) = flushed {
             seat.images.insert(batch, seat.now.clone());
         }
-        self.seats.insert(at, seat);
+        self.models.insert(at, seat);
     }
 
-    fn follow(&mut self, turn: &mut Turn<'_>, heard: &Heard) -> Checked {
+    fn follow(&mut self, turn: &mut Turn<'_>, heard: &Input) -> Checked {
         match heard {
-            Heard::View(up, ring) => {
+            Input::View(up, ring) => {
                 self.ring = Arc::clone(ring);
-                self.learn_dead(turn, ring);
-                let before = std::mem::replace(&mut turn.seat.up, up.clone());
-                let down: Vec<u16> = before.difference(&turn.seat.up).copied().collect();
-                down.into_iter().for_each(|member| turn.seat.lost(member));
+                self.on_ring(turn, ring);
+                let before = std::mem::replace(&mut turn.model.up, up.clone());
+                let down: Vec<u16> = before.difference(&turn.model.up).copied().collect();
+                down.into_iter().for_each(|member| turn.model.lost(member));
             }
-            Heard::LaneLost(member) => turn.seat.lost(*member),
-            Heard::Synced(upto) => turn.seat.on_synced(*upto, &self.replica_set),
-            Heard::Tick => turn.seat.tick(turn.now),
-            Heard::Refuse(actors) => turn.seat.refuse(actors),
-            Heard::Client(request, frame) => {
+            Input::LaneLost(member) => turn.model.lost(*member),
+            Input::Synced(upto) => turn.model.on_synced(*upto, &self.replica_set),
+            Input::Tick => turn.model.tick(turn.now),
+            Input::Refuse(actors) => turn.model.refuse(actors),
+            Input::Client(request, frame) => {
                 self.request(turn, ReplyTo::Client(*request), frame.clone())?;
             }
-            Heard::Peer(from, frame) => self.told(turn, *from, frame.clone())?,
-            Heard::Other => {}
+            Input::Peer(from, frame) => self.on_peer_frame(turn, *from, frame.clone())?,
+            Input::Other => {}
         }
         self.finish_seeks(turn)?;
         if let Some(owed) = turn.stored.take() {
-            turn.seat.owed.push(owed);
+            turn.model.owed.push(owed);
         }
         self.write_seconds(turn);
         // The shard's messages are noted first: it may have asked another member.
@@ -349,12 +350,12 @@ impl Watch {
             self.bind(turn, effect);
         }
         for effect in turn.effects {
-            self.said(turn, effect)?;
+            self.check_effect(turn, effect)?;
         }
         check(turn.refusals.is_empty(), || format!("not refused: {:?}", turn.refusals))?;
         check(turn.fetch.is_none(), || "a fetch is not answered".to_owned())?;
         self.finish_reads(turn)?;
-        for put in &turn.seat.puts {
+        for put in &turn.model.puts {
             check(!put.met(), || {
                 format!("as many as asked for have {:?}, and nobody is told", put.dot)
             })?;
@@ -365,7 +366,7 @@ impl Watch {
     /// Checks that a shard holds the same data as the reference. At a tick it may have stripped and trimmed.
     fn compare(
         &mut self,
-        seat: &mut Seat,
+        seat: &mut ShardModel,
         at: (u16, u16),
         shard: &Shard<MemoryDisk>,
         ticks: bool,
@@ -380,7 +381,7 @@ impl Watch {
                 .replica_set
                 .iter()
                 .filter(|replica| **replica != at.0)
-                .map(|replica| seat.heard.get(&(number, *replica)).cloned())
+                .map(|replica| seat.peer_clocks.get(&(number, *replica)).cloned())
                 .collect();
             let held = Slot {
                 clock: dots(store.clock(slot)),
@@ -404,7 +405,7 @@ impl Watch {
                 self.counts.trims += 1;
                 self.counts.marks += 1;
                 if own.log.is_empty() {
-                    seat.heard.retain(|(slot, _), _| *slot != number);
+                    seat.peer_clocks.retain(|(slot, _), _| *slot != number);
                 }
             }
             let own = seat.slot(number);

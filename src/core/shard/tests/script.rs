@@ -43,7 +43,7 @@ use crate::wire::{
 };
 
 #[derive(Default)]
-pub(super) struct Story {
+pub(super) struct ScriptRunner {
     cluster: Option<Cluster>,
     contexts: BTreeMap<String, Bytes>,
     /// Requests whose context will be kept, and its name.
@@ -99,7 +99,7 @@ impl Args {
     }
 }
 
-impl Story {
+impl ScriptRunner {
     fn cluster(&mut self) -> &mut Cluster {
         self.cluster.get_or_insert_with(|| Cluster::new(Plan::default()))
     }
@@ -366,7 +366,7 @@ impl Story {
             }
             "rot" => {
                 let key = args.key(1)?;
-                cluster.rot(args.node(0)?, &key);
+                cluster.corrupt(args.node(0)?, &key);
             }
             "salvage" => {
                 let key = args.key(1)?;
@@ -377,7 +377,7 @@ impl Story {
                 let actor_nonce = args.number("life")?.ok_or("life=")?;
                 cluster.refuse(Actor::new(args.node(0)?, actor_nonce));
             }
-            "outdate" => cluster.forget_dead(args.node(0)?, 1),
+            "outdate" => cluster.forget_retired(args.node(0)?, 1),
             "learn" if args.plain.is_empty() => cluster.all_learn(),
             "learn" => cluster.learns(args.node(0)?),
             "poison" => cluster.poison(args.node(0)?),
@@ -410,7 +410,7 @@ impl Story {
     }
 }
 
-impl goldenscript::Runner for Story {
+impl goldenscript::Runner for ScriptRunner {
     type Command = goldenscript::Command;
 
     fn run(
@@ -443,11 +443,11 @@ impl goldenscript::Runner for Story {
             "list" => {
                 let actor_nonce = args.number("life")?.ok_or("life=")?;
                 let (actor, late) = (Actor::new(args.node(0)?, actor_nonce), args.late()?);
-                if let Err(node) = self.cluster().list_dead(actor, &late) {
+                if let Err(node) = self.cluster().list_retired(actor, &late) {
                     shown = format!("n{node} does not confirm\n");
                 }
             }
-            "ring" => self.cluster().step_rows(&args.plain, &args.late()?)?,
+            "ring" => self.cluster().step_ring(&args.plain, &args.late()?)?,
             "show" => shown = self.show(&args.key(0)?)?,
             "live" => shown = self.live(&args.key(0)?)?,
             "hints" => shown = self.hints(args.node(0)?)?,

@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::cluster_model::{Checked, ClusterModel, Turn, check, differs};
 use super::reference::{Change, Dot, Dots, Values, place};
-use super::seat::{
-    self, Exchange, Forward, Get, Hint, Put, ReplyTo, Seat, Seek, as_written, change, dot, dots,
-    repairs, written,
+use super::shard_model::{
+    self, Exchange, Forward, Get, Hint, Put, ReplyTo, Seek, ShardModel, as_written, change, dot,
+    dots, repairs, written,
 };
-use super::watch::{Checked, Turn, Watch, check, differs};
 use crate::causality::open_context;
 use crate::key::Key;
 use crate::ring::Token;
@@ -19,7 +19,7 @@ use crate::wire::{
     self, FailureCode, Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Reason, Source,
 };
 
-impl Watch {
+impl ClusterModel {
     /// Learns from the messages sent which request has which ID, and which members were asked.
     pub(super) fn bind(&mut self, turn: &mut Turn<'_>, effect: &Effect) {
         let Effect::Send(to, Frame { message, request, slot, .. }) = effect else { return };
@@ -29,13 +29,13 @@ impl Watch {
                 let mine = |seek: &&mut Seek| {
                     seek.id == Some(id) || seek.id.is_none() && seek.put.key == fetch.key
                 };
-                if let Some(seek) = turn.seat.seeks.iter_mut().rev().find(mine) {
+                if let Some(seek) = turn.model.seeks.iter_mut().rev().find(mine) {
                     seek.id = Some(id);
                     return;
                 }
                 let unbound =
                     |get: &&mut Get| get.id == Some(id) || get.id.is_none() && get.key == fetch.key;
-                let gets = &mut turn.seat.gets;
+                let gets = &mut turn.model.gets;
                 let known = gets.iter().any(|get| get.id == Some(id));
                 let get = match known {
                     true => gets.iter_mut().find(|get| get.id == Some(id)),
@@ -47,21 +47,21 @@ impl Watch {
                 }
             }
             Message::Peer(PeerMessage::Store(store)) if store.reason == Reason::Write => {
-                bind_put(&mut turn.seat, id, &store.key, &change(&store.delta));
+                bind_put(&mut turn.model, id, &store.key, &change(&store.delta));
             }
             Message::Peer(PeerMessage::KeepHint(kept)) => {
-                bind_put(&mut turn.seat, id, &kept.key, &change(&kept.delta));
-                for put in turn.seat.puts.iter_mut().filter(|put| put.id == Some(id)) {
+                bind_put(&mut turn.model, id, &kept.key, &change(&kept.delta));
+                for put in turn.model.puts.iter_mut().filter(|put| put.id == Some(id)) {
                     put.standing.insert(to, kept.owed_to.0);
                 }
             }
             Message::Put(_) | Message::Get(_) => {
-                if let Some(sent) = turn.seat.forwards.iter_mut().rev().find(|f| f.id.is_none()) {
+                if let Some(sent) = turn.model.forwards.iter_mut().rev().find(|f| f.id.is_none()) {
                     sent.id = Some(id);
                 }
             }
             Message::Peer(PeerMessage::ClosingWanted(_)) => {
-                turn.seat.closing.insert((to, slot.number()), id);
+                turn.model.fold_requests.insert((to, slot.number()), id);
             }
             Message::Peer(PeerMessage::Ask(ask)) => {
                 let exchange = Exchange {
@@ -72,11 +72,11 @@ impl Watch {
                     began: ask.began.as_ref().map(dots),
                     deadline: turn.now + self.config.ask_timeout,
                 };
-                turn.seat.exchanges.insert(id, exchange);
+                turn.model.exchanges.insert(id, exchange);
             }
             Message::Peer(PeerMessage::Summary(told)) => {
-                turn.seat.rounds.insert((to, told.class), id);
-                let clocks = Self::clocks_of(&turn.seat, told.class, told.classes);
+                turn.model.rounds.insert((to, told.class), id);
+                let clocks = Self::clocks_of(&turn.model, told.class, told.classes);
                 for (_, fingerprint) in told.partitions.iter().filter(|(_, print)| *print != 0) {
                     let key = (told.class, told.classes, *fingerprint);
                     self.summaries.insert(key, clocks.clone());
@@ -84,7 +84,7 @@ impl Watch {
             }
             Message::Peer(PeerMessage::SlotHashes(told)) => {
                 for (slot, fingerprint) in &told.slots {
-                    let clock = turn.seat.slot(slot.number()).clock.clone();
+                    let clock = turn.model.slot(slot.number()).clock.clone();
                     self.clocks.insert(*fingerprint, clock);
                 }
             }
@@ -93,7 +93,7 @@ impl Watch {
     }
 
     /// Checks that a shard's answers and messages are those of the reference.
-    pub(super) fn said(&mut self, turn: &mut Turn<'_>, effect: &Effect) -> Checked {
+    pub(super) fn check_effect(&mut self, turn: &mut Turn<'_>, effect: &Effect) -> Checked {
         let (to, frame) = match effect {
             Effect::Reply(origin, frame) => {
                 return self.answered(turn, ReplyTo::Client(origin.request), &frame.message);
@@ -102,7 +102,7 @@ impl Watch {
             Effect::Refused(verdicts) => {
                 let mut verdicts = verdicts.iter();
                 return verdicts
-                    .try_for_each(|(of, said)| turn.seat.check_verdict(of.bits(), *said));
+                    .try_for_each(|(of, said)| turn.model.check_verdict(of.bits(), *said));
             }
             Effect::Retired(old, new) => return Err(format!("{old} is given up for {new}")),
             Effect::Gathered(..) | Effect::Report(_) | Effect::Seen(_) => return Ok(()),
@@ -120,7 +120,7 @@ impl Watch {
             }
             Message::Peer(PeerMessage::Store(store)) => self.sent(turn, to, frame, store),
             Message::Peer(PeerMessage::KeepHint(kept)) => {
-                let put = turn.seat.puts.iter().find(|put| put.id == Some(frame.request));
+                let put = turn.model.puts.iter().find(|put| put.id == Some(frame.request));
                 let kept_change = change(&kept.delta);
                 let right = put.is_some_and(|put| put.change == kept_change && put.key == kept.key)
                     || turn.overtaken.contains(&(kept.key.clone(), kept_change));
@@ -132,20 +132,20 @@ impl Watch {
             Message::Peer(PeerMessage::Fetched(fetched)) => self.fetched(turn, slot, fetched),
             Message::Peer(PeerMessage::Clocks(told)) => {
                 for (slot, clock) in &told.clocks {
-                    let own = turn.seat.slot(slot.number()).clock.clone();
+                    let own = turn.model.slot(slot.number()).clock.clone();
                     check(dots(clock) == own, || format!("its clock is {own:?}, not {clock}"))?;
                 }
                 Ok(())
             }
             Message::Peer(PeerMessage::Ask(ask)) => {
                 let told = dots(&ask.clock);
-                let right = told == turn.seat.slot(slot).clock
+                let right = told == turn.model.slot(slot).clock
                     || turn.clocks.get(&slot).is_none_or(|before| *before == told);
                 check(right, || format!("it asks with a clock that is not its own: {}", ask.clock))
             }
             Message::Peer(PeerMessage::Page(page)) => self.paged(turn, slot, page),
             Message::Peer(PeerMessage::Closing(told)) => {
-                self.check_report(&mut turn.seat, (to, slot, frame.request), told)
+                self.check_report(&mut turn.model, (to, slot, frame.request), told)
             }
             _ => Ok(()),
         }
@@ -162,7 +162,7 @@ impl Watch {
         let change = change(&store.delta);
         match store.reason {
             Reason::Write => {
-                let put = turn.seat.puts.iter().find(|put| put.id == Some(frame.request));
+                let put = turn.model.puts.iter().find(|put| put.id == Some(frame.request));
                 let right = put.is_some_and(|put| put.key == store.key && put.change == change)
                     || turn.overtaken.contains(&(store.key.clone(), change));
                 check(right && self.replica_set.contains(&to), || {
@@ -171,14 +171,16 @@ impl Watch {
             }
             Reason::Hint => {
                 let hint = Hint { owed_to: to, key: store.key.clone(), change };
-                check(turn.seat.now.hints.contains(&hint), || format!("no hint of its: {hint:?}"))?;
+                check(turn.model.now.hints.contains(&hint), || {
+                    format!("no hint of its: {hint:?}")
+                })?;
                 let until = turn.now + self.config.hint_timeout;
-                turn.seat.deliveries.insert(frame.request, (to, hint, until));
+                turn.model.deliveries.insert(frame.request, (to, hint, until));
                 Ok(())
             }
             // An entry too large for a page is sent value by value.
             Reason::Sync => {
-                let entry = turn.seat.slot(frame.slot.number()).entry(&place(&store.key));
+                let entry = turn.model.slot(frame.slot.number()).entry(&place(&store.key));
                 let live = change
                     .values
                     .keys()
@@ -200,8 +202,8 @@ impl Watch {
     ) -> Checked {
         let fetch = turn.fetch.take().ok_or("nobody asked for it")?;
         let have: BTreeSet<Dot> = fetch.have.into_iter().map(dot).collect();
-        let recovering = turn.seat.missed.contains_key(&slot);
-        let copy = turn.seat.slot(slot);
+        let recovering = turn.model.missed.contains_key(&slot);
+        let copy = turn.model.slot(slot);
         let entry = copy.entry(&place(&fetch.key));
         let right = dots(&told.clock) == copy.clock
             && dots(told.entry.residual()) == entry.residual
@@ -230,13 +232,13 @@ impl Watch {
         told: &wire::SyncPage,
     ) -> Checked {
         let (of, ask) = turn.ask.as_ref().ok_or("a page that nobody asked for")?;
-        let page = seat::page(told);
+        let page = shard_model::page(told);
         let theirs = dots(&ask.clock);
         let began = ask.began.as_ref().map(dots);
         let after = ask.after.as_ref().map(place);
         let (of, nonce) = (*of, ask.nonce);
         let range = (after.as_ref(), page.upto.as_ref());
-        let expected = turn.seat.slot(slot).answer(&theirs, began.as_ref(), range);
+        let expected = turn.model.slot(slot).answer(&theirs, began.as_ref(), range);
         self.counts.full_lists += u64::from(expected.mark.is_some() && !theirs.is_empty());
         check(of == slot && nonce == told.nonce, || "a page of another ask".to_owned())?;
         check(page.upto.is_none() || page.upto > page.after, || "no progress".to_owned())?;
@@ -250,9 +252,10 @@ impl Watch {
         reply_to: ReplyTo,
         message: &Message,
     ) -> Checked {
-        if let Some(at) = turn.seat.forwards.iter().position(|forward| forward.reply_to == reply_to)
+        if let Some(at) =
+            turn.model.forwards.iter().position(|forward| forward.reply_to == reply_to)
         {
-            let forward = turn.seat.forwards.remove(at);
+            let forward = turn.model.forwards.remove(at);
             return self.relayed(turn, &forward, message);
         }
         match message {
@@ -262,7 +265,7 @@ impl Watch {
                     return check(failure.code == code, || format!("{failure:?}, not {code:?}"));
                 }
                 let get =
-                    turn.seat.gets.iter_mut().find(|get| get.reply_to == reply_to && !get.replied);
+                    turn.model.gets.iter_mut().find(|get| get.reply_to == reply_to && !get.replied);
                 let get =
                     get.ok_or_else(|| format!("a request that was taken failed: {failure:?}"))?;
                 get.replied = true;
@@ -274,11 +277,11 @@ impl Watch {
             Message::PutReply(reply) => self.put_answered(turn, reply_to, reply),
             Message::GetReply(reply) => {
                 let waiting =
-                    turn.seat.gets.iter().position(|g| g.reply_to == reply_to && !g.replied);
+                    turn.model.gets.iter().position(|g| g.reply_to == reply_to && !g.replied);
                 let at = waiting.ok_or("an answer to no read")?;
-                let get = &turn.seat.gets[at];
+                let get = &turn.model.gets[at];
                 if get.unjudged {
-                    turn.seat.gets[at].replied = true;
+                    turn.model.gets[at].replied = true;
                     self.counts.unjudged += 1;
                     return Ok(());
                 }
@@ -293,7 +296,7 @@ impl Watch {
                 check(counted == expected, || format!("{counted:?} answered, not {expected:?}"))?;
                 let (key, values) = (get.key.clone(), get.values.clone());
                 self.shown(&key, reply, &shown.dots, &values, &shown.context)?;
-                turn.seat.gets[at].replied = true;
+                turn.model.gets[at].replied = true;
                 self.counts.reads += 1;
                 self.counts.siblings_read += u64::from(reply.values.len() > 1);
                 Ok(())
@@ -311,12 +314,12 @@ impl Watch {
         let told = reply.dot.map(dot);
         let of_it = |put: &Put| put.reply_to == reply_to && Some(put.dot) == told;
         // A frame that came twice is two requests of one sender, and one write.
-        let puts = turn.seat.puts.iter().enumerate().filter(|(_, put)| of_it(put));
+        let puts = turn.model.puts.iter().enumerate().filter(|(_, put)| of_it(put));
         let judged = puts.map(|(at, put)| (at, self.is_told(put, reply)));
         let judged: Vec<(usize, Checked)> = judged.collect();
         let right = judged.iter().find(|(_, judged)| judged.is_ok()).or(judged.first());
         let (at, judged) = right.ok_or_else(|| format!("an answer to no write: {reply:?}"))?;
-        turn.seat.puts.remove(*at);
+        turn.model.puts.remove(*at);
         match reply.outcome {
             Outcome::Ok => self.counts.told_ok += 1,
             Outcome::Unknown => self.counts.told_unknown += 1,
@@ -360,7 +363,7 @@ impl Watch {
                 check(right, || format!("nobody said so: {reply:?}"))
             }
             Message::GetReply(reply) if !forward.writes => {
-                let (values, context) = turn.seat.hinted(&forward.key);
+                let (values, context) = turn.model.hinted(&forward.key);
                 self.counts.from_hints += 1;
                 check(reply.source == Source::Hints, || "no owner said so".to_owned())?;
                 let live = values.keys().copied().collect();
@@ -415,7 +418,7 @@ impl Watch {
 
     /// Reads that are answered, and that wait for no more replicas, repair those that had less.
     pub(super) fn finish_reads(&mut self, turn: &mut Turn<'_>) -> Checked {
-        let (done, waiting): (Vec<Get>, Vec<Get>) = std::mem::take(&mut turn.seat.gets)
+        let (done, waiting): (Vec<Get>, Vec<Get>) = std::mem::take(&mut turn.model.gets)
             .into_iter()
             .partition(|get| get.replied && get.asked.is_empty());
         for get in &waiting {
@@ -425,7 +428,7 @@ impl Watch {
             let ready = !get.replied && counts && shown;
             check(!ready, || format!("enough answered, and nobody is told: {get:?}"))?;
         }
-        turn.seat.gets = waiting;
+        turn.model.gets = waiting;
         let judged = done.iter().all(|get| !get.unjudged);
         for get in done {
             repairs(&get, &mut turn.repairs);
@@ -435,8 +438,8 @@ impl Watch {
             if member == turn.at.0 {
                 self.counts.own_repairs += 1;
                 let slot = Token::of(&key).slot().number();
-                if !turn.seat.refuses(slot, &place(&key), &change, Reason::Repair) {
-                    turn.seat.slot(slot).apply(&place(&key), &change);
+                if !turn.model.refuses(slot, &place(&key), &change, Reason::Repair) {
+                    turn.model.slot(slot).apply(&place(&key), &change);
                 }
             } else {
                 expected.push((member, key, change));
@@ -460,7 +463,7 @@ impl Watch {
 }
 
 /// The frames of a write carry its request ID, from the first on.
-fn bind_put(seat: &mut Seat, id: u64, key: &Key, change: &Change) {
+fn bind_put(seat: &mut ShardModel, id: u64, key: &Key, change: &Change) {
     if seat.puts.iter().any(|put| put.id == Some(id)) {
         return;
     }
@@ -472,7 +475,7 @@ fn bind_put(seat: &mut Seat, id: u64, key: &Key, change: &Change) {
 
 /// Checks that only durable data are acknowledged, together with the values that an overwrite did not cover.
 fn acknowledged(turn: &mut Turn<'_>, to: u16, request: u64, uncovered: &Dots) -> Checked {
-    let seat = &mut turn.seat;
+    let seat = &mut turn.model;
     let at = seat.owed.iter().position(|owed| (owed.to, owed.request) == (to, request));
     let owed = seat.owed.remove(at.ok_or("an acknowledgement of nothing")?);
     check(owed.batch <= seat.synced, || "it is acknowledged before it is synced".to_owned())?;

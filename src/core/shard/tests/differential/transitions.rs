@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cluster_model::{Checked, Input, check, counts};
 use super::reference::{Dot, Dots};
-use super::seat::{change, dot, dots};
-use super::watch::{Checked, Heard, check, counts};
+use super::shard_model::{change, dot, dots};
 use crate::causality::open_context;
 use crate::key::Key;
 use crate::ring::steps::{Report, Stage};
@@ -40,7 +40,7 @@ struct Node {
 }
 
 /// The reference of a cluster whose replica set changes.
-pub(in crate::shard) struct Seating {
+pub(in crate::shard) struct TransitionModel {
     pub(in crate::shard) difference: Option<String>,
     pub(super) counts: Counts,
     slots: BTreeSet<u16>,
@@ -54,12 +54,12 @@ pub(in crate::shard) struct Seating {
     reports: BTreeSet<Report>,
 }
 
-impl Seating {
+impl TransitionModel {
     pub(in crate::shard) fn new(nodes: impl Iterator<Item = u16>, keys: &[Key]) -> Self {
         let slots: BTreeSet<u16> = keys.iter().map(|key| Token::of(key).slot().number()).collect();
         let empty: Clocks = slots.iter().map(|slot| (*slot, Dots::default())).collect();
         let node = || Node { now: empty.clone(), durable: empty.clone(), ..Node::default() };
-        Seating {
+        TransitionModel {
             difference: None,
             counts: Counts::default(),
             nodes: nodes.map(|number| (number, node())).collect(),
@@ -100,7 +100,7 @@ impl Seating {
     pub(in crate::shard) fn stepped(
         &mut self,
         at: u16,
-        heard: &Heard,
+        heard: &Input,
         effects: &[Effect],
         flushed: Option<Batch>,
         shard: &Shard<MemoryDisk>,
@@ -127,10 +127,10 @@ impl Seating {
         }
     }
 
-    fn hear(&mut self, at: u16, heard: &Heard, before: &Clocks) -> Checked {
+    fn hear(&mut self, at: u16, heard: &Input, before: &Clocks) -> Checked {
         let node = self.nodes.get_mut(&at).expect("one of the cluster's");
         match heard {
-            Heard::View(_, ring) => {
+            Input::View(_, ring) => {
                 let since = |ring: &Arc<Ring>| ring.partitions[0].since.0;
                 let known = node.ring.replace(Arc::clone(ring)).map_or(0, |ring| since(&ring));
                 for step in known + 1..=since(ring) {
@@ -138,13 +138,13 @@ impl Seating {
                     self.fences.insert((step, at), node.now.clone());
                 }
             }
-            Heard::Synced(upto) => {
+            Input::Synced(upto) => {
                 let later = node.appended.split_off(&Batch(upto.0 + 1));
                 if let Some((_, clocks)) = std::mem::replace(&mut node.appended, later).pop_last() {
                     node.durable = clocks;
                 }
             }
-            Heard::Client(request, Frame { message, .. }) => {
+            Input::Client(request, Frame { message, .. }) => {
                 let (key, level) = match message {
                     Message::Put(put) => (put.key.clone(), put.level),
                     Message::Get(get) => (get.key.clone(), get.level),
@@ -152,7 +152,7 @@ impl Seating {
                 };
                 self.asked.insert(*request, (key, level, self.acknowledged.len()));
             }
-            Heard::Peer(from, frame) => return self.hear_frame(at, *from, frame, before),
+            Input::Peer(from, frame) => return self.hear_frame(at, *from, frame, before),
             _ => {}
         }
         Ok(())
@@ -327,7 +327,7 @@ fn as_slot(number: u16) -> Slot {
 
 /// The next step that a partition may take, as its leader would decide, or none before the members are ready.
 pub(super) fn next_step(
-    seating: &Seating,
+    seating: &TransitionModel,
     partition: &Partition,
     (a, b): (u16, u16),
     dice: u32,

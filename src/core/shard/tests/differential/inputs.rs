@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::cluster_model::{Checked, ClusterModel, Turn};
 use super::reference::{Change, Dots, Values, Written, place, said};
-use super::seat::{
-    self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seat, Seek, change, dot, dots,
-    needed, written,
+use super::shard_model::{
+    self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seek, ShardModel, change, dot,
+    dots, needed, written,
 };
-use super::watch::{Checked, Turn, Watch};
 use crate::causality::open_context;
 use crate::ring::{Slot, Token};
 use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, Reason};
 
-impl Watch {
+impl ClusterModel {
     /// A request of a client, from the client or forwarded by a member.
     pub(super) fn request(
         &mut self,
@@ -25,7 +25,7 @@ impl Watch {
         frame: Frame,
     ) -> Checked {
         let replica = self.replica_set.contains(&turn.at.0);
-        let replica_up = self.replica_set.iter().any(|replica| turn.seat.up.contains(replica));
+        let replica_up = self.replica_set.iter().any(|replica| turn.model.up.contains(replica));
         match frame.message {
             Message::Put(put) if replica || !replica_up => self.coordinate(turn, reply_to, put),
             Message::Get(get) if replica => {
@@ -34,11 +34,11 @@ impl Watch {
             }
             Message::Put(wire::Put { key, .. }) => {
                 self.counts.forwarded += 1;
-                turn.seat.forwards.push(Forward { reply_to, id: None, key, writes: true });
+                turn.model.forwards.push(Forward { reply_to, id: None, key, writes: true });
                 Ok(())
             }
             Message::Get(wire::Get { key, .. }) => {
-                turn.seat.forwards.push(Forward { reply_to, id: None, key, writes: false });
+                turn.model.forwards.push(Forward { reply_to, id: None, key, writes: false });
                 Ok(())
             }
             other => Err(format!("no request of these histories: {}", other.kind())),
@@ -52,7 +52,7 @@ impl Watch {
         reply_to: ReplyTo,
         put: wire::Put,
     ) -> Checked {
-        let known = turn.seat.operations.get(&put.operation).filter(|known| known.key == put.key);
+        let known = turn.model.operations.get(&put.operation).filter(|known| known.key == put.key);
         let found = match known {
             None => Found::Nothing,
             Some(Operation { last: change, .. }) => {
@@ -67,26 +67,26 @@ impl Watch {
         self.counts.sought += 1;
         let at = place(&put.key);
         let here = if self.replica_set.contains(&turn.at.0) {
-            turn.seat.slot(Token::of(&put.key).slot().number()).entry(&at).values
+            turn.model.slot(Token::of(&put.key).slot().number()).entry(&at).values
         } else {
-            turn.seat.hinted(&put.key).0
+            turn.model.hinted(&put.key).0
         };
         let others = self.replica_set.iter().copied().filter(|replica| *replica != turn.at.0);
-        let asked = others.filter(|replica| turn.seat.up.contains(replica)).collect();
+        let asked = others.filter(|replica| turn.model.up.contains(replica)).collect();
         let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.hedge_divisor;
         let until = turn.now + patience;
         let mut seek = Seek { reply_to, id: None, put, asked, until, found };
         seek.look(&here);
-        turn.seat.seeks.push(seek);
+        turn.model.seeks.push(seek);
         Ok(())
     }
 
     /// Continues the writes whose search for earlier attempts has ended.
     pub(super) fn finish_seeks(&mut self, turn: &mut Turn<'_>) -> Checked {
-        let seeks = std::mem::take(&mut turn.seat.seeks);
+        let seeks = std::mem::take(&mut turn.model.seeks);
         let (mut done, waiting): (Vec<Seek>, Vec<Seek>) =
             seeks.into_iter().partition(|seek| seek.asked.is_empty());
-        turn.seat.seeks = waiting;
+        turn.model.seeks = waiting;
         done.sort_by_key(|seek| (seek.until, seek.id));
         done.into_iter().try_for_each(|seek| self.go_on(turn, seek.reply_to, seek.put, seek.found))
     }
@@ -121,14 +121,14 @@ impl Watch {
         let replica = self.replica_set.contains(&turn.at.0);
         let earlier = earlier.filter(|change| {
             if replica {
-                !turn.seat.refuses(slot, &place(&put.key), change, Reason::Write)
+                !turn.model.refuses(slot, &place(&put.key), change, Reason::Write)
             } else {
-                !change.dots().iter().any(|(actor, _)| turn.seat.is_over(*actor))
+                !change.dots().iter().any(|(actor, _)| turn.model.is_retired(*actor))
             }
         });
         // Data that were here before are as durable as the last batch before this step, whatever a second write adds in
         // it.
-        let before = earlier.is_some().then(|| turn.seat.now.clone());
+        let before = earlier.is_some().then(|| turn.model.now.clone());
         let change = match earlier {
             Some(change) if self.reached(turn, &put) => Ok(change),
             Some(_) => Err(FailureCode::LevelNotMet),
@@ -145,25 +145,25 @@ impl Watch {
         let mut uncovered = Dots::default();
         let dot = *change.dots().first().expect("a write has a dot");
         let operation = Operation { key: put.key.clone(), first: dot, last: change.clone() };
-        turn.seat.operations.entry(put.operation).or_insert(operation);
+        turn.model.operations.entry(put.operation).or_insert(operation);
         let siblings = if replica {
             let at = place(&put.key);
-            turn.seat.slot(slot).apply(&at, &change);
+            turn.model.slot(slot).apply(&at, &change);
             if overwrites {
-                uncovered = turn.seat.slot(slot).uncovered_by(&at, dot);
+                uncovered = turn.model.slot(slot).uncovered_by(&at, dot);
             }
-            turn.seat.slot(slot).entry(&at).values.len()
+            turn.model.slot(slot).entry(&at).values.len()
         } else {
             self.counts.by_fallback += 1;
             for owed_to in self.replica_set.clone() {
                 let hint = Hint { owed_to, key: put.key.clone(), change: change.clone() };
-                self.counts.superseded += turn.seat.keep(hint) as u64;
+                self.counts.superseded += turn.model.keep(hint) as u64;
                 self.counts.hints += 1;
             }
-            turn.seat.hinted(&put.key).0.len()
+            turn.model.hinted(&put.key).0.len()
         };
         let batch =
-            if before.as_ref() == Some(&turn.seat.now) { turn.seat.appended } else { turn.batch };
+            if before.as_ref() == Some(&turn.model.now) { turn.model.appended } else { turn.batch };
         let mut context = change.context.clone();
         context.add(dot);
         let mut put = Put {
@@ -185,7 +185,7 @@ impl Watch {
             batch: Some(batch),
         };
         // An attempt that is on the disk already need not wait for a sync.
-        if batch <= turn.seat.synced {
+        if batch <= turn.model.synced {
             put.batch = None;
             if replica {
                 put.replicas.insert(turn.at.0);
@@ -193,15 +193,15 @@ impl Watch {
                 put.fallbacks.insert(turn.at.0, None);
             }
         }
-        turn.seat.puts.push(put);
+        turn.model.puts.push(put);
     }
 
     /// Whether as many nodes can be reached as a write needs.
     pub(super) fn reached(&self, turn: &Turn<'_>, put: &wire::Put) -> bool {
         let replicas =
-            self.replica_set.iter().filter(|replica| turn.seat.up.contains(replica)).count();
+            self.replica_set.iter().filter(|replica| turn.model.up.contains(replica)).count();
         let others =
-            turn.seat.up.iter().filter(|member| !self.replica_set.contains(member)).count();
+            turn.model.up.iter().filter(|member| !self.replica_set.contains(member)).count();
         let wanted = needed(put.level, self.replica_set.len());
         let reached = replicas + if put.strict { 0 } else { others };
         wanted > 0 && wanted <= self.replica_set.len() && reached >= wanted
@@ -218,8 +218,8 @@ impl Watch {
             return Err(FailureCode::LevelNotMet);
         }
         let at = place(&put.key);
-        let copy = turn.seat.slot(Token::of(&put.key).slot().number()).clone();
-        let (hinted, hinted_context) = turn.seat.hinted(&put.key);
+        let copy = turn.model.slot(Token::of(&put.key).slot().number()).clone();
+        let (hinted, hinted_context) = turn.model.hinted(&put.key);
         let seen = match &put.basis {
             Basis::Blind => Dots::default(),
             Basis::Overwrite if replica => copy.read(&at).context,
@@ -246,7 +246,7 @@ impl Watch {
             Basis::Overwrite => self.counts.overwrites += 1,
             Basis::Context(_) => self.counts.with_context += 1,
         }
-        let dot = turn.seat.mint(Token::of(&put.key).slot().number());
+        let dot = turn.model.mint(Token::of(&put.key).slot().number());
         let mut change = Change { context: seen.clone(), ..Change::default() };
         match &put.value {
             Some(bytes) => {
@@ -268,9 +268,9 @@ impl Watch {
 
     pub(super) fn get(&mut self, turn: &mut Turn<'_>, reply_to: ReplyTo, get: wire::Get) {
         let wanted = needed(get.level, self.replica_set.len());
-        let up = self.replica_set.iter().filter(|replica| turn.seat.up.contains(replica)).count();
+        let up = self.replica_set.iter().filter(|replica| turn.model.up.contains(replica)).count();
         let slot = Token::of(&get.key).slot().number();
-        let unjudged = turn.seat.missed.contains_key(&slot);
+        let unjudged = turn.model.missed.contains_key(&slot);
         let counting = up - usize::from(unjudged);
         if wanted == 0 || wanted > counting.max(1) {
             turn.refusals.push((reply_to, FailureCode::LevelNotMet));
@@ -278,10 +278,10 @@ impl Watch {
             return;
         }
         let at = place(&get.key);
-        let copy = turn.seat.slot(slot);
+        let copy = turn.model.slot(slot);
         let (answers, values) =
             (BTreeMap::from([(turn.at.0, copy.read(&at))]), copy.entry(&at).values);
-        turn.seat.gets.push(Get {
+        turn.model.gets.push(Get {
             reply_to,
             id: None,
             needed: wanted,
@@ -297,11 +297,16 @@ impl Watch {
     }
 
     /// A member's frame.
-    pub(super) fn told(&mut self, turn: &mut Turn<'_>, from: u16, frame: Frame) -> Checked {
+    pub(super) fn on_peer_frame(
+        &mut self,
+        turn: &mut Turn<'_>,
+        from: u16,
+        frame: Frame,
+    ) -> Checked {
         let (slot, request) = (frame.slot.number(), frame.request);
-        if !self.is_used(&mut turn.seat, from, &frame) {
-            turn.seat.declined(from, request);
-            turn.seat.exchanges.remove(&request);
+        if !self.is_used(&mut turn.model, from, &frame) {
+            turn.model.declined(from, request);
+            turn.model.exchanges.remove(&request);
             return Ok(());
         }
         match frame.message {
@@ -314,28 +319,28 @@ impl Watch {
             }
             Message::Peer(PeerMessage::Store(store)) => {
                 let (at, mut change) = (place(&store.key), change(&store.delta));
-                change.replaced.retain(|(actor, _)| !turn.seat.is_over(*actor));
-                if turn.seat.refuses(slot, &at, &change, store.reason) {
+                change.replaced.retain(|(actor, _)| !turn.model.is_retired(*actor));
+                if turn.model.refuses(slot, &at, &change, store.reason) {
                     self.counts.late_writes += 1;
                     return Ok(());
                 }
-                let before = turn.seat.slot(slot).log.len();
-                turn.seat.slot(slot).apply(&at, &change);
-                self.counts.log_lines += (turn.seat.slot(slot).log.len() - before) as u64;
+                let before = turn.model.slot(slot).log.len();
+                turn.model.slot(slot).apply(&at, &change);
+                self.counts.log_lines += (turn.model.slot(slot).log.len() - before) as u64;
                 let written = change.dots().first().copied().filter(|_| store.overwrites);
-                let beside = |dot| turn.seat.slot(slot).uncovered_by(&at, dot);
+                let beside = |dot| turn.model.slot(slot).uncovered_by(&at, dot);
                 let uncovered = written.map(beside).unwrap_or_default();
                 let copy = Some((slot, at, change));
                 turn.stored = Some(Owed { to: from, request, batch: turn.batch, copy, uncovered });
             }
             Message::Peer(PeerMessage::KeepHint(kept)) => {
                 let change = change(&kept.delta);
-                if change.dots().iter().any(|(actor, _)| turn.seat.is_over(*actor)) {
+                if change.dots().iter().any(|(actor, _)| turn.model.is_retired(*actor)) {
                     self.counts.late_writes += 1;
                     return Ok(());
                 }
                 let hint = Hint { owed_to: kept.owed_to.0, key: kept.key, change };
-                self.counts.superseded += turn.seat.keep(hint) as u64;
+                self.counts.superseded += turn.model.keep(hint) as u64;
                 self.counts.hints += 1;
                 let uncovered = Dots::default();
                 let batch = turn.batch;
@@ -343,14 +348,14 @@ impl Watch {
             }
             Message::Peer(PeerMessage::Stored) => {
                 let delivered =
-                    turn.seat.on_stored(from, request, &self.replica_set, &Dots::default());
+                    turn.model.on_stored(from, request, &self.replica_set, &Dots::default());
                 self.counts.delivered += u64::from(delivered);
             }
             Message::Peer(PeerMessage::StoredBeside(uncovered)) => {
-                turn.seat.on_stored(from, request, &self.replica_set, &dots(&uncovered));
+                turn.model.on_stored(from, request, &self.replica_set, &dots(&uncovered));
             }
-            Message::Peer(PeerMessage::Kept) => turn.seat.on_kept(from, request),
-            Message::Peer(PeerMessage::Declined(_)) => turn.seat.declined(from, request),
+            Message::Peer(PeerMessage::Kept) => turn.model.on_kept(from, request),
+            Message::Peer(PeerMessage::Declined(_)) => turn.model.declined(from, request),
             Message::Peer(PeerMessage::Fetch(fetch)) => turn.fetch = Some(fetch),
             Message::Peer(PeerMessage::Fetched(fetched)) => {
                 let said = said(
@@ -362,13 +367,13 @@ impl Watch {
                 let brought =
                     brought.filter_map(|(at, value)| Some((dot(*at), written(value.as_ref()?))));
                 let brought: Values = brought.collect();
-                let seek = turn.seat.seeks.iter_mut().find(|seek| seek.id == Some(request));
+                let seek = turn.model.seeks.iter_mut().find(|seek| seek.id == Some(request));
                 if let Some(seek) = seek
                     && seek.asked.remove(&from)
                 {
                     seek.look(&brought);
                 }
-                let get = turn.seat.gets.iter_mut().find(|get| get.id == Some(request));
+                let get = turn.model.gets.iter_mut().find(|get| get.id == Some(request));
                 if let Some(get) = get
                     && get.asked.remove(&from)
                 {
@@ -388,15 +393,15 @@ impl Watch {
                 self.on_slot_hashes(turn, from, request, &hashes)?
             }
             Message::Peer(PeerMessage::Clocks(clocks)) => {
-                let round = turn.seat.rounds.get(&(from, slot));
+                let round = turn.model.rounds.get(&(from, slot));
                 if round == Some(&request) {
                     for (slot, clock) in &clocks.clocks {
-                        hear(&mut turn.seat, from, slot.number(), dots(clock));
+                        hear(&mut turn.model, from, slot.number(), dots(clock));
                     }
                 }
             }
             Message::Peer(PeerMessage::Ask(ask)) => {
-                hear(&mut turn.seat, from, slot, dots(&ask.clock));
+                hear(&mut turn.model, from, slot, dots(&ask.clock));
                 turn.ask = Some((slot, ask));
             }
             Message::Peer(PeerMessage::Page(page)) => {
@@ -408,16 +413,16 @@ impl Watch {
             Message::Peer(PeerMessage::Count(_)) | Message::Peer(PeerMessage::Counted(_)) => {}
             Message::Peer(PeerMessage::List(_)) | Message::Peer(PeerMessage::Listed(_)) => {}
             Message::Peer(PeerMessage::ClosingWanted(wanted)) => {
-                let dead = turn.seat.now.dead.clone();
+                let dead = turn.model.now.retired.clone();
                 let of = |slot: &Slot| {
-                    let copy = turn.seat.now.slots.get(&slot.number())?;
+                    let copy = turn.model.now.slots.get(&slot.number())?;
                     Some((slot.number(), copy.clock.about(&dead)))
                 };
                 let known = wanted.slots.iter().filter_map(of).collect();
-                turn.seat.asked_of.insert((from, slot, request), known);
+                turn.model.asked_of.insert((from, slot, request), known);
             }
             Message::Peer(PeerMessage::Closing(told)) => {
-                self.on_closing(&mut turn.seat, from, (slot, request), &told);
+                self.on_fold_report(&mut turn.model, from, (slot, request), &told);
             }
             Message::Question(_) | Message::Answer(_) => {}
         }
@@ -425,7 +430,7 @@ impl Watch {
     }
 
     /// The clocks of a shard in a class of slots.
-    pub(super) fn clocks_of(seat: &Seat, class: u16, classes: u16) -> BTreeMap<u16, Dots> {
+    pub(super) fn clocks_of(seat: &ShardModel, class: u16, classes: u16) -> BTreeMap<u16, Dots> {
         let told = seat
             .now
             .slots
@@ -440,7 +445,7 @@ impl Watch {
         from: u16,
         told: &wire::Summary,
     ) -> Checked {
-        let own = Self::clocks_of(&turn.seat, told.class, told.classes);
+        let own = Self::clocks_of(&turn.model, told.class, told.classes);
         let [(_, fingerprint)] = told.partitions.as_slice() else {
             return Err("there is one partition".to_owned());
         };
@@ -450,7 +455,7 @@ impl Watch {
         };
         if theirs == own {
             for (slot, clock) in own {
-                hear(&mut turn.seat, from, slot, clock);
+                hear(&mut turn.model, from, slot, clock);
             }
         }
         Ok(())
@@ -463,7 +468,8 @@ impl Watch {
         request: u64,
         told: &wire::SlotHashes,
     ) -> Checked {
-        if turn.seat.rounds.get(&(from, told.class)) != Some(&request) || told.partitions.is_empty()
+        if turn.model.rounds.get(&(from, told.class)) != Some(&request)
+            || told.partitions.is_empty()
         {
             return Ok(());
         }
@@ -472,9 +478,9 @@ impl Watch {
             .iter()
             .map(|(slot, fingerprint)| (slot.number(), self.clocks[fingerprint].clone()))
             .collect();
-        for (slot, clock) in Self::clocks_of(&turn.seat, told.class, told.classes) {
+        for (slot, clock) in Self::clocks_of(&turn.model, told.class, told.classes) {
             if theirs.get(&slot) == Some(&clock) {
-                hear(&mut turn.seat, from, slot, clock);
+                hear(&mut turn.model, from, slot, clock);
             }
         }
         Ok(())
@@ -488,8 +494,8 @@ impl Watch {
         (slot, id): (u16, u64),
         told: &wire::SyncPage,
     ) {
-        let page = seat::page(told);
-        let asked = turn.seat.exchanges.get(&id).is_some_and(|exchange| {
+        let page = shard_model::page(told);
+        let asked = turn.model.exchanges.get(&id).is_some_and(|exchange| {
             exchange.peer == from
                 && exchange.slot == slot
                 && exchange.nonce == told.nonce
@@ -500,14 +506,14 @@ impl Watch {
             self.counts.stale_pages += 1;
             return;
         }
-        turn.seat.exchanges.remove(&id);
+        turn.model.exchanges.remove(&id);
         // A sender that has less than when the exchange began lost its memory in between.
-        if !page.began.within(&page.clock) || turn.seat.slot(slot).lacks_for(&page) {
+        if !page.began.within(&page.clock) || turn.model.slot(slot).lacks_for(&page) {
             return;
         }
         self.counts.pages += 1;
         self.counts.paged += u64::from(page.upto.is_some());
-        let copy = turn.seat.slot(slot);
+        let copy = turn.model.slot(slot);
         let mark = copy.mark.clone();
         let lines = copy.log.len();
         copy.absorb(&page);
@@ -517,8 +523,8 @@ impl Watch {
 }
 
 /// A peer sent its clock, which counts while there is something in the log.
-fn hear(seat: &mut Seat, from: u16, slot: u16, clock: Dots) {
+fn hear(seat: &mut ShardModel, from: u16, slot: u16, clock: Dots) {
     if !seat.slot(slot).log.is_empty() {
-        seat.heard.insert((slot, from), clock);
+        seat.peer_clocks.insert((slot, from), clock);
     }
 }

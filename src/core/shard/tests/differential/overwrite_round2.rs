@@ -2,15 +2,15 @@
 
 use std::rc::Rc;
 
+use super::cluster_model::{ClusterModel, Turn};
 use super::reference::{Change, Dots, Written, place};
-use super::watch::{Turn, Watch};
 use crate::ring::Token;
 
-impl Watch {
+impl ClusterModel {
     /// Enough replicas have these overwrites, and some named uncovered values: they are written once more.
     pub(super) fn write_seconds(&mut self, turn: &mut Turn<'_>) {
-        for at in 0..turn.seat.puts.len() {
-            let put = &turn.seat.puts[at];
+        for at in 0..turn.model.puts.len() {
+            let put = &turn.model.puts[at];
             if put.met() && !put.uncovered.is_empty() {
                 self.write_second(turn, at);
             }
@@ -19,9 +19,9 @@ impl Watch {
 
     fn write_second(&mut self, turn: &mut Turn<'_>, at: usize) {
         self.counts.second_writes += 1;
-        let slot = Token::of(&turn.seat.puts[at].key).slot().number();
-        let dot = turn.seat.mint(slot);
-        let put = &mut turn.seat.puts[at];
+        let slot = Token::of(&turn.model.puts[at].key).slot().number();
+        let dot = turn.model.mint(slot);
+        let put = &mut turn.model.puts[at];
         if put.id.is_none() {
             turn.overtaken.push((put.key.clone(), put.change.clone()));
         }
@@ -49,11 +49,11 @@ impl Watch {
         put.batch = Some(turn.batch);
         let (key, operation, place) = (put.key.clone(), put.operation, place(&put.key));
         // Two attempts may each write a second time: a search finds the last one.
-        let known = turn.seat.operations.get_mut(&operation);
+        let known = turn.model.operations.get_mut(&operation);
         if let Some(known) = known.filter(|known| known.key == key && known.first == first) {
             known.last = change.clone();
         }
-        turn.seat.slot(slot).apply(&place, &change);
-        turn.seat.puts[at].siblings = turn.seat.slot(slot).entry(&place).values.len();
+        turn.model.slot(slot).apply(&place, &change);
+        turn.model.puts[at].siblings = turn.model.slot(slot).entry(&place).values.len();
     }
 }

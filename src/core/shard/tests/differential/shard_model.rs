@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::actors::Missed;
-use super::reference::{Change, Dot, Dots, Place, Said, Slot, Values, Written, join, place};
+use super::reference::{
+    Change, Dot, Dots, Place, ReplicaAnswer, Slot, Values, Written, join, place,
+};
 use crate::causality::{self, DotSet, Value};
 use crate::key::Key;
 use crate::storage::Batch;
@@ -75,7 +77,7 @@ pub(super) struct Get {
     pub(super) id: Option<u64>,
     pub(super) key: Key,
     pub(super) needed: usize,
-    pub(super) answers: BTreeMap<u16, Said>,
+    pub(super) answers: BTreeMap<u16, ReplicaAnswer>,
     pub(super) asked: BTreeSet<u16>,
     pub(super) replied: bool,
     pub(super) values: Values,
@@ -91,7 +93,7 @@ impl Get {
         self.answers.keys().filter(|replica| !self.catching.contains(replica)).count()
     }
 
-    pub(super) fn joined(&self) -> Said {
+    pub(super) fn joined(&self) -> ReplicaAnswer {
         join(self.answers.values())
     }
 }
@@ -186,7 +188,7 @@ pub(super) struct Image {
     pub(super) held: BTreeSet<(u16, Dot)>,
     /// Actors that will be listed as retired, and those that are.
     pub(super) refused: BTreeSet<u64>,
-    pub(super) dead: BTreeSet<u64>,
+    pub(super) retired: BTreeSet<u64>,
     /// Whether synced data are missing.
     pub(super) recovering: bool,
 }
@@ -198,7 +200,7 @@ const REPLACED_MOST: usize = 64;
 
 /// One shard of one node.
 #[derive(Debug, Default)]
-pub(super) struct Seat {
+pub(super) struct ShardModel {
     pub(super) member: u16,
     pub(super) actor_nonce: u64,
     pub(super) now: Image,
@@ -213,7 +215,7 @@ pub(super) struct Seat {
     pub(super) appended: Batch,
     pub(super) synced: Batch,
     pub(super) counters: BTreeMap<u16, u64>,
-    pub(super) heard: BTreeMap<(u16, u16), Dots>,
+    pub(super) peer_clocks: BTreeMap<(u16, u16), Dots>,
     pub(super) puts: Vec<Put>,
     pub(super) gets: Vec<Get>,
     pub(super) seeks: Vec<Seek>,
@@ -233,18 +235,18 @@ pub(super) struct Seat {
     /// Slots that count for no read, and the data that they must catch up with.
     pub(super) missed: BTreeMap<u16, Missed>,
     /// The last request about retired actors to each peer, by class.
-    pub(super) closing: BTreeMap<(u16, u16), u64>,
+    pub(super) fold_requests: BTreeMap<(u16, u16), u64>,
     /// The dots of those actors here when a member asked, by member, class and request.
     pub(super) asked_of: BTreeMap<(u16, u16, u64), BTreeMap<u16, Dots>>,
     /// The other members' reports, by slot.
     pub(super) reports: BTreeMap<u16, BTreeMap<u16, Dots>>,
 }
 
-impl Seat {
+impl ShardModel {
     /// A new process starts with the contents of the disk.
     pub(super) fn start(&mut self, actor_nonce: u64) {
-        let Seat { member, now, durable, saved, .. } = std::mem::take(self);
-        *self = Seat { member, actor_nonce, now, durable, saved, ..Seat::default() };
+        let ShardModel { member, now, durable, saved, .. } = std::mem::take(self);
+        *self = ShardModel { member, actor_nonce, now, durable, saved, ..ShardModel::default() };
     }
 
     pub(super) fn slot(&mut self, slot: u16) -> &mut Slot {
