@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use super::core::{Core, Phase};
 use super::event::{Effect, Now};
-use super::leading::Leading;
+use super::leadership::Leadership;
 use super::register::Output;
 use crate::causality::Actor;
 use crate::ring::steps::{Verdict, list_dead};
@@ -34,19 +34,19 @@ use crate::ring::{MemberNumber, NodeId, Ring};
 use crate::wire::control::ControlMessage;
 
 /// How often a leader is told again of actor IDs that are not listed yet.
-const TOLD_AGAIN: Duration = Duration::from_secs(300);
+const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// How often members that have not answered are asked again.
-const ASKED_AGAIN: Duration = Duration::from_secs(2);
+const REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 /// For how long an actor ID that was in use is not asked about again.
-const IN_USE: Duration = Duration::from_secs(600);
+const IN_USE_BACKOFF: Duration = Duration::from_secs(600);
 /// Actor IDs asked about at a time.
-const AT_A_TIME: usize = 256;
+const MAX_ACTORS_PER_REQUEST: usize = 256;
 /// The most actor IDs that a leader remembers.
 const MAX_CANDIDATES: usize = 16_384;
 
 /// What a node knows of actor IDs that the ring does not list.
 #[derive(Debug, Default)]
-pub(super) struct Retirements {
+pub(super) struct ActorGc {
     /// Actor IDs that the clocks of each of its shards name.
     seen: BTreeMap<u16, Vec<Actor>>,
     /// The leader that was told of them last, with its boot counter, and when it is told again.
@@ -79,7 +79,7 @@ struct Candidate {
     refused_by: BTreeSet<MemberNumber>,
 }
 
-impl Retirements {
+impl ActorGc {
     /// A shard's clocks name these actor IDs.
     pub(super) fn seen_here(&mut self, core: &Core, shard: u16, actors: Vec<Actor>) {
         self.seen.insert(shard, actors);
@@ -94,7 +94,7 @@ impl Retirements {
         if self.asked.len() > MAX_CANDIDATES {
             self.asked.clear();
         }
-        let actors: Vec<Actor> = actors.into_iter().take(AT_A_TIME).collect();
+        let actors: Vec<Actor> = actors.into_iter().take(MAX_ACTORS_PER_REQUEST).collect();
         for actor in &actors {
             self.asked.insert(*actor, (from, BTreeMap::new()));
         }
@@ -133,7 +133,7 @@ impl Retirements {
         let boot = members.known.get(&leader).map_or(0, |known| known.boot);
         if again || self.told != Some((leader, boot)) {
             self.told = Some((leader, boot));
-            self.next_told = core.me.now + TOLD_AGAIN;
+            self.next_told = core.me.now + REPORT_INTERVAL;
             let seen: BTreeSet<Actor> = self.seen.values().flatten().copied().collect();
             let seen: Vec<Actor> =
                 seen.into_iter().filter(|actor| !ring.dead.contains(*actor)).collect();
@@ -203,7 +203,7 @@ impl Retirements {
         }
         for actor in in_use {
             if let Some(run_id) = self.candidates.get_mut(actor) {
-                run_id.in_use = Some(core.me.now + IN_USE);
+                run_id.in_use = Some(core.me.now + IN_USE_BACKOFF);
             }
         }
     }
@@ -215,7 +215,7 @@ impl Retirements {
         if core.me.now < self.next_ask {
             return;
         }
-        self.next_ask = core.me.now + ASKED_AGAIN;
+        self.next_ask = core.me.now + REQUEST_INTERVAL;
         let (ring, now) = (&members.ring, core.me.now);
         let open: Vec<(Actor, &Candidate)> = self.next_candidates(ring, now).collect();
         if open.is_empty() || !ring.members.iter().all(|member| members.is_up(member.number)) {
@@ -226,8 +226,8 @@ impl Retirements {
             let asks =
                 |(actor, run_id): &&(Actor, &Candidate)| run_id.asks(*actor, member.number, ring);
             let some = open.iter().filter(asks).map(|(actor, _)| *actor);
-            let some: Vec<Actor> = some.take(AT_A_TIME).collect();
-            if some.len() == AT_A_TIME {
+            let some: Vec<Actor> = some.take(MAX_ACTORS_PER_REQUEST).collect();
+            if some.len() == MAX_ACTORS_PER_REQUEST {
                 upto = some.last().copied();
             }
             if !some.is_empty() {
@@ -256,9 +256,9 @@ impl Retirements {
     }
 
     /// Does what is due to retire actor IDs.
-    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leading) {
+    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
         self.report_actors(core);
-        if leading.drives(core) {
+        if leading.is_active_leader(core) {
             self.request_votes(core);
         }
     }

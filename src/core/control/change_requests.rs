@@ -17,9 +17,9 @@ use rand::RngExt;
 
 use super::core::{Core, Phase};
 use super::event::{Effect, Now, Outcome};
-use super::leading::{Leading, NoLeader};
+use super::leadership::{Leadership, NoLeader};
 use super::membership::{Known, Membership};
-use super::planning::{basis, by_id, reasonable, ring_changes};
+use super::planning::{basis, by_id, check_preconditions, ring_changes};
 use super::register::Output;
 use crate::ring::steps::{Refused, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
@@ -28,16 +28,16 @@ use crate::wire::{Changed, Proposed};
 
 /// How long a client waits at most. If a leader has just died, the others must notice, and the next one waits for it to
 /// return; and the new ring must reach the members' disks.
-const PATIENCE: Duration = Duration::from_secs(20);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The same while nothing can be decided. A leader forgets a change that was not repeated for this long, because its
 /// client has given up.
-const SHORT: Duration = Duration::from_secs(4);
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often the leader is told again until it names the outcome.
-const AGAIN: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes that may wait here, and as many again at the leader.
-const WAITING: usize = 64;
+const MAX_PENDING: usize = 64;
 /// Outcomes that a leader remembers.
-const REMEMBERED: usize = 256;
+const MAX_OUTCOMES: usize = 256;
 
 const NO_RING: &str = "there is no ring yet; nothing was changed; run `ringdove status`";
 
@@ -46,34 +46,34 @@ type Verdict = Result<Changed, String>;
 
 /// Changes under way.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct ChangeRequests {
     /// Changes that this node was asked for, by the number that it gave them.
-    asked: BTreeMap<u64, PendingChange>,
+    pending: BTreeMap<u64, PendingChange>,
     /// Changes that this node must drive as the leader, in order of arrival.
-    wanted: VecDeque<Driven>,
+    queue: VecDeque<QueuedChange>,
     /// The clients that wait for a forced epoch to be on the disk, and until when.
     forced: Vec<(u64, Epoch, Now)>,
     /// Outcomes of finished changes.
-    ended: VecDeque<(NodeId, u64, Verdict)>,
+    outcomes: VecDeque<(NodeId, u64, Verdict)>,
 }
 
 #[derive(Debug)]
 struct PendingChange {
     /// The client that waits.
-    waits: u64,
+    client: u64,
     wanted: Wanted,
     since: Now,
-    next_told: Now,
+    next_send: Now,
     /// The leader that was told last, with its boot counter.
-    told: Option<(NodeId, u64)>,
+    sent_to: Option<(NodeId, u64)>,
     /// Whether another leader, or boot counter, was told before.
-    moved: bool,
+    leader_changed: bool,
     /// The decided change, until enough members have its ring.
     decided: Option<Changed>,
 }
 
 #[derive(Debug)]
-struct Driven {
+struct QueuedChange {
     from: NodeId,
     wanted: Wanted,
     /// The hash of the ring that it would make, once that was proposed.
@@ -82,55 +82,63 @@ struct Driven {
     until: Now,
 }
 
-impl Asking {
+impl ChangeRequests {
     /// Accepts a change, if it is possible.
-    pub(super) fn take_change(
+    pub(super) fn submit(
         &mut self,
         core: &mut Core,
-        leading: &Leading,
+        leading: &Leadership,
         waits: u64,
         basis: String,
         changes: Vec<Proposed>,
     ) -> Result<(), String> {
         let ring = core.register.ring().ok_or(NO_RING)?;
         let changes = by_id(core, &changes)?;
-        reasonable(core, &ring_changes(ring, &changes, true)?)?;
-        if self.asked.len() >= WAITING {
+        check_preconditions(core, &ring_changes(ring, &changes, true)?)?;
+        if self.pending.len() >= MAX_PENDING {
             return Err("too many changes at once; nothing was changed; try again later".to_owned());
         }
         let number = core.random.random();
         let (since, next_told) = (core.me.now, core.me.now);
         let wanted = Wanted { number, basis, changes };
         let (told, moved, decided) = (None, false, None);
-        let asked = PendingChange { waits, wanted, since, next_told, told, moved, decided };
-        self.asked.insert(number, asked);
-        self.see_to_asked(core, leading);
+        let asked = PendingChange {
+            client: waits,
+            wanted,
+            since,
+            next_send: next_told,
+            sent_to: told,
+            leader_changed: moved,
+            decided,
+        };
+        self.pending.insert(number, asked);
+        self.tick(core, leading);
         Ok(())
     }
 
     /// Tells the leader what this node was asked for, and tells clients whose time is over that the outcome is unknown.
-    pub(super) fn see_to_asked(&mut self, core: &mut Core, leading: &Leading) {
+    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
         self.answer_decided(core);
         // Finding the leader takes a walk through all members.
-        if self.asked.is_empty() && self.forced.is_empty() {
+        if self.pending.is_empty() && self.forced.is_empty() {
             return;
         }
         let now = core.me.now;
         let hopeless = matches!(leading.leader(core), Err(NoLeader::NoQuorum | NoLeader::Forked));
         let is_over = |asked: &PendingChange| {
             let short = hopeless && asked.decided.is_none();
-            now >= asked.since + if short { SHORT } else { PATIENCE }
+            now >= asked.since + if short { NO_LEADER_TIMEOUT } else { CLIENT_TIMEOUT }
         };
-        let asked = self.asked.iter();
+        let asked = self.pending.iter();
         let over = asked.filter(|(_, asked)| is_over(asked)).map(|(at, _)| *at);
         for number in Vec::from_iter(over) {
-            let decided = self.asked.get(&number).and_then(|asked| asked.decided.as_ref());
+            let decided = self.pending.get(&number).and_then(|asked| asked.decided.as_ref());
             let why = match decided {
                 Some(changed) => format!(
                     "the change is decided, with epoch {}; most members have not confirmed it yet",
                     changed.epoch
                 ),
-                None => self.undecided(core, leading),
+                None => self.undecided_reason(core, leading),
             };
             self.answer(core, number, Outcome::Undecided(why));
         }
@@ -145,19 +153,19 @@ impl Asking {
         let boot = members.known.get(&leader).map_or(0, |known| known.boot);
         let Some(leader) = members.ring.member(leader).map(|member| member.id) else { return };
         // The next leader would grant a decided change again.
-        let due = |asked: &&mut PendingChange| asked.decided.is_none() && now >= asked.next_told;
-        let due = self.asked.values_mut().filter(due);
+        let due = |asked: &&mut PendingChange| asked.decided.is_none() && now >= asked.next_send;
+        let due = self.pending.values_mut().filter(due);
         let told: Vec<Wanted> = due
             .map(|asked| {
-                asked.next_told = now + AGAIN;
-                let before = asked.told.replace((leader, boot));
-                asked.moved |= before.is_some_and(|before| before != (leader, boot));
+                asked.next_send = now + RESEND_INTERVAL;
+                let before = asked.sent_to.replace((leader, boot));
+                asked.leader_changed |= before.is_some_and(|before| before != (leader, boot));
                 asked.wanted.clone()
             })
             .collect();
         for wanted in told {
             if leader == core.me.state.id {
-                self.hear_wanted(core, leader, wanted);
+                self.on_request(core, leader, wanted);
             } else {
                 let message = ControlMessage::Change(wanted);
                 core.carry_out(vec![Output::Tell(leader, message)]);
@@ -166,7 +174,7 @@ impl Asking {
     }
 
     /// Why a change is not decided yet. It may still be.
-    fn undecided(&self, core: &Core, leading: &Leading) -> String {
+    fn undecided_reason(&self, core: &Core, leading: &Leadership) -> String {
         let why = match leading.leader(core) {
             Ok(_) => "it was not decided in time".to_owned(),
             Err(why) => format!("there is no leader: {}", why.sentence()),
@@ -175,33 +183,33 @@ impl Asking {
     }
 
     /// A member, perhaps this one, wants a change decided.
-    pub(super) fn hear_wanted(&mut self, core: &mut Core, from: NodeId, wanted: Wanted) {
+    pub(super) fn on_request(&mut self, core: &mut Core, from: NodeId, wanted: Wanted) {
         let ended =
-            self.ended.iter().find(|(by, number, _)| (*by, *number) == (from, wanted.number));
+            self.outcomes.iter().find(|(by, number, _)| (*by, *number) == (from, wanted.number));
         if let Some((_, number, outcome)) = ended.cloned() {
-            return self.tell_outcome(core, from, number, outcome);
+            return self.send_outcome(core, from, number, outcome);
         }
-        let until = core.me.now + SHORT;
-        let same = |one: &&mut Driven| (one.from, one.wanted.number) == (from, wanted.number);
-        if let Some(waits) = self.wanted.iter_mut().find(same) {
+        let until = core.me.now + NO_LEADER_TIMEOUT;
+        let same = |one: &&mut QueuedChange| (one.from, one.wanted.number) == (from, wanted.number);
+        if let Some(waits) = self.queue.iter_mut().find(same) {
             waits.until = until;
-        } else if self.wanted.len() < WAITING {
-            self.wanted.push_back(Driven { from, wanted, proposed: None, until });
-            core.look_now();
+        } else if self.queue.len() < MAX_PENDING {
+            self.queue.push_back(QueuedChange { from, wanted, proposed: None, until });
+            core.check_ring_now();
         }
     }
 
     /// The leader names the outcome of a change.
-    pub(super) fn hear_outcome(&mut self, core: &mut Core, number: u64, outcome: Verdict) {
+    pub(super) fn on_outcome(&mut self, core: &mut Core, number: u64, outcome: Verdict) {
         let outcome = match outcome {
             Ok(changed) => {
-                if let Some(asked) = self.asked.get_mut(&number) {
+                if let Some(asked) = self.pending.get_mut(&number) {
                     asked.decided.get_or_insert(changed);
                 }
                 return self.answer_decided(core);
             }
             // Another leader refuses, which cannot know that the ring in force came from this change.
-            Err(_) if self.asked.get(&number).is_some_and(|asked| asked.decided.is_some()) => {
+            Err(_) if self.pending.get(&number).is_some_and(|asked| asked.decided.is_some()) => {
                 return;
             }
             Err(why) if self.may_be_decided(core, number) => Outcome::Undecided(format!(
@@ -218,7 +226,7 @@ impl Asking {
             let changed = asked.decided.as_ref()?;
             core.is_in_force(changed.epoch).then(|| changed.clone())
         };
-        let asked = self.asked.iter();
+        let asked = self.pending.iter();
         let decided = asked.filter_map(|(number, asked)| Some((*number, in_force(asked)?)));
         for (number, changed) in Vec::from_iter(decided) {
             self.answer(core, number, Outcome::Decided(changed));
@@ -228,24 +236,24 @@ impl Asking {
     /// Whether a leader that was since replaced or restarted was told, too: it may have decided the change before the
     /// refusal.
     fn may_be_decided(&self, core: &Core, number: u64) -> bool {
-        let (Some(asked), Phase::Member(members)) = (self.asked.get(&number), &core.phase) else {
+        let (Some(asked), Phase::Member(members)) = (self.pending.get(&number), &core.phase) else {
             return false;
         };
         let over = |known: &Known| {
-            asked.told.is_some_and(|(id, boot)| known.id == id && known.boot != boot)
+            asked.sent_to.is_some_and(|(id, boot)| known.id == id && known.boot != boot)
         };
-        asked.moved || members.known.values().any(over)
+        asked.leader_changed || members.known.values().any(over)
     }
 
     fn answer(&mut self, core: &mut Core, number: u64, outcome: Outcome) {
-        if let Some(asked) = self.asked.remove(&number) {
-            core.effects.push(Effect::Answer(asked.waits, outcome));
+        if let Some(asked) = self.pending.remove(&number) {
+            core.effects.push(Effect::Answer(asked.client, outcome));
         }
     }
 
-    fn tell_outcome(&mut self, core: &mut Core, to: NodeId, number: u64, outcome: Verdict) {
+    fn send_outcome(&mut self, core: &mut Core, to: NodeId, number: u64, outcome: Verdict) {
         if to == core.me.state.id {
-            self.hear_outcome(core, number, outcome);
+            self.on_outcome(core, number, outcome);
         } else {
             let message = ControlMessage::Changed(number, outcome);
             core.carry_out(vec![Output::Tell(to, message)]);
@@ -254,28 +262,28 @@ impl Asking {
 
     /// The next ring for the leader to propose, with the first wanted change granted. Changes that cannot be granted,
     /// or that change nothing, end here.
-    pub(super) fn wanted_ring(&mut self, core: &mut Core, ring: &Ring) -> Option<Ring> {
-        while let Some(first) = self.wanted.front() {
+    pub(super) fn requested_ring(&mut self, core: &mut Core, ring: &Ring) -> Option<Ring> {
+        while let Some(first) = self.queue.front() {
             if core.me.now >= first.until {
-                self.wanted.pop_front();
+                self.queue.pop_front();
                 continue;
             }
             let Phase::Member(members) = &core.phase else { return None };
             match grant(ring, &first.wanted, |number| members.may_own(number, core.me.now)) {
                 Ok(Some(next)) => {
                     let hash = next.hash();
-                    self.wanted[0].proposed = Some(hash);
+                    self.queue[0].proposed = Some(hash);
                     return Some(next);
                 }
-                Ok(None) => self.end_first(core, Ok(changed(ring, false))),
-                Err(why) => self.end_first(core, Err(why)),
+                Ok(None) => self.finish_first(core, Ok(changed(ring, false))),
+                Err(why) => self.finish_first(core, Err(why)),
             }
         }
         None
     }
 
     /// A ring is in force, perhaps one that was wanted or forced. `before` is the previous ring, if any.
-    pub(super) fn wanted_decided(&mut self, core: &mut Core, before: Option<&Ring>, ring: &Ring) {
+    pub(super) fn on_ring_adopted(&mut self, core: &mut Core, before: Option<&Ring>, ring: &Ring) {
         let here = |(_, epoch, _): &mut (u64, Epoch, Now)| *epoch <= ring.epoch;
         for (waits, ..) in self.forced.extract_if(.., here) {
             core.effects.push(Effect::Answer(waits, Outcome::Decided(changed(ring, true))));
@@ -287,26 +295,26 @@ impl Asking {
         let is_it = |asked: &PendingChange| {
             let Some(before) = before else { return false };
             let granted = grant(before, &asked.wanted, may_own).ok().flatten();
-            granted.is_some_and(|granted| comes_of(before, &granted, ring))
+            granted.is_some_and(|granted| is_result_of(before, &granted, ring))
         };
-        let asked = self.asked.values_mut();
+        let asked = self.pending.values_mut();
         asked.filter(|asked| asked.decided.is_none() && is_it(asked)).for_each(|asked| {
             asked.decided = Some(changed(ring, true));
         });
         self.answer_decided(core);
-        let first = self.wanted.front();
+        let first = self.queue.front();
         if first.is_some_and(|first| first.proposed == Some(hash)) {
-            self.end_first(core, Ok(changed(ring, true)));
+            self.finish_first(core, Ok(changed(ring, true)));
         }
     }
 
-    fn end_first(&mut self, core: &mut Core, outcome: Verdict) {
-        let Some(first) = self.wanted.pop_front() else { return };
-        if self.ended.len() == REMEMBERED {
-            self.ended.pop_front();
+    fn finish_first(&mut self, core: &mut Core, outcome: Verdict) {
+        let Some(first) = self.queue.pop_front() else { return };
+        if self.outcomes.len() == MAX_OUTCOMES {
+            self.outcomes.pop_front();
         }
-        self.ended.push_back((first.from, first.wanted.number, outcome.clone()));
-        self.tell_outcome(core, first.from, first.wanted.number, outcome);
+        self.outcomes.push_back((first.from, first.wanted.number, outcome.clone()));
+        self.send_outcome(core, first.from, first.wanted.number, outcome);
     }
 
     /// Forces a ring of only some members, without a quorum.
@@ -324,7 +332,7 @@ impl Asking {
         let ring = members.ring_as_called();
         let find = |called: &String| super::planning::find(&ring, called);
         let left = left.iter().map(find).collect::<Result<Vec<_>, _>>()?;
-        all_gone_but(members, &left)?;
+        check_others_are_down(members, &left)?;
         let left = ring.members.iter().filter(|member| left.contains(&member.number));
         let left = left.map(|member| member.id).collect();
         let mut out = Vec::new();
@@ -332,7 +340,7 @@ impl Asking {
         core.carry_out(out);
         let epoch =
             forced.map_err(|why| format!("{why}; nothing was forced; run `ringdove members`"))?;
-        self.wait_for(waits, epoch, core.me.now + SHORT);
+        self.wait_for(waits, epoch, core.me.now + NO_LEADER_TIMEOUT);
         Ok(())
     }
 
@@ -343,7 +351,7 @@ impl Asking {
 }
 
 /// Members that answer cannot be left out.
-fn all_gone_but(members: &Membership, left: &[MemberNumber]) -> Result<(), String> {
+fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<(), String> {
     let answer = |member: &&Member| {
         let number = member.number;
         number != members.me && members.is_up(number) && !left.contains(&number)
@@ -382,7 +390,7 @@ fn grant(
 
 /// Whether a ring is the one that was granted. Its goals also depend on which members answered its leader, which may
 /// have died since. If members or settings change, only these count.
-fn comes_of(before: &Ring, granted: &Ring, ring: &Ring) -> bool {
+fn is_result_of(before: &Ring, granted: &Ring, ring: &Ring) -> bool {
     let planned = |it: &Ring| (it.members.clone(), it.settings.clone(), it.paused, it.lost.clone());
     let told = planned(granted) != planned(before) && planned(granted) == planned(ring);
     granted.hash() == ring.hash() || (told && granted.previous == ring.previous)

@@ -10,13 +10,13 @@ use std::net::SocketAddr;
 
 use super::core::{Core, Phase};
 use super::event::{Effect, Now};
-use super::ignoring::RECENT;
+use super::ignored::RECENT;
 use super::membership::Membership;
 use super::problems::{Problem, Subject};
 use crate::wire::datagram::{Hello, Stage};
 
 /// The most nodes that are remembered.
-const MOST: usize = 16;
+const MAX_NODES: usize = 16;
 
 /// Why another node is a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,28 +29,28 @@ enum Other {
 
 /// What keeps this node apart from others.
 #[derive(Debug, Default)]
-pub(super) struct Elsewhere {
+pub(super) struct ForeignNodes {
     /// Nodes that were heard, by the address that they name.
-    heard: BTreeMap<SocketAddr, (Other, Now)>,
+    seen: BTreeMap<SocketAddr, (Other, Now)>,
     /// Whether it was logged that this node's own address is a loopback address.
-    said_loopback: bool,
+    loopback_logged: bool,
 }
 
-impl Elsewhere {
+impl ForeignNodes {
     /// Whether any was heard lately.
-    pub fn is_any(&self, now: Now) -> bool {
-        self.lately(now).next().is_some()
+    pub fn any_recent(&self, now: Now) -> bool {
+        self.recent(now).next().is_some()
     }
 
-    fn lately(&self, now: Now) -> impl Iterator<Item = (SocketAddr, Other)> {
-        let lately = self.heard.iter().filter(move |(_, (_, at))| now <= *at + RECENT);
+    fn recent(&self, now: Now) -> impl Iterator<Item = (SocketAddr, Other)> {
+        let lately = self.seen.iter().filter(move |(_, (_, at))| now <= *at + RECENT);
         lately.map(|(addr, (other, _))| (*addr, *other))
     }
 
     /// What is wrong with them, if any was heard lately.
     pub fn problem(&self, members: &Membership, now: Now) -> Option<Problem> {
         let alone = members.ring.members.len() == 1;
-        let of = |kind| self.lately(now).filter(move |(_, it)| *it == kind).map(|(at, _)| at);
+        let of = |kind| self.recent(now).filter(move |(_, it)| *it == kind).map(|(at, _)| at);
         let foreign: Vec<SocketAddr> = of(Other::Foreign).collect();
         if !foreign.is_empty() {
             return Some(Problem::OtherCluster { at: foreign, alone });
@@ -60,27 +60,27 @@ impl Elsewhere {
     }
 }
 
-impl Elsewhere {
+impl ForeignNodes {
     /// Whether this node runs alone although it has heard nodes that should be in its cluster.
-    pub(super) fn is_apart(&self, core: &Core) -> bool {
+    pub(super) fn is_isolated(&self, core: &Core) -> bool {
         let Phase::Member(members) = &core.phase else { return false };
-        members.ring.members.len() == 1 && self.is_any(core.me.now)
+        members.ring.members.len() == 1 && self.any_recent(core.me.now)
     }
 
     /// Logs that, once.
-    pub(super) fn say_loopback(&mut self, core: &mut Core) {
-        if self.said_loopback || !core.me.config.advertise.ip().is_loopback() {
+    pub(super) fn log_loopback(&mut self, core: &mut Core) {
+        if self.loopback_logged || !core.me.config.advertise.ip().is_loopback() {
             return;
         }
         if let Some(problem) = loopback(core) {
-            self.said_loopback = true;
+            self.loopback_logged = true;
             let sentence = problem.of(Subject::Node).sentence();
             core.effects.push(Effect::Log(log::Level::Warn, sentence));
         }
     }
 
     /// A node introduces itself. If it should be in this node's cluster and is not, that is logged once.
-    pub(super) fn hear_elsewhere(&mut self, core: &mut Core, hello: &Hello) {
+    pub(super) fn on_hello(&mut self, core: &mut Core, hello: &Hello) {
         let Phase::Member(members) = &core.phase else { return };
         let Stage::Founded { cluster, .. } = hello.stage else { return };
         let (now, at) = (core.me.now, hello.card.addr);
@@ -96,10 +96,10 @@ impl Elsewhere {
         } else {
             return;
         };
-        let is_new = !self.is_any(now);
-        let heard = &mut self.heard;
+        let is_new = !self.any_recent(now);
+        let heard = &mut self.seen;
         heard.retain(|_, (_, last)| now <= *last + RECENT);
-        if heard.len() < MOST || heard.contains_key(&at) {
+        if heard.len() < MAX_NODES || heard.contains_key(&at) {
             heard.insert(at, (other, now));
         }
         let problem = self.problem(members, now).filter(|_| is_new);

@@ -25,7 +25,7 @@ use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
 use super::event::{Effect, Now};
-use super::myself::Myself;
+use super::local_node::LocalNode;
 use super::obstacles::{objection, other_table, several, shared_address, shown};
 use super::proposal::{Proposal, seeds_hash};
 use super::state::ControlState;
@@ -34,16 +34,16 @@ use crate::rules::{Rule, holds};
 use crate::wire::datagram::{Datagram, FounderInfo, Hello, Stage};
 
 /// How often all seeds are asked, with jitter of a quarter.
-const ROUND: Duration = Duration::from_millis(400);
+const ROUND_INTERVAL: Duration = Duration::from_millis(400);
 /// How long after the question its answer counts.
-const FRESH: Duration = Duration::from_secs(3);
+const ANSWER_VALIDITY: Duration = Duration::from_secs(3);
 /// How long a doubting node withholds its vote before it takes a new ID. Longer than [`FRESH`], with a margin for
 /// clocks that run at different speeds.
-const QUIET: Duration = Duration::from_secs(4);
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(4);
 /// How many rounds of questions are remembered: those of more than [`FRESH`].
-const ROUNDS: usize = 32;
+const MAX_ROUNDS: usize = 32;
 /// How many addresses of leaders are tried.
-const LEADERS: usize = 8;
+const MAX_LEADERS: usize = 8;
 
 /// What is being saved. Until it is, the node goes on as before; with a new ID it is silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub(super) enum Decision {
     /// Vote for this.
     Vote(Proposal),
     /// Take a new ID: the cluster that it voted for cannot be founded.
-    GiveWay,
+    TakeNewId,
     /// All have voted as this node did.
     Found,
     /// The cluster exists already, and this node has voted for no other: join it.
@@ -84,14 +84,14 @@ struct Answer {
 
 /// The vote of this node, hashed once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Ballot {
+struct VoteHashes {
     proposal: u64,
     ring: u64,
 }
 
-impl Ballot {
+impl VoteHashes {
     fn of(proposal: &Proposal) -> Self {
-        Ballot { proposal: proposal.hash(), ring: proposal.ring().hash() }
+        VoteHashes { proposal: proposal.hash(), ring: proposal.ring().hash() }
     }
 }
 
@@ -99,16 +99,16 @@ impl Ballot {
 #[derive(Debug)]
 pub(super) struct Founding {
     pub pending: Pending,
-    ballot: Option<Ballot>,
+    ballot: Option<VoteHashes>,
     round: u64,
     rounds: VecDeque<(u64, Now)>,
     next_round: Now,
     answers: BTreeMap<SocketAddr, Answer>,
     /// A co-founder says that the cluster is founded.
-    told: bool,
+    cofounder_has_ring: bool,
     /// Why this node will not found, though all have voted, and when that was heard last.
     refusal: Option<(Now, String)>,
-    doubt: Option<Now>,
+    doubting_since: Option<Now>,
     /// Where the existing cluster admits new nodes, as its members say: the last addresses named.
     leaders: VecDeque<SocketAddr>,
 }
@@ -117,14 +117,14 @@ impl Founding {
     pub(super) fn new(state: &ControlState, now: Now) -> Self {
         Founding {
             pending: Pending::Nothing,
-            ballot: state.vote.as_ref().map(Ballot::of),
+            ballot: state.vote.as_ref().map(VoteHashes::of),
             round: 0,
             rounds: VecDeque::new(),
             next_round: now,
             answers: BTreeMap::new(),
-            told: false,
+            cofounder_has_ring: false,
             refusal: None,
-            doubt: None,
+            doubting_since: None,
             leaders: VecDeque::new(),
         }
     }
@@ -133,13 +133,13 @@ impl Founding {
     pub(super) fn voted(&mut self, state: &ControlState, now: Now) {
         assert_eq!(self.pending, Pending::Vote, "only a vote that was given is written down");
         self.pending = Pending::Nothing;
-        self.ballot = state.vote.as_ref().map(Ballot::of);
+        self.ballot = state.vote.as_ref().map(VoteHashes::of);
         self.next_round = now;
     }
 
     /// The stage of this node; `None` while it must be silent. Once it knows all votes it says that it is founded,
     /// before the ring is on the disk, so that no node that hears it has to give way.
-    fn stage(&self, me: &Myself) -> Option<Stage> {
+    fn stage(&self, me: &LocalNode) -> Option<Stage> {
         if self.pending == Pending::NewId {
             return None;
         }
@@ -148,7 +148,7 @@ impl Founding {
             // It will replace its predecessor, or is about to say that it is ready; it founds no new cluster.
             return Some(Stage::Doubting);
         }
-        let Some(Ballot { proposal, ring }) = self.ballot else {
+        let Some(VoteHashes { proposal, ring }) = self.ballot else {
             let bound = me.state.bound.filter(|_| self.pending != Pending::Bound);
             return Some(bound.map_or(Stage::Gathering, |cluster| Stage::Ready { cluster }));
         };
@@ -158,7 +158,7 @@ impl Founding {
                 Some(Stage::Founded { cluster: *cluster, proposal, ring })
             }
             (Pending::Nothing | Pending::Vote | Pending::Ring | Pending::Bound, _)
-                if self.doubt.is_some() =>
+                if self.doubting_since.is_some() =>
             {
                 Some(Stage::Doubting)
             }
@@ -169,12 +169,12 @@ impl Founding {
     }
 
     /// When [`Founding::ask`] is due; never while the node is silent.
-    pub(super) fn due(&self, me: &Myself) -> Option<Now> {
+    pub(super) fn next_deadline(&self, me: &LocalNode) -> Option<Now> {
         self.stage(me).map(|_| self.next_round)
     }
 
     /// Every address worth asking: those of the seeds, and of its co-founders once it has voted.
-    fn targets(&self, me: &Myself) -> BTreeSet<SocketAddr> {
+    fn targets(&self, me: &LocalNode) -> BTreeSet<SocketAddr> {
         let mut addrs = me.seeds.addrs();
         let founders = me.state.vote.iter().flat_map(|vote| vote.cards());
         addrs.extend(founders.map(|card| card.addr));
@@ -186,25 +186,30 @@ impl Founding {
     }
 
     /// Those that have not answered lately.
-    pub(super) fn silent(&self, me: &Myself) -> BTreeSet<SocketAddr> {
+    pub(super) fn silent(&self, me: &LocalNode) -> BTreeSet<SocketAddr> {
         let answers = |addr: &SocketAddr| {
-            self.answers.get(addr).is_some_and(|answer| answer.asked >= fresh(me.now))
+            self.answers.get(addr).is_some_and(|answer| answer.asked >= validity_cutoff(me.now))
         };
         self.targets(me).into_iter().filter(|addr| !answers(addr)).collect()
     }
 
     /// Asks all of them, when that is due.
-    pub(super) fn ask(&mut self, me: &Myself, rng: &mut ChaCha8Rng, effects: &mut Vec<Effect>) {
+    pub(super) fn send_hellos(
+        &mut self,
+        me: &LocalNode,
+        rng: &mut ChaCha8Rng,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(stage) = self.stage(me) else { return };
         if me.now < self.next_round {
             return;
         }
         self.round += 1;
         self.rounds.push_back((self.round, me.now));
-        if self.rounds.len() > ROUNDS {
+        if self.rounds.len() > MAX_ROUNDS {
             self.rounds.pop_front();
         }
-        self.next_round = me.now + ROUND.mul_f64(rng.random_range(0.75..1.25));
+        self.next_round = me.now + ROUND_INTERVAL.mul_f64(rng.random_range(0.75..1.25));
         for addr in self.targets(me) {
             let hello = me.hello(false, self.round, addr, stage, None);
             effects.push(Effect::Datagram(addr, Datagram::Hello(hello).encode()));
@@ -212,9 +217,9 @@ impl Founding {
     }
 
     /// A node introduces itself: answers if it asked, and remembers its answer if this node asked.
-    pub(super) fn hear(
+    pub(super) fn on_hello(
         &mut self,
-        me: &Myself,
+        me: &LocalNode,
         from: SocketAddr,
         hello: Hello,
         effects: &mut Vec<Effect>,
@@ -224,11 +229,11 @@ impl Founding {
             let answer = me.hello(true, hello.round, hello.at, stage, None);
             effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
         }
-        self.hear_founded(me, &hello);
+        self.note_founded(me, &hello);
         if let (Stage::Founded { .. }, Some(leader)) = (hello.stage, hello.leader) {
             self.leaders.retain(|known| *known != leader);
             self.leaders.push_back(leader);
-            if self.leaders.len() > LEADERS {
+            if self.leaders.len() > MAX_LEADERS {
                 self.leaders.pop_front();
             }
         }
@@ -245,14 +250,14 @@ impl Founding {
     }
 
     /// One co-founder that is founded is enough, however old its word is: it never becomes untrue.
-    fn hear_founded(&mut self, me: &Myself, hello: &Hello) {
+    fn note_founded(&mut self, me: &LocalNode, hello: &Hello) {
         let (Some(vote), Some(ballot)) = (&me.state.vote, self.ballot) else { return };
         match hello.stage {
             Stage::Founded { proposal, ring, .. }
                 if proposal == ballot.proposal && vote.card(hello.card.id).is_some() =>
             {
                 if ring == ballot.ring {
-                    self.told = true;
+                    self.cofounder_has_ring = true;
                 } else {
                     self.refusal = Some((me.now, other_table(&hello.card)));
                 }
@@ -266,7 +271,7 @@ impl Founding {
     }
 
     /// The next step, after all that was heard.
-    pub(super) fn decide(&mut self, me: &Myself) -> Decision {
+    pub(super) fn decide(&mut self, me: &LocalNode) -> Decision {
         if self.pending != Pending::Nothing {
             return Decision::Wait;
         }
@@ -282,12 +287,12 @@ impl Founding {
     }
 
     /// The clusters that listed nodes say they are in.
-    fn clusters(&self, me: &Myself) -> BTreeSet<ClusterId> {
+    fn clusters(&self, me: &LocalNode) -> BTreeSet<ClusterId> {
         let seeds = me.seeds.addrs();
         let listed = self
             .answers
             .iter()
-            .filter(|(at, answer)| seeds.contains(at) && answer.asked >= fresh(me.now));
+            .filter(|(at, answer)| seeds.contains(at) && answer.asked >= validity_cutoff(me.now));
         let cluster = |(_, answer): (&SocketAddr, &Answer)| match answer.hello.stage {
             Stage::Founded { cluster, .. } => Some(cluster),
             Stage::Gathering | Stage::Voted { .. } | Stage::Doubting | Stage::Ready { .. } => None,
@@ -296,29 +301,29 @@ impl Founding {
     }
 
     /// Whether a member of this cluster answered lately.
-    pub(super) fn hears_member(&self, me: &Myself, cluster: ClusterId) -> bool {
-        let fresh = self.answers.values().filter(|answer| answer.asked >= fresh(me.now));
+    pub(super) fn hears_member(&self, me: &LocalNode, cluster: ClusterId) -> bool {
+        let fresh = self.answers.values().filter(|answer| answer.asked >= validity_cutoff(me.now));
         let is_member =
             |stage| matches!(stage, Stage::Founded { cluster: theirs, .. } if theirs == cluster);
         fresh.map(|answer| answer.hello.stage).any(is_member)
     }
 
     /// Listed nodes are in a cluster that was founded without this node: joins it, if there is only one.
-    fn join(&self, me: &Myself) -> Decision {
+    fn join(&self, me: &LocalNode) -> Decision {
         match self.clusters(me).into_iter().collect::<Vec<_>>().as_slice() {
             [cluster] => Decision::Join(*cluster),
             _ => Decision::Wait,
         }
     }
 
-    fn decide_voted(&mut self, me: &Myself, vote: &Proposal, ballot: Ballot) -> Decision {
+    fn decide_voted(&mut self, me: &LocalNode, vote: &Proposal, ballot: VoteHashes) -> Decision {
         let missing = self.votes_missing(me, vote, ballot).len();
         let majority = 2 * missing < vote.cards().len();
-        if self.told || missing == 0 || (majority && !holds(Rule::Unanimous)) {
+        if self.cofounder_has_ring || missing == 0 || (majority && !holds(Rule::Unanimous)) {
             return Decision::Found;
         }
         if !holds(Rule::VoteOnce)
-            && let Ok(Gathered { proposal, .. }) = self.gather(me, fresh(me.now))
+            && let Ok(Gathered { proposal, .. }) = self.gather(me, validity_cutoff(me.now))
             && proposal != *vote
         {
             return Decision::Vote(proposal);
@@ -326,18 +331,22 @@ impl Founding {
         // Answers must be fresh; those that decide on giving way must be from after the quiet time.
         let changed =
             |since| self.gather(me, since).is_ok_and(|gathered| gathered.proposal != *vote);
-        if !changed(fresh(me.now)) {
-            if self.doubt.take().is_some() {
+        if !changed(validity_cutoff(me.now)) {
+            if self.doubting_since.take().is_some() {
                 self.next_round = me.now;
             }
             return Decision::Wait;
         }
-        match self.doubt {
+        match self.doubting_since {
             None => {
-                self.doubt = Some(me.now);
+                self.doubting_since = Some(me.now);
                 Decision::Wait
             }
-            Some(since) if me.now >= since + QUIET && changed(since + QUIET) => Decision::GiveWay,
+            Some(since)
+                if me.now >= since + WITHDRAWAL_TIME && changed(since + WITHDRAWAL_TIME) =>
+            {
+                Decision::TakeNewId
+            }
             Some(_) => Decision::Wait,
         }
     }
@@ -346,15 +355,15 @@ impl Founding {
     /// not count: two versions that disagree must not found a cluster.
     fn votes_missing<'v>(
         &self,
-        me: &Myself,
+        me: &LocalNode,
         vote: &'v Proposal,
-        ballot: Ballot,
+        ballot: VoteHashes,
     ) -> Vec<&'v FounderInfo> {
-        let Ballot { proposal, ring } = ballot;
+        let VoteHashes { proposal, ring } = ballot;
         let given = |id: NodeId| {
             id == me.state.id
                 || self.answers.values().any(|answer| {
-                    answer.asked >= fresh(me.now)
+                    answer.asked >= validity_cutoff(me.now)
                         && answer.hello.card.id == id
                         && answer.hello.stage == Stage::Voted { proposal, ring }
                 })
@@ -363,10 +372,10 @@ impl Founding {
     }
 
     /// A founder that has voted for the same cards and makes another ring of them.
-    fn dissent(&self, me: &Myself) -> Option<String> {
+    fn dissent(&self, me: &LocalNode) -> Option<String> {
         let ballot = self.ballot?;
         self.answers.values().find_map(|answer| match answer.hello.stage {
-            Stage::Voted { proposal, ring } if answer.asked >= fresh(me.now) => {
+            Stage::Voted { proposal, ring } if answer.asked >= validity_cutoff(me.now) => {
                 let other = proposal == ballot.proposal && ring != ballot.ring;
                 other.then(|| other_table(&answer.hello.card))
             }
@@ -379,10 +388,10 @@ impl Founding {
     }
 
     /// The proposal to vote for, or the obstacles, in sentences.
-    fn proposal_to_vote_for(&self, me: &Myself) -> Result<Proposal, Vec<String>> {
-        let gathered = self.gather(me, fresh(me.now))?;
+    fn proposal_to_vote_for(&self, me: &LocalNode) -> Result<Proposal, Vec<String>> {
+        let gathered = self.gather(me, validity_cutoff(me.now))?;
         let mut obstacles = Vec::new();
-        let ballot = Ballot::of(&gathered.proposal);
+        let ballot = VoteHashes::of(&gathered.proposal);
         for hello in gathered.others {
             let who = shown(&hello.card);
             match hello.stage {
@@ -406,7 +415,7 @@ impl Founding {
 
     /// The cards of all listed addresses, from answers to questions asked at `since` or later; or the obstacles, in
     /// sentences.
-    fn gather<'s>(&'s self, me: &Myself, since: Now) -> Result<Gathered<'s>, Vec<String>> {
+    fn gather<'s>(&'s self, me: &LocalNode, since: Now) -> Result<Gathered<'s>, Vec<String>> {
         let mine = me.card();
         let mut obstacles = Vec::new();
         let mut silent = Vec::new();
@@ -474,7 +483,7 @@ impl Founding {
     /// The nodes that listen at these addresses of one seed, each once; this node itself without a hello.
     fn at_seed(
         &self,
-        me: &Myself,
+        me: &LocalNode,
         addrs: &[SocketAddr],
         since: Now,
     ) -> Vec<(NodeId, Option<&Hello>)> {
@@ -494,8 +503,10 @@ impl Founding {
     }
 
     /// What this node waits for, as a sentence.
-    pub(super) fn waiting(&self, me: &Myself) -> String {
-        if let Some((_, refusal)) = self.refusal.as_ref().filter(|(at, _)| *at >= fresh(me.now)) {
+    pub(super) fn waiting(&self, me: &LocalNode) -> String {
+        if let Some((_, refusal)) =
+            self.refusal.as_ref().filter(|(at, _)| *at >= validity_cutoff(me.now))
+        {
             return refusal.clone();
         }
         if let Some(dissent) = self.dissent(me) {
@@ -516,9 +527,9 @@ impl Founding {
                  it"
             );
         }
-        let gathered = self.gather(me, fresh(me.now));
+        let gathered = self.gather(me, validity_cutoff(me.now));
         match (&me.state.vote, self.ballot, gathered) {
-            (Some(_), Some(_), _) if self.doubt.is_some() => {
+            (Some(_), Some(_), _) if self.doubting_since.is_some() => {
                 "the founder set changed after this node voted; it will take a new node ID and vote again"
                     .to_owned()
             }
@@ -537,7 +548,7 @@ impl Founding {
 
     /// The nodes that answer at listed addresses, except this one.
     pub(super) fn present(&self, now: Now) -> BTreeMap<NodeId, &FounderInfo> {
-        let answers = self.answers.values().filter(|answer| answer.asked >= fresh(now));
+        let answers = self.answers.values().filter(|answer| answer.asked >= validity_cutoff(now));
         answers.map(|answer| (answer.hello.card.id, &answer.hello.card)).collect()
     }
 }
@@ -549,6 +560,6 @@ struct Gathered<'s> {
 }
 
 /// The oldest question whose answer still counts.
-fn fresh(now: Now) -> Now {
-    now.saturating_sub(FRESH)
+fn validity_cutoff(now: Now) -> Now {
+    now.saturating_sub(ANSWER_VALIDITY)
 }

@@ -30,41 +30,41 @@
 //! and the data plane (`shard`), which is told through a [`View`].
 
 mod actor_gc;
-mod advice;
 mod availability;
 mod change_requests;
 mod clocks;
 mod core;
-mod deciding;
 mod detach;
 mod event;
-mod finding;
+mod find_problems;
 mod foreign_nodes;
 mod founding;
-mod heard;
-mod ignoring;
+mod ignored;
 mod last_copy;
-mod leading;
+mod leadership;
+mod local_node;
+mod member_names;
 mod membership;
-mod myself;
 mod notice;
 mod obstacles;
 mod outdated;
+mod pacing;
 mod planning;
 mod predecessor;
 mod problems;
 mod proposal;
+mod recent_nodes;
 pub mod register;
+mod ring_driver;
 mod roll_call;
 mod routing;
 mod secrecy;
 mod seeds;
 mod shares;
-mod since;
 mod state;
 mod status;
+mod step_times;
 mod succession;
-mod tempo;
 mod unreadable;
 mod upgrade;
 
@@ -76,13 +76,13 @@ use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::wire::Recovering;
 use crate::wire::gossip::{Claim, MemberState};
 
-use actor_gc::Retirements;
-use change_requests::Asking;
-use core::{Core, Happened, Phase};
-use deciding::Deciding;
-use foreign_nodes::Elsewhere;
-use leading::Leading;
+use actor_gc::ActorGc;
+use change_requests::ChangeRequests;
+use core::{Core, Phase, RingEvent};
+use foreign_nodes::ForeignNodes;
+use leadership::Leadership;
 use outdated::Outdated;
+use ring_driver::RingDriver;
 use succession::Succession;
 
 pub use event::{Ask, Effect, Event, Now, Outcome, Route, Secrecy};
@@ -96,22 +96,22 @@ pub use roll_call::RollCall;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor};
 
 /// If the time is told this much later than it was due, this node was paused.
-const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
 /// When a tick is due if nothing else is.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_TICK: Duration = Duration::from_secs(1);
 
 /// The control machine of one node.
 #[derive(Debug)]
 pub struct Control {
     core: Core,
-    leading: Leading,
-    deciding: Deciding,
-    asking: Asking,
-    closing: Retirements,
+    leadership: Leadership,
+    driver: RingDriver,
+    requests: ChangeRequests,
+    actor_gc: ActorGc,
     succession: Succession,
-    elsewhere: Elsewhere,
+    foreign_nodes: ForeignNodes,
     outdated: Outdated,
-    due: Now,
+    next_tick: Now,
     /// Whether the process stopped cleanly.
     stopped: bool,
 }
@@ -122,14 +122,14 @@ impl Control {
     pub fn new(config: ControlConfig, state: ControlState, seed: u64) -> Result<Self, ConfigError> {
         Ok(Control {
             core: Core::new(config.checked()?, state, seed),
-            leading: Leading::default(),
-            deciding: Deciding::default(),
-            asking: Asking::default(),
-            closing: Retirements::default(),
+            leadership: Leadership::default(),
+            driver: RingDriver::default(),
+            requests: ChangeRequests::default(),
+            actor_gc: ActorGc::default(),
             succession: Succession::default(),
-            elsewhere: Elsewhere::default(),
+            foreign_nodes: ForeignNodes::default(),
             outdated: Outdated::default(),
-            due: Duration::ZERO,
+            next_tick: Duration::ZERO,
             stopped: false,
         })
     }
@@ -137,27 +137,27 @@ impl Control {
     /// Handles an event, and appends what follows from it to `effects`.
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         if self.stopped {
-            self.due = now.max(self.due) + IDLE;
+            self.next_tick = now.max(self.next_tick) + IDLE_TICK;
             return;
         }
         // The parts add to the caller's own list.
         std::mem::swap(&mut self.core.effects, effects);
-        self.tell_time(now);
-        self.take(event);
+        self.advance_clock(now);
+        self.dispatch(event);
         if !self.stopped {
-            self.settle();
-            self.go_on();
-            self.settle();
-            self.due = self.deadline();
+            self.drain_ring_events();
+            self.tick();
+            self.drain_ring_events();
+            self.next_tick = self.deadline();
         }
-        self.tell_addresses();
+        self.fill_in_addresses();
         std::mem::swap(&mut self.core.effects, effects);
     }
 
-    fn take(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Tick => {}
-            Event::Datagram(from, bytes) => self.datagram(from, &bytes),
+            Event::Datagram(from, bytes) => self.on_datagram(from, &bytes),
             Event::Persisted(number) => self.core.persisted(number),
             Event::PersistFailed(number, why) => self.core.persist_failed(number, why),
             Event::Resolved(seed, addrs) => self.core.me.seeds.resolved(&seed, addrs),
@@ -173,12 +173,12 @@ impl Control {
                 }
             }
             Event::Reported(shard, report) => {
-                self.deciding.reported_here(&mut self.core, shard, report)
+                self.driver.on_shard_report(&mut self.core, shard, report)
             }
-            Event::Seen(shard, actors) => self.closing.seen_here(&self.core, shard, actors),
-            Event::Refused(shard, said) => self.closing.refused_here(&self.core, shard, &said),
-            Event::Asked(waits, ask) => self.asked(waits, ask),
-            Event::Told(from, message) => self.told(from, *message),
+            Event::Seen(shard, actors) => self.actor_gc.seen_here(&self.core, shard, actors),
+            Event::Refused(shard, said) => self.actor_gc.refused_here(&self.core, shard, &said),
+            Event::Asked(waits, ask) => self.on_client_request(waits, ask),
+            Event::Told(from, message) => self.on_message(from, *message),
             Event::Disk(shard, disk) => {
                 self.core.disks.insert(shard, disk);
                 let disks = self.core.worst_disk();
@@ -201,20 +201,20 @@ impl Control {
     }
 
     /// Does what follows from rings that are in force now.
-    fn settle(&mut self) {
-        while let Some(happened) = self.core.happened.pop_front() {
+    fn drain_ring_events(&mut self) {
+        while let Some(happened) = self.core.ring_events.pop_front() {
             match happened {
-                Happened::Learnt(ring) => self.learnt(&ring),
-                Happened::Confirmed => self.asking.answer_decided(&mut self.core),
+                RingEvent::Learnt(ring) => self.on_ring_learnt(&ring),
+                RingEvent::Confirmed => self.requests.answer_decided(&mut self.core),
             }
         }
     }
 
     /// Only `succession` knows where the nodes are that will found the next ring.
-    fn tell_addresses(&mut self) {
+    fn fill_in_addresses(&mut self) {
         for effect in &mut self.core.effects {
             if let Effect::Tell { to, at: at @ None, .. } = effect {
-                *at = self.succession.heard.address(*to);
+                *at = self.succession.recent.address(*to);
             }
         }
     }
@@ -266,7 +266,7 @@ impl Control {
 
     /// How many frames of requests this node's shards have handled since the start. Rebalancing makes way for many.
     pub fn set_request_frames(&mut self, frames: u64) {
-        self.deciding.tempo.frames = frames;
+        self.driver.pacing.frames = frames;
     }
 
     /// The secrets that protect this node from now on.
@@ -299,7 +299,7 @@ impl Control {
 
     /// When [`Event::Tick`] is due at the latest.
     pub fn next_deadline(&self) -> Now {
-        self.due
+        self.next_tick
     }
 
     /// This node's ID. It can change while a cluster is being founded, and when this node gives it up (`succession`).
@@ -339,14 +339,14 @@ impl Control {
 
     /// How many datagrams changed nothing, by reason.
     pub fn ignored(&self) -> &BTreeMap<Ignored, u64> {
-        &self.core.ignoring.counts
+        &self.core.ignored.counts
     }
 
-    fn tell_time(&mut self, now: Now) {
+    fn advance_clock(&mut self, now: Now) {
         self.core.me.now = self.core.me.now.max(now);
-        let late = self.core.me.now.saturating_sub(self.due);
+        let late = self.core.me.now.saturating_sub(self.next_tick);
         if let Phase::Member(members) = &mut self.core.phase
-            && late > PAUSE
+            && late > PAUSE_THRESHOLD
         {
             members.paused(late, self.core.me.now);
             let sentence = format!(
@@ -358,13 +358,13 @@ impl Control {
     }
 
     fn deadline(&self) -> Now {
-        let idle = self.core.me.now + IDLE;
-        let idle = self.core.keeping.due().map_or(idle, |due| idle.min(due));
+        let idle = self.core.me.now + IDLE_TICK;
+        let idle = self.core.persistence.next_retry().map_or(idle, |due| idle.min(due));
         match &self.core.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => idle,
             Phase::Founding(founding) => {
-                let seeds = self.core.me.seeds.due().unwrap_or(idle);
-                idle.min(founding.due(&self.core.me).unwrap_or(idle)).min(seeds)
+                let seeds = self.core.me.seeds.next_deadline().unwrap_or(idle);
+                idle.min(founding.next_deadline(&self.core.me).unwrap_or(idle)).min(seeds)
             }
             Phase::Member(members) => idle.min(members.due().unwrap_or(idle)),
         }

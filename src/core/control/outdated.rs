@@ -19,7 +19,7 @@ use crate::wire::datagram::{Datagram, FounderInfo, Hello, Stage};
 /// The most nodes that are remembered.
 const MAX_NODES: usize = 64;
 /// For how long a node is reported after it was last heard.
-const REPORTED: Duration = Duration::from_secs(20);
+const REPORT_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 struct Refused {
@@ -27,7 +27,7 @@ struct Refused {
     addr: SocketAddr,
     /// The random number of its process.
     run_id: u64,
-    heard: Now,
+    last_seen: Now,
 }
 
 /// The nodes that were refused lately.
@@ -40,7 +40,7 @@ impl Outdated {
     /// Whether a datagram comes from a node that is too old for this cluster.
     pub(super) fn refuses(&mut self, core: &mut Core, datagram: &Datagram) -> bool {
         let (needed, now) = (core.protocol(), core.me.now);
-        self.nodes.retain(|_, node| now <= node.heard + REPORTED);
+        self.nodes.retain(|_, node| now <= node.last_seen + REPORT_TIME);
         let (id, run_id, speaks) = match datagram {
             Datagram::Hello(hello) if is_of_another_cluster(core, hello) => return false,
             Datagram::Hello(hello) => (hello.card.id, hello.run_id, hello.protocols.speaks),
@@ -62,7 +62,7 @@ impl Outdated {
             self.nodes.retain(|other, node| *other != id && node.addr != addr);
             return false;
         }
-        let (node, is_new) = (Refused { name, addr, run_id, heard: now }, !self.has(id));
+        let (node, is_new) = (Refused { name, addr, run_id, last_seen: now }, !self.has(id));
         if is_new && self.nodes.len() >= MAX_NODES {
             return true;
         }
@@ -86,7 +86,8 @@ impl Outdated {
 
     /// A problem for each node that was refused lately, with its member if it is one.
     pub(super) fn problems(&self, core: &Core) -> Vec<Found> {
-        let lately = self.nodes.iter().filter(|(_, node)| core.me.now <= node.heard + REPORTED);
+        let lately =
+            self.nodes.iter().filter(|(_, node)| core.me.now <= node.last_seen + REPORT_TIME);
         let found = |(id, node): (&NodeId, &Refused)| {
             let member = core.number_of(*id).map(|number| Subject::Members(vec![number]));
             node.problem(core.protocol()).of(member.unwrap_or_default())
@@ -124,7 +125,7 @@ fn sender(core: &Core, datagram: &Datagram) -> Option<(String, SocketAddr)> {
 pub(super) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
     let is_member = matches!(core.phase, Phase::Member(_));
     if !is_member || asked.answer || asked.stage != Stage::Gathering {
-        return core.hello(from, asked);
+        return core.on_hello(from, asked);
     }
     // If an old node heard of the cluster, it would wait for its admission for ever without saying why. The only text
     // of another node that it prints is a seed list that differs from its own, and that also keeps it from founding.

@@ -17,9 +17,9 @@ use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::{PlanShown, PlannedLink, PlannedMember, Proposed};
 
 /// How many changes are planned at once.
-const MOST: usize = 1000;
+const MAX_CHANGES: usize = 1000;
 /// How many new nodes a plan is for: the client waits for it.
-const MOST_NEW: usize = 100;
+const MAX_NEW_NODES: usize = 100;
 
 /// Everything that a plan is worked out from. That takes long for many members, and can be done elsewhere while the control
 /// machine goes on.
@@ -56,7 +56,7 @@ impl Control {
         };
         let ring = members.ring_as_called();
         let ring_changes = ring_changes(&ring, proposed, false)?;
-        reasonable(&self.core, &ring_changes)?;
+        check_preconditions(&self.core, &ring_changes)?;
         let numbers = || ring.members.iter().map(|member| member.number);
         let up = numbers().filter(|number| members.is_up(*number)).collect();
         let may_own =
@@ -100,7 +100,7 @@ pub(super) fn by_id(core: &Core, proposed: &[Proposed]) -> Result<Vec<Proposed>,
 }
 
 /// Only a member that does not answer can be lost, and only nodes with a secret know of tokens.
-pub(super) fn reasonable(core: &Core, ring_changes: &[RingChange]) -> Result<(), String> {
+pub(super) fn check_preconditions(core: &Core, ring_changes: &[RingChange]) -> Result<(), String> {
     let Phase::Member(members) = &core.phase else { return Ok(()) };
     let revokes = ring_changes.iter().any(|it| matches!(it, RingChange::Revoke { .. }));
     // Earlier releases would not understand the ring. They have no secret.
@@ -128,14 +128,14 @@ pub(super) fn ring_changes(
     proposed: &[Proposed],
     decided: bool,
 ) -> Result<Vec<RingChange>, String> {
-    if proposed.len() > MOST {
+    if proposed.len() > MAX_CHANGES {
         return Err(format!(
-            "at most {MOST} changes can be made at once; nothing was changed; name fewer"
+            "at most {MAX_CHANGES} changes can be made at once; nothing was changed; name fewer"
         ));
     }
-    if proposed.iter().filter(|one| matches!(one, Proposed::Join { .. })).count() > MOST_NEW {
+    if proposed.iter().filter(|one| matches!(one, Proposed::Join { .. })).count() > MAX_NEW_NODES {
         return Err(format!(
-            "a plan has at most {MOST_NEW} new nodes; nothing was changed; plan for fewer"
+            "a plan has at most {MAX_NEW_NODES} new nodes; nothing was changed; plan for fewer"
         ));
     }
     if proposed.is_empty() {

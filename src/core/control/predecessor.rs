@@ -26,7 +26,7 @@ use super::state::{ControlState, Predecessor};
 use crate::wire::datagram::{Hello, Sighting};
 
 /// How long a predecessor at another address must have been down before its copy joins. A restart takes less.
-const GRACE: Duration = Duration::from_secs(30);
+const MIN_DOWNTIME: Duration = Duration::from_secs(30);
 /// How long nodes have to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 /// How long a start waits for members that call a killed process up to notice their mistake.
@@ -104,14 +104,14 @@ pub(super) struct PredecessorCheck {
 
 impl PredecessorCheck {
     /// Takes a hello that this node has received.
-    pub(super) fn hear(&mut self, now: Now, hello: &Hello) {
+    pub(super) fn on_hello(&mut self, now: Now, hello: &Hello) {
         if let Some(roll_call) = &mut self.roll_call {
-            roll_call.hear(now, hello);
+            roll_call.on_hello(now, hello);
         }
     }
 
     /// Asks when that is due, and brings the clearance up to date.
-    pub(super) fn go_on(&mut self, core: &mut Core) {
+    pub(super) fn tick(&mut self, core: &mut Core) {
         let (now, state) = (core.me.now, &core.me.state);
         // Once a ring may name this node, it is too late to stay out.
         let undecided = state.former.as_ref().is_some_and(|it| !it.offered && it.vote.is_none());
@@ -146,14 +146,14 @@ impl PredecessorCheck {
                 .extend(questions.into_iter().map(|(to, bytes)| Effect::Datagram(to, bytes)));
         }
         if std::mem::replace(&mut self.clearance, clearance) != clearance
-            && let Some((waits, next)) = self.waits(core).filter(|(_, next)| !next.is_empty())
+            && let Some((waits, next)) = self.hold_reason(core).filter(|(_, next)| !next.is_empty())
         {
             core.effects.push(Effect::Log(log::Level::Warn, format!("{waits}. {next}")));
         }
     }
 
     /// Why this node is held back, and what an operator can do, if it is.
-    pub(super) fn waits(&self, core: &Core) -> Option<(String, String)> {
+    pub(super) fn hold_reason(&self, core: &Core) -> Option<(String, String)> {
         let (Clearance::Held(hold), Some(predecessor)) =
             (self.clearance, core.me.state.predecessor())
         else {
@@ -174,9 +174,10 @@ impl PredecessorCheck {
                 "it does not join, because it has another address and no seeds".to_owned(),
                 choices,
             ),
-            Hold::MayReturn => {
-                (format!("it joins once {name} has been down for {} s", GRACE.as_secs()), choices)
-            }
+            Hold::MayReturn => (
+                format!("it joins once {name} has been down for {} s", MIN_DOWNTIME.as_secs()),
+                choices,
+            ),
         };
         Some((format!("this node has a copy of the data of {name}; {waits}"), next.to_owned()))
     }
@@ -210,10 +211,10 @@ fn judge(core: &Core, roll_call: &RollCall) -> Clearance {
     }
     let mut sightings = answers.filter_map(|answer| answer.sighting).peekable();
     // Members of an earlier release tell nothing, so only the predecessor's own silence counts.
-    let is_told = sightings.peek().is_some() || now >= first + GRACE;
+    let is_told = sightings.peek().is_some() || now >= first + MIN_DOWNTIME;
     let is_gone = sightings.all(|sighting| match sighting {
         Sighting::Up { .. } => false,
-        Sighting::Down { for_ms } => Duration::from_millis(for_ms) >= GRACE,
+        Sighting::Down { for_ms } => Duration::from_millis(for_ms) >= MIN_DOWNTIME,
         Sighting::Absent => true,
     });
     if is_told && is_gone { Clearance::Full } else { Clearance::Held(Hold::MayReturn) }

@@ -16,7 +16,7 @@ use crate::ring::{ClusterId, NodeId};
 use crate::wire::datagram::{Datagram, FounderInfo, Hello, Sighting, Sought, Stage};
 
 /// How long an answer counts. Members that no question reaches still say hello to their seeds every five seconds.
-const FRESH: Duration = Duration::from_secs(12);
+const ANSWER_VALIDITY: Duration = Duration::from_secs(12);
 /// The longest that an answer is assumed to travel.
 const IN_TRANSIT: Duration = Duration::from_secs(1);
 /// The most members that are remembered.
@@ -118,12 +118,12 @@ impl RollCall {
     /// Takes a datagram that the node has received.
     pub fn receive(&mut self, now: Now, bytes: &[u8]) {
         if let Ok(Datagram::Hello(hello)) = Datagram::decode(bytes) {
-            self.hear(now, &hello);
+            self.on_hello(now, &hello);
         }
     }
 
     /// Takes a hello that the node has received, whether it answers a question or not.
-    pub(super) fn hear(&mut self, now: Now, hello: &Hello) {
+    pub(super) fn on_hello(&mut self, now: Now, hello: &Hello) {
         let FounderInfo { id, addr, .. } = hello.card;
         self.echoed |= id == self.card.id;
         if !matches!(hello.stage, Stage::Founded { cluster, .. } if cluster == self.cluster) {
@@ -137,8 +137,8 @@ impl RollCall {
             }
             other => other,
         });
-        self.found |= self.proves_life(now, hello, sighting);
-        self.answers.retain(|_, answer| now <= answer.last + FRESH);
+        self.found |= self.proves_running(now, hello, sighting);
+        self.answers.retain(|_, answer| now <= answer.last + ANSWER_VALIDITY);
         if self.answers.len() < MAX_ANSWERS || self.answers.contains_key(&id) {
             let first = Answer { addr, since: now, last: now, sighting: None };
             let answer = self.answers.entry(id).or_insert(first);
@@ -147,7 +147,7 @@ impl RollCall {
     }
 
     /// Whether a member's hello shows that the sought member, or a node that has replaced it, runs.
-    fn proves_life(&self, now: Now, hello: &Hello, sighting: Option<Sighting>) -> bool {
+    fn proves_running(&self, now: Now, hello: &Hello, sighting: Option<Sighting>) -> bool {
         let Some(sought) = &self.sought else { return false };
         let earlier =
             hello.past.iter().filter(|_| self.counts_replacements()).flat_map(|past| &past.ids);
@@ -169,7 +169,8 @@ impl RollCall {
 
     /// The members that have answered lately.
     pub(super) fn answers(&self, now: Now) -> impl Iterator<Item = (NodeId, &Answer)> + Clone {
-        let fresh = self.answers.iter().filter(move |(_, answer)| now <= answer.last + FRESH);
+        let fresh =
+            self.answers.iter().filter(move |(_, answer)| now <= answer.last + ANSWER_VALIDITY);
         fresh.map(|(id, answer)| (*id, answer))
     }
 

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::core::{CALL, Phase};
+use super::core::{Phase, SEED_CALL_INTERVAL};
 use super::event::{Ask, Effect, Outcome};
 use super::founding::{Decision, Pending};
 use super::membership::Ignored;
@@ -16,7 +16,7 @@ use crate::wire::datagram::{Datagram, Hello, Stage};
 use crate::wire::gossip::Protocols;
 
 impl Control {
-    pub(super) fn datagram(&mut self, from: SocketAddr, bytes: &[u8]) {
+    pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8]) {
         let datagram = Datagram::decode(bytes);
         let too_old = datagram.as_ref().is_ok_and(|it| self.outdated.refuses(&mut self.core, it));
         let heard = match (datagram, &mut self.core.phase) {
@@ -29,10 +29,10 @@ impl Control {
             (Ok(_), _) if too_old => Err(Ignored::Outdated),
             (Ok(Datagram::Hello(hello)), _) => {
                 let is_foreign = self.is_foreign(&hello);
-                self.succession.hear_past(&self.core, &hello);
-                self.core.hear_joiner(&hello);
-                self.elsewhere.hear_elsewhere(&mut self.core, &hello);
-                self.core.hello(from, hello);
+                self.succession.on_hello(&self.core, &hello);
+                self.core.note_joiner(&hello);
+                self.foreign_nodes.on_hello(&mut self.core, &hello);
+                self.core.on_hello(from, hello);
                 if is_foreign { Err(Ignored::Foreign) } else { Ok(()) }
             }
             (Ok(_), Phase::Founding(_) | Phase::Left(_)) => Err(Ignored::Early),
@@ -41,7 +41,7 @@ impl Control {
             }
         };
         if let Err(why) = heard {
-            self.core.ignoring.take(why, from, self.core.me.now, &mut self.core.effects);
+            self.core.ignored.record(why, from, self.core.me.now, &mut self.core.effects);
         }
     }
 
@@ -60,11 +60,11 @@ impl Control {
     }
 
     /// A message from the control machine of another node, on its connection.
-    pub(super) fn told(&mut self, from: NodeId, message: ControlMessage) {
+    pub(super) fn on_message(&mut self, from: NodeId, message: ControlMessage) {
         match &self.core.phase {
             Phase::New | Phase::Booting => return,
             Phase::Founding(_) if matches!(message, ControlMessage::Ring(_)) => {
-                self.core.greets = Some(from);
+                self.core.first_ring_from = Some(from);
             }
             Phase::Founding(_) | Phase::Member(_) | Phase::Left(_) => {}
         }
@@ -72,23 +72,23 @@ impl Control {
             ControlMessage::Accept { vote, .. } if self.core.is_successor() => {
                 // A founder that is too old would misread what this node's data has from after the switch.
                 if !vote.ring.members.iter().any(|member| self.outdated.has(member.id)) {
-                    self.succession.hear_founding(&mut self.core, *vote.ring);
+                    self.succession.on_vote_request(&mut self.core, *vote.ring);
                 }
             }
             ControlMessage::Reports(reports) => {
                 if self.core.register.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
-                    self.deciding.reported(&mut self.core, &reports);
+                    self.driver.on_reports(&mut self.core, &reports);
                 }
             }
             ControlMessage::Change(wanted) => {
                 if self.core.register.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
-                    self.asking.hear_wanted(&mut self.core, from, wanted);
+                    self.requests.on_request(&mut self.core, from, wanted);
                 }
             }
             ControlMessage::Changed(number, outcome) => {
-                self.asking.hear_outcome(&mut self.core, number, outcome)
+                self.requests.on_outcome(&mut self.core, number, outcome)
             }
-            ControlMessage::Greet => self.core.hear_greeting(from),
+            ControlMessage::Greet => self.core.on_greeting(from),
             ControlMessage::Everybody(news) => {
                 if let Phase::Member(members) = &mut self.core.phase {
                     members.hear_everybody(self.core.me.now, from, news, &mut self.core.effects);
@@ -97,7 +97,7 @@ impl Control {
             ControlMessage::Lives(_)
             | ControlMessage::RefuseLives(_)
             | ControlMessage::LivesRefused { .. } => {
-                self.closing.on_message(&mut self.core, from, message)
+                self.actor_gc.on_message(&mut self.core, from, message)
             }
             ControlMessage::Prepare { .. }
             | ControlMessage::Promise { .. }
@@ -107,7 +107,7 @@ impl Control {
             | ControlMessage::Pull { .. }
             | ControlMessage::Ring(_)
             | ControlMessage::Have(_) => {
-                if self.core.is_void(from, &message) {
+                if self.core.must_ignore_vote(from, &message) {
                     return;
                 }
                 let mut out = Vec::new();
@@ -118,42 +118,49 @@ impl Control {
     }
 
     /// A ring is on the disk, and from now on in force.
-    pub(super) fn learnt(&mut self, ring: &Arc<Ring>) {
-        self.deciding.learnt(&self.core, ring);
-        self.closing.listed(ring);
+    pub(super) fn on_ring_learnt(&mut self, ring: &Arc<Ring>) {
+        self.driver.on_ring_adopted(&self.core, ring);
+        self.actor_gc.listed(ring);
         let before = self.core.adopt(ring);
-        self.asking.wanted_decided(&mut self.core, before.as_deref(), ring);
+        self.requests.on_ring_adopted(&mut self.core, before.as_deref(), ring);
     }
 
     /// Catches up with others' rings, and drives changes if this node leads.
-    pub(super) fn decide(&mut self) {
-        if !self.core.looks() {
+    pub(super) fn tick_ring(&mut self) {
+        if !self.core.is_ring_check_due() {
             return;
         }
-        self.deciding.compare_rings(&mut self.core);
-        self.deciding.tell_leader(&mut self.core);
-        self.asking.see_to_asked(&mut self.core, &self.leading);
-        self.closing.tick(&mut self.core, &self.leading);
-        self.leading.see_who_leads(&mut self.core);
-        upgrade::prepare(&mut self.core, &self.leading);
-        if self.deciding.due(&mut self.core) && self.leading.drives(&self.core) {
-            self.deciding.drive(&mut self.core, &mut self.leading, &mut self.asking, &self.closing);
+        self.driver.compare_rings(&mut self.core);
+        self.driver.forward_reports(&mut self.core);
+        self.requests.tick(&mut self.core, &self.leadership);
+        self.actor_gc.tick(&mut self.core, &self.leadership);
+        self.leadership.update(&mut self.core);
+        upgrade::prepare(&mut self.core, &self.leadership);
+        if self.driver.is_attempt_due(&mut self.core)
+            && self.leadership.is_active_leader(&self.core)
+        {
+            self.driver.drive(
+                &mut self.core,
+                &mut self.leadership,
+                &mut self.requests,
+                &self.actor_gc,
+            );
         }
     }
 
     /// A client asks this node for a change.
-    pub(super) fn asked(&mut self, waits: u64, ask: Ask) {
+    pub(super) fn on_client_request(&mut self, waits: u64, ask: Ask) {
         let begun = match (&self.core.phase, ask) {
             (Phase::Member(_), Ask::Change { basis, changes }) => {
-                self.asking.take_change(&mut self.core, &self.leading, waits, basis, changes)
+                self.requests.submit(&mut self.core, &self.leadership, waits, basis, changes)
             }
             (Phase::Member(_), Ask::Force { left }) => {
-                self.asking.force(&mut self.core, waits, &left)
+                self.requests.force(&mut self.core, waits, &left)
             }
             (Phase::Founding(_), Ask::Force { left }) if self.core.is_successor() => {
-                let until = self.core.me.now + succession::PATIENCE;
-                let forced = self.succession.give_word(&mut self.core, &self.leading, &left);
-                forced.map(|epoch| self.asking.wait_for(waits, epoch, until))
+                let until = self.core.me.now + succession::FORCE_TIMEOUT;
+                let forced = self.succession.force(&mut self.core, &self.leadership, &left);
+                forced.map(|epoch| self.requests.wait_for(waits, epoch, until))
             }
             (Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_), _) => {
                 Err("this node is in no cluster; nothing was changed; ask a member".to_owned())
@@ -165,9 +172,9 @@ impl Control {
     }
 
     /// Does all that is due.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn tick(&mut self) {
         self.core.persist_again();
-        self.elsewhere.say_loopback(&mut self.core);
+        self.foreign_nodes.log_loopback(&mut self.core);
         match &self.core.phase {
             Phase::New => {
                 self.core.me.state.boot += 1;
@@ -176,26 +183,27 @@ impl Control {
             }
             Phase::Booting => {}
             Phase::Founding(_) => {
-                self.succession.see_to_succession(&mut self.core, &self.leading);
-                self.go_on_founding();
-                self.asking.see_to_asked(&mut self.core, &self.leading);
+                self.succession.tick(&mut self.core, &self.leadership);
+                self.tick_founding();
+                self.requests.tick(&mut self.core, &self.leadership);
             }
             Phase::Member(_) => {
-                self.go_on_member();
-                self.decide();
-                self.succession.see_to_succession(&mut self.core, &self.leading);
+                self.tick_member();
+                self.tick_ring();
+                self.succession.tick(&mut self.core, &self.leadership);
             }
             Phase::Left(_) => {
-                self.asking.see_to_asked(&mut self.core, &self.leading);
-                self.core.go_on_left();
+                self.requests.tick(&mut self.core, &self.leadership);
+                self.core.tick_left();
             }
         }
     }
 
-    pub(super) fn go_on_founding(&mut self) {
+    pub(super) fn tick_founding(&mut self) {
         self.core.me.seeds.look_up(self.core.me.now, &mut self.core.effects);
         let Phase::Founding(founding) = &mut self.core.phase else { return };
-        let asking = founding.due(&self.core.me).is_some_and(|due| self.core.me.now >= due);
+        let asking =
+            founding.next_deadline(&self.core.me).is_some_and(|due| self.core.me.now >= due);
         match founding.decide(&self.core.me) {
             Decision::Wait => {}
             Decision::Vote(proposal) => {
@@ -216,29 +224,27 @@ impl Control {
                 self.core.register.bind(cluster);
                 self.core.persist(true);
             }
-            Decision::GiveWay => {
+            Decision::TakeNewId => {
                 founding.pending = Pending::NewId;
-                self.core.give_way();
+                self.core.take_new_id();
             }
         }
         let Phase::Founding(founding) = &mut self.core.phase else { return };
-        founding.ask(&self.core.me, &mut self.core.random, &mut self.core.effects);
+        founding.send_hellos(&self.core.me, &mut self.core.random, &mut self.core.effects);
         if asking {
             let waiting = founding.waiting(&self.core.me);
-            let waiting = self
-                .succession
-                .succession_waits(&self.core)
-                .map_or(waiting, |(waiting, _)| waiting);
-            if waiting != self.core.said {
+            let waiting =
+                self.succession.wait_reason(&self.core).map_or(waiting, |(waiting, _)| waiting);
+            if waiting != self.core.last_logged {
                 self.core
                     .effects
                     .push(Effect::Log(log::Level::Info, format!("founding: {waiting}")));
-                self.core.said = waiting;
+                self.core.last_logged = waiting;
             }
         }
     }
 
-    pub(super) fn go_on_member(&mut self) {
+    pub(super) fn tick_member(&mut self) {
         let Phase::Member(members) = &mut self.core.phase else { return };
         let asks = members.voice.protocols.asks;
         members.voice.protocols = Protocols { asks, ..self.core.me.protocols() };
@@ -249,11 +255,11 @@ impl Control {
         }
         let Phase::Member(members) = &mut self.core.phase else { return };
         if self.core.me.now >= self.core.next_call {
-            self.core.next_call = self.core.me.now + CALL;
+            self.core.next_call = self.core.me.now + SEED_CALL_INTERVAL;
             let anyone_down = members.known.values().any(|known| !known.up);
             let checks = self.core.me.now <= self.core.check_until
-                || self.core.ignoring.lately(Ignored::Foreign, self.core.me.now).is_some()
-                || self.elsewhere.is_any(self.core.me.now)
+                || self.core.ignored.recent_sender(Ignored::Foreign, self.core.me.now).is_some()
+                || self.foreign_nodes.any_recent(self.core.me.now)
                 || self.core.left_out_seeds();
             if anyone_down || checks {
                 self.core.call_seeds();

@@ -10,9 +10,9 @@ use std::time::Duration;
 use super::event::{Effect, Now};
 
 /// How often names are looked up again.
-const EVERY: Duration = Duration::from_secs(5);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// The most addresses of one name that are tried.
-const MOST: usize = 16;
+const MAX_ADDRESSES: usize = 16;
 
 /// What is known of one seed's addresses.
 #[derive(Debug, Clone, Default)]
@@ -68,12 +68,12 @@ impl Seeds {
     pub(super) fn look_up(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if now >= self.next {
             effects.extend(self.named().map(|seed| Effect::Resolve(seed.clone())));
-            self.next = now + EVERY;
+            self.next = now + LOOKUP_INTERVAL;
         }
     }
 
     /// When [`Seeds::look_up`] is due; never when there are no names.
-    pub(super) fn due(&self) -> Option<Now> {
+    pub(super) fn next_deadline(&self) -> Option<Now> {
         self.named().next().map(|_| self.next)
     }
 
@@ -83,7 +83,7 @@ impl Seeds {
         if !lookup.failed {
             addrs.sort_unstable();
             addrs.dedup();
-            addrs.truncate(MOST);
+            addrs.truncate(MAX_ADDRESSES);
             lookup.addrs = addrs;
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::ring::{Member, MemberNumber, Partition, Ring};
 
 /// A member with less than this part of its share is a problem. Plans come much nearer.
-const LITTLE: f64 = 0.9;
+const MIN_SHARE_FRACTION: f64 = 0.9;
 
 /// How many slots each member has a copy of.
 pub(super) fn shares(ring: &Ring) -> BTreeMap<MemberNumber, u32> {
@@ -30,5 +30,5 @@ pub(super) fn is_staged(ring: &Ring, member: &Member) -> bool {
 
 /// Whether a member has much less than its share: it was down when others got new replicas, or a change was cancelled.
 pub(super) fn has_little(slots: f64, fair: f64) -> bool {
-    slots < LITTLE * fair
+    slots < MIN_SHARE_FRACTION * fair
 }

@@ -174,7 +174,7 @@ pub struct Predecessor {
 }
 
 /// The most earlier IDs that are kept.
-const FORMER_IDS: usize = 32;
+const MAX_FORMER_IDS: usize = 32;
 
 impl Former {
     /// The newest ring that this remembers.
@@ -288,7 +288,7 @@ impl ControlState {
                 }
             }
         }
-        ids.truncate(FORMER_IDS);
+        ids.truncate(MAX_FORMER_IDS);
         let sure = sure && states().all(|state| state.former.as_ref().is_none_or(|it| it.sure));
         let before = self.former.as_ref().map_or(0, |former| former.retired);
         let retired = self.ring.as_ref().map_or(before, |ring| ring.dead.count());

@@ -31,7 +31,7 @@ impl Control {
             }
             Phase::Member(members) => {
                 let shares = shares(&members.ring);
-                let (leader, problems) = (self.leading.leader(&self.core).ok(), self.problems());
+                let (leader, problems) = (self.leadership.leader(&self.core).ok(), self.problems());
                 let line = |member| {
                     let line = member_line(members, member, leader, &shares, self.core.me.now);
                     let note = problems.iter().find_map(|found| found.note(member.number));
@@ -95,7 +95,7 @@ impl Control {
         let ring = &members.ring;
         let availability = Availability::of(members, &self.core.recovering);
         let up = members.known.values().filter(|known| known.usable()).count() + 1;
-        let (problems, apart) = (self.problems(), self.elsewhere.is_apart(&self.core));
+        let (problems, apart) = (self.problems(), self.foreign_nodes.is_isolated(&self.core));
         let (alarms, others): (Vec<Found>, Vec<Found>) =
             problems.into_iter().partition(|found| found.problem.is_alarm());
         let headline = [Some(availability.headline(apart)), availability.tolerance(ring)];

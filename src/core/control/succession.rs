@@ -24,42 +24,42 @@ use std::time::Duration;
 use super::core::Core;
 use super::event::{Effect, Now};
 use super::founding::{Founding, Pending};
-use super::heard::{Heard, HeardNodes, Places, rank};
-use super::leading::Leading;
+use super::leadership::Leadership;
 use super::predecessor::{Clearance, PredecessorCheck};
 use super::problems::Problem;
+use super::recent_nodes::{RecentNode, RecentNodes, Successors, ring_order};
 use super::register::{Founders, Output, Register, quorum, refound};
-use super::{Phase, advice};
+use super::{Phase, member_names};
 use crate::ring::{Epoch, Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
 use crate::wire::datagram::{FounderInfo, Hello, MAX_IDS, Past, Stage};
 
 /// How often a node looks whether there is something to do.
-const LOOK: Duration = Duration::from_millis(200);
+const TICK_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a founder is asked for its vote.
-const AGAIN: Duration = Duration::from_secs(1);
+const VOTE_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an operator who gave the word waits at most.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const FORCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a member of another lineage is reported after it was heard: members ask seeds every few seconds.
-const LINEAGES: Duration = Duration::from_secs(15);
+const OTHER_LINEAGE_REPORT_TIME: Duration = Duration::from_secs(15);
 
 /// What a node knows of others that may found the next ring with it.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
-    pub(super) heard: HeardNodes,
+    pub(super) recent: RecentNodes,
     predecessor: PredecessorCheck,
     /// The newest ring that this node remembers, and the hash of the one that it voted to found.
     marks: Option<(Option<Mark>, Option<u64>)>,
-    calls: bool,
+    calls_for_founding: bool,
     /// The members that are left, by an operator's word.
-    word: Option<BTreeSet<NodeId>>,
+    forced_members: Option<BTreeSet<NodeId>>,
     /// A member of another lineage, and when it was heard.
     other: Option<(FounderInfo, Now)>,
     /// The lineage that this node voted to found, if that is known to miss no decision of the one before.
     pub(super) complete: Option<u16>,
-    next_look: Now,
-    next_told: Now,
+    next_tick: Now,
+    next_vote_request: Now,
 }
 
 impl Succession {
@@ -76,18 +76,18 @@ impl Succession {
     }
 
     /// Makes hellos tell the earlier IDs of this node.
-    pub(super) fn recall(&mut self, core: &mut Core, leading: &Leading) {
+    pub(super) fn refresh_past(&mut self, core: &mut Core, leading: &Leadership) {
         core.me.past = self.past(core, leading);
     }
 
-    fn past(&mut self, core: &Core, leading: &Leading) -> Option<Past> {
+    fn past(&mut self, core: &Core, leading: &Leadership) -> Option<Past> {
         let former = core.me.state.former.as_ref();
         let ids = former.map_or(&[][..], |former| &former.ids);
         if let (Phase::Member(_), Some(mark)) = (&core.phase, core.register.mark()) {
             let ids = ids.iter().copied().take(MAX_IDS).collect();
-            let (free, sure) = (!leading.is_hindered(), former.is_none_or(|it| it.sure));
+            let (free, sure) = (!leading.cannot_decide(), former.is_none_or(|it| it.sure));
             let Mark { cluster, lineage, epoch, hash: ring } = mark;
-            let (calls, vote) = (self.calls, None);
+            let (calls, vote) = (self.calls_for_founding, None);
             let retired = core.register.ring().map_or(0, |ring| ring.dead.count());
             return Some(Past {
                 cluster,
@@ -121,7 +121,7 @@ impl Succession {
         told.extend(others);
         told.truncate(MAX_IDS);
         let free = !former.offered && former.vote.is_none();
-        let (sure, retired, calls) = (former.sure, former.retired, self.calls);
+        let (sure, retired, calls) = (former.sure, former.retired, self.calls_for_founding);
         let original = former.original.is_some_and(|id| told.first() == Some(&id));
         Some(Past {
             cluster,
@@ -139,8 +139,8 @@ impl Succession {
     }
 
     /// A node says which members it was.
-    pub(super) fn hear_past(&mut self, core: &Core, hello: &Hello) {
-        self.predecessor.hear(core.me.now, hello);
+    pub(super) fn on_hello(&mut self, core: &Core, hello: &Hello) {
+        self.predecessor.on_hello(core.me.now, hello);
         let (Some(past), id) = (&hello.past, hello.card.id) else { return };
         let is_ours = core.register.bound() == Some(past.cluster) && id != core.me.state.id;
         let member = matches!(hello.stage, Stage::Founded { .. });
@@ -148,62 +148,63 @@ impl Succession {
         if is_ours && member && lineage.is_some_and(|mine| mine != past.lineage) {
             self.other = Some((hello.card.clone(), core.me.now));
         }
-        self.heard.note(core, hello);
+        self.recent.note(core, hello);
     }
 
     /// Acts on which nodes are present.
-    pub(super) fn see_to_succession(&mut self, core: &mut Core, leading: &Leading) {
+    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
         let now = core.me.now;
-        if now < self.next_look {
+        if now < self.next_tick {
             return;
         }
-        self.next_look = now + LOOK;
-        self.heard.forget(now);
-        self.predecessor.go_on(core);
+        self.next_tick = now + TICK_INTERVAL;
+        self.recent.forget(now);
+        self.predecessor.tick(core);
         if core.is_successor() && self.pending(core) == Some(Pending::Nothing) {
-            self.recall(core, leading);
+            self.refresh_past(core, leading);
             if self.is_held() {
                 return;
             }
             let voted = core.me.state.former.as_ref().is_some_and(|former| former.vote.is_some());
-            if voted { self.see_to_vote(core) } else { self.see_who_is_there(core, leading) }
+            if voted { self.tick_after_vote(core) } else { self.tick_before_vote(core, leading) }
         } else if let Phase::Member(_) = &core.phase {
-            self.recall(core, leading);
-            self.see_whether_to_step_aside(core);
+            self.refresh_past(core, leading);
+            self.give_up_id_if_needed(core);
         }
     }
 
     /// The nodes to found the ring after `base`, if it can be founded now.
     fn founders(&self, core: &Core, base: &Ring) -> Option<BTreeMap<NodeId, NodeId>> {
-        let Places { mut founders, missing, .. } = self.heard.places(core, base);
-        if let Some(left) = &self.word {
+        let Successors { mut founders, missing, .. } = self.recent.successors(core, base);
+        if let Some(left) = &self.forced_members {
             founders.retain(|member, _| left.contains(member));
             return (founders.len() == left.len()).then_some(founders);
         }
         let sure = |id: &NodeId| {
-            self.heard.present(core).any(|(other, past, _)| other == *id && past.sure)
+            self.recent.present(core).any(|(other, past, _)| other == *id && past.sure)
         };
         let sure = founders.values().all(sure) || !holds(Rule::UnsureWaits);
         // Members that are a quorum admit the others instead.
         let members: BTreeSet<NodeId> =
-            self.heard.present(core).filter(|(.., member)| *member).map(|(id, ..)| id).collect();
+            self.recent.present(core).filter(|(.., member)| *member).map(|(id, ..)| id).collect();
         let decides =
-            quorum(base, |id| members.contains(&id) && !self.heard.is_superseded(core, id));
+            quorum(base, |id| members.contains(&id) && !self.recent.is_superseded(core, id));
         let all = missing.is_empty()
             || !holds(Rule::AllFound) && quorum(base, |id| founders.contains_key(&id));
         (all && sure && !decides).then_some(founders)
     }
 
     /// A successor that has not voted: founds the next ring with others, or asks to be admitted.
-    fn see_who_is_there(&mut self, core: &mut Core, leading: &Leading) {
-        let founders = self.heard.base(core).and_then(|base| self.founders(core, base));
-        self.calls = founders.is_some();
-        self.recall(core, leading);
+    fn tick_before_vote(&mut self, core: &mut Core, leading: &Leadership) {
+        let founders = self.recent.base(core).and_then(|base| self.founders(core, base));
+        self.calls_for_founding = founders.is_some();
+        self.refresh_past(core, leading);
         let Some(mine) = core.me.past.clone() else { return };
-        let called = |heard: &Heard| heard.past.calls && rank(&heard.past) >= rank(&mine);
-        let others_call = self.heard.nodes.values().any(called);
+        let called =
+            |heard: &RecentNode| heard.past.calls && ring_order(&heard.past) >= ring_order(&mine);
+        let others_call = self.recent.nodes.values().any(called);
         if !others_call && founders.is_none() {
-            if self.heard.nodes.values().any(|heard| heard.member) || self.hears_old_member(core) {
+            if self.recent.nodes.values().any(|heard| heard.member) || self.hears_old_member(core) {
                 self.offer(core);
             }
             return;
@@ -212,18 +213,18 @@ impl Succession {
             return self.give_up_id(core);
         }
         let Some(founders) = founders else { return };
-        let drives = |(id, heard): (&NodeId, &Heard)| {
+        let drives = |(id, heard): (&NodeId, &RecentNode)| {
             !heard.member
                 && heard.past.calls
-                && rank(&heard.past) == rank(&mine)
+                && ring_order(&heard.past) == ring_order(&mine)
                 && *id < core.me.state.id
         };
         let free = |id: &NodeId| {
-            self.heard
+            self.recent
                 .present(core)
                 .any(|(other, past, member)| other == *id && !member && past.free)
         };
-        let another = self.heard.nodes.iter().any(drives) && self.word.is_none();
+        let another = self.recent.nodes.iter().any(drives) && self.forced_members.is_none();
         if !another && founders.values().all(free) {
             self.propose_founding(core, &founders);
         }
@@ -250,20 +251,20 @@ impl Succession {
     }
 
     fn propose_founding(&mut self, core: &mut Core, founders: &BTreeMap<NodeId, NodeId>) {
-        let card = |id: &NodeId| match self.heard.nodes.get(id) {
+        let card = |id: &NodeId| match self.recent.nodes.get(id) {
             Some(heard) => heard.card.clone(),
             None => core.me.card(),
         };
         let places = founders.iter().map(|(member, id)| (*member, card(id))).collect();
         let retired = |id: &NodeId| {
-            self.heard
+            self.recent
                 .present(core)
                 .find(|(other, ..)| other == id)
                 .map_or(0, |(_, past, _)| past.retired)
         };
         let retired = founders.values().map(retired).max().unwrap_or(0);
-        let next = self.heard.base(core).map(|base| {
-            let earlier = self.heard.places(core, base).earlier;
+        let next = self.recent.base(core).map(|base| {
+            let earlier = self.recent.successors(core, base).earlier;
             refound(base, &Founders { places, earlier, retired })
         });
         match next {
@@ -274,7 +275,7 @@ impl Succession {
     }
 
     fn vote_to_found(&mut self, core: &mut Core, ring: Ring) {
-        self.complete = self.heard.forget_nothing(core, &ring).then_some(ring.lineage);
+        self.complete = self.recent.remember_all_decisions(core, &ring).then_some(ring.lineage);
         let (Some(former), Phase::Founding(founding)) =
             (&mut core.me.state.former, &mut core.phase)
         else {
@@ -289,12 +290,12 @@ impl Succession {
         former.vote = Some(ring);
         founding.pending = Pending::Vote;
         self.marks = None;
-        (self.word, self.next_told) = (None, core.me.now);
+        (self.forced_members, self.next_vote_request) = (None, core.me.now);
         core.persist(true);
     }
 
     /// Another successor asks for a vote.
-    pub(super) fn hear_founding(&mut self, core: &mut Core, ring: Ring) {
+    pub(super) fn on_vote_request(&mut self, core: &mut Core, ring: Ring) {
         let Some(former) = &core.me.state.former else { return };
         let free = former.vote.is_none() && !former.offered && !self.is_held();
         let at = |ring: &Ring| (ring.lineage, ring.epoch);
@@ -307,14 +308,14 @@ impl Succession {
     }
 
     /// A successor that has voted: the ring is founded once all its members have.
-    fn see_to_vote(&mut self, core: &mut Core) {
+    fn tick_after_vote(&mut self, core: &mut Core) {
         let (Some(former), Some(mine)) = (&core.me.state.former, &core.me.past) else { return };
         let Some(ring) = &former.vote else { return };
         // A founder may be heard only after the vote.
-        if self.heard.forget_nothing(core, ring) {
+        if self.recent.remember_all_decisions(core, ring) {
             self.complete = Some(ring.lineage);
         }
-        let heard = |id: NodeId| self.heard.nodes.get(&id);
+        let heard = |id: NodeId| self.recent.nodes.get(&id);
         let others =
             || ring.members.iter().map(|member| member.id).filter(|id| *id != core.me.state.id);
         let voted = |id: NodeId| heard(id).is_some_and(|it| it.past.vote == mine.vote || it.member);
@@ -322,13 +323,13 @@ impl Succession {
             let ring = ring.clone();
             return self.found_next(core, ring);
         }
-        let newer = self.heard.nodes.values().any(|it| rank(&it.past) > rank(mine));
-        let word = self.word.is_some();
-        if word || newer || others().any(|id| self.heard.is_superseded(core, id)) {
+        let newer = self.recent.nodes.values().any(|it| ring_order(&it.past) > ring_order(mine));
+        let word = self.forced_members.is_some();
+        if word || newer || others().any(|id| self.recent.is_superseded(core, id)) {
             return self.give_up_id(core);
         }
-        self.calls = true;
-        if core.me.now >= self.next_told {
+        self.calls_for_founding = true;
+        if core.me.now >= self.next_vote_request {
             // In the lineage before: a founder that already has the ring answers with it. In the same one it would take
             // this for another ring of that epoch.
             let after = Mark {
@@ -343,7 +344,7 @@ impl Succession {
                 Output::Tell(id, ControlMessage::Accept { after, vote })
             };
             let told = silent.map(message).collect();
-            self.next_told = core.me.now + AGAIN;
+            self.next_vote_request = core.me.now + VOTE_REQUEST_INTERVAL;
             core.carry_out(told);
         }
     }
@@ -353,27 +354,27 @@ impl Succession {
         founding.pending = Pending::Ring;
         let mut out = Vec::new();
         core.register.founded(ring, &mut out);
-        (self.calls, self.next_look) = (false, core.me.now);
+        (self.calls_for_founding, self.next_tick) = (false, core.me.now);
         core.persist(true);
         core.carry_out(out);
     }
 
     /// A member that lost nothing takes part as its own successor when the others are no quorum without the restored ones.
-    fn see_whether_to_step_aside(&mut self, core: &mut Core) {
-        self.calls = false;
+    fn give_up_id_if_needed(&mut self, core: &mut Core) {
+        self.calls_for_founding = false;
         let (Some(ring), Some(mine)) = (core.register.ring(), &core.me.past) else { return };
         if mine.free
             || core.register.kept().forgot
-            || quorum(ring, |id| !self.heard.is_superseded(core, id))
+            || quorum(ring, |id| !self.recent.is_superseded(core, id))
         {
             return;
         }
-        let asks = |heard: &Heard| {
+        let asks = |heard: &RecentNode| {
             let later = heard.member && heard.past.lineage > mine.lineage;
-            later || heard.past.calls && rank(&heard.past) >= rank(mine)
+            later || heard.past.calls && ring_order(&heard.past) >= ring_order(mine)
         };
-        let asked = self.heard.nodes.values().any(asks);
-        if asked || self.heard.base(core).is_some_and(|base| self.founders(core, base).is_some()) {
+        let asked = self.recent.nodes.values().any(asks);
+        if asked || self.recent.base(core).is_some_and(|base| self.founders(core, base).is_some()) {
             self.give_up_id(core);
         }
     }
@@ -398,18 +399,18 @@ impl Succession {
     }
 
     /// An operator says which members are left, and that the others are gone for good.
-    pub(super) fn give_word(
+    pub(super) fn force(
         &mut self,
         core: &mut Core,
-        leading: &Leading,
+        leading: &Leadership,
         left: &[String],
     ) -> Result<Epoch, String> {
-        if let Some((waits, _)) = self.predecessor.waits(core) {
+        if let Some((waits, _)) = self.predecessor.hold_reason(core) {
             return Err(format!("{waits}; nothing was forced; run `ringdove doctor`"));
         }
-        self.recall(core, leading);
-        let Some(base) = self.heard.base(core) else {
-            let newest = self.heard.nodes.values().max_by_key(|heard| rank(&heard.past));
+        self.refresh_past(core, leading);
+        let Some(base) = self.recent.base(core) else {
+            let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
             return Err(newest.map_or_else(
                 || "this node remembers no ring; nothing was forced; ask another one".to_owned(),
                 |it| format!(
@@ -422,7 +423,8 @@ impl Succession {
         let left = left.iter().map(find).collect::<Result<BTreeSet<_>, _>>()?;
         let left = base.members.iter().filter(|member| left.contains(&member.number));
         let left: BTreeSet<NodeId> = left.map(|member| member.id).collect();
-        let there: BTreeSet<NodeId> = self.heard.places(core, base).founders.into_keys().collect();
+        let there: BTreeSet<NodeId> =
+            self.recent.successors(core, base).founders.into_keys().collect();
         let name = |id: &NodeId| base.member_by_id(*id).map_or("?", |member| member.name.as_str());
         let names = |ids: Vec<&NodeId>| Vec::from_iter(ids.into_iter().map(name)).join(", ");
         let silent = names(left.difference(&there).collect());
@@ -443,34 +445,34 @@ impl Succession {
             ));
         }
         let epoch = Epoch(base.epoch.0 + 1);
-        self.word = Some(left);
-        self.next_look = core.me.now;
+        self.forced_members = Some(left);
+        self.next_tick = core.me.now;
         Ok(epoch)
     }
 
     /// The member that an operator has to ask for a forced epoch, if successors cannot make one. Members keep their IDs
     /// for as long as those that are down could give them a quorum again.
     fn member_to_force(&self, core: &Core, base: &Ring) -> Option<&FounderInfo> {
-        let is_member = |it: &&Heard| it.member && base.member_by_id(it.card.id).is_some();
-        let member = self.heard.nodes.values().find(is_member)?;
-        quorum(base, |id| !self.heard.is_superseded(core, id)).then_some(&member.card)
+        let is_member = |it: &&RecentNode| it.member && base.member_by_id(it.card.id).is_some();
+        let member = self.recent.nodes.values().find(is_member)?;
+        quorum(base, |id| !self.recent.is_superseded(core, id)).then_some(&member.card)
     }
 
     /// What a successor waits for, as a sentence, and what an operator can do.
-    pub(super) fn succession_waits(&self, core: &Core) -> Option<(String, String)> {
+    pub(super) fn wait_reason(&self, core: &Core) -> Option<(String, String)> {
         if !core.is_successor() {
             return None;
         }
         if self.is_held() {
-            return self.predecessor.waits(core);
+            return self.predecessor.hold_reason(core);
         }
         let cluster = core.me.state.bound?;
         let begins = format!("this node was restored and is ready to join cluster {cluster} anew");
-        if self.heard.nodes.values().any(|heard| heard.member && heard.past.free) {
+        if self.recent.nodes.values().any(|heard| heard.member && heard.past.free) {
             return Some((format!("{begins}; waiting for the members to admit it"), String::new()));
         }
-        let newest = self.heard.nodes.values().max_by_key(|heard| rank(&heard.past));
-        let Some(base) = self.heard.base(core) else {
+        let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
+        let Some(base) = self.recent.base(core) else {
             let Some(newest) = newest else {
                 let next = "Start the other members.".to_owned();
                 return Some((format!("{begins}; no other member answers"), next));
@@ -481,10 +483,11 @@ impl Succession {
             );
             return Some((format!("{begins}; {name} remembers a newer ring"), next));
         };
-        let Places { founders, missing, .. } = self.heard.places(core, base);
+        let Successors { founders, missing, .. } = self.recent.successors(core, base);
         let called = |id: &NodeId| {
             let member = base.member_by_id(*id);
-            member.map_or_else(String::new, |member| advice::called(base, member.number))
+            member
+                .map_or_else(String::new, |member| member_names::command_name(base, member.number))
         };
         let left = Vec::from_iter(founders.keys().map(called)).join(",");
         let command = format!(
@@ -493,7 +496,7 @@ impl Succession {
         );
         if missing.is_empty() {
             let unsure = founders.values().any(|id| {
-                self.heard.present(core).any(|(other, past, _)| other == *id && !past.sure)
+                self.recent.present(core).any(|(other, past, _)| other == *id && !past.sure)
             });
             if !unsure {
                 return Some((
@@ -527,7 +530,7 @@ impl Succession {
 
     /// The address of a member, if another node runs there.
     fn in_place_of(&self, core: &Core, member: &Member) -> Option<SocketAddr> {
-        let mut others = self.heard.nodes.values().map(|heard| heard.card.addr);
+        let mut others = self.recent.nodes.values().map(|heard| heard.card.addr);
         let is_taken = others.any(|addr| addr == member.addr);
         (is_taken || core.me.config.advertise == member.addr).then_some(member.addr)
     }
@@ -536,7 +539,7 @@ impl Succession {
     pub(super) fn other_lineage(&self, core: &Core) -> Option<Problem> {
         let (card, heard) = self.other.as_ref()?;
         let Phase::Member(members) = &core.phase else { return None };
-        let lately = core.me.now.saturating_sub(*heard) <= LINEAGES;
+        let lately = core.me.now.saturating_sub(*heard) <= OTHER_LINEAGE_REPORT_TIME;
         let joined = members.ring.member_by_id(card.id).is_some();
         let two = Problem::TwoLineages { with: card.name.clone(), addr: card.addr };
         (lately && !joined).then_some(two)

@@ -4,8 +4,8 @@
 
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 
-use super::advice::name;
 use super::core::Core;
+use super::member_names::name;
 use super::notice::{Notice, Severity};
 use super::problems::{Found, Problem};
 use crate::key::DEFAULT_BUCKET;

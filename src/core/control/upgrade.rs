@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use super::core::{Core, Phase};
 use super::event::Effect;
-use super::leading::Leading;
+use super::leadership::Leadership;
 use super::membership::Membership;
 use super::problems::{Found, Holdback, Problem, Subject};
 use super::register::successor;
@@ -43,9 +43,9 @@ fn offered(members: &Membership, ring: &Ring) -> Option<u16> {
 }
 
 /// Commits this node if the leader asks for that; as the leader, asks the others.
-pub(super) fn prepare(core: &mut Core, leading: &Leading) {
+pub(super) fn prepare(core: &mut Core, leading: &Leadership) {
     // The cheap question first: nearly all the time there is nothing to switch to.
-    let leads = core.protocol() < PROTOCOL_MAX && leading.drives(core);
+    let leads = core.protocol() < PROTOCOL_MAX && leading.is_active_leader(core);
     let Phase::Member(members) = &mut core.phase else { return };
     let asks = if leads { offered(members, &members.ring).unwrap_or(0) } else { 0 };
     members.voice.protocols.asks = asks;

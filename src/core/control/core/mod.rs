@@ -3,9 +3,9 @@
 //! Invariant: nothing here calls a part. What the parts must do about a ring is in a list ([`Happened`]), and the machine
 //! gives it to them.
 
+mod messaging;
 mod persist;
 mod phases;
-mod telling;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,32 +16,32 @@ use rand::{RngExt, SeedableRng};
 
 use super::event::{Effect, Now, Secrecy};
 use super::founding::Founding;
-use super::ignoring::Ignoring;
+use super::ignored::IgnoredDatagrams;
+use super::local_node::LocalNode;
 use super::membership::{Ignored, Known, Membership};
-use super::myself::Myself;
 use super::notice::Notice;
 use super::register::{Register, quorum};
 use super::seeds::Seeds;
-use super::since::Steps;
 use super::state::{ControlConfig, ControlState};
+use super::step_times::StepTimes;
 use crate::ring::{Member, MemberNumber, NodeId, Ring};
 use crate::wire::Recovering;
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::FounderInfo;
 use crate::wire::gossip::Disks;
 
-use persist::Keeping;
+use persist::PersistState;
 
-pub(super) use phases::change;
+pub(super) use phases::describe_change;
 
 /// How often a member looks whether there is something to do about the ring.
-const LOOK: Duration = Duration::from_millis(250);
+const RING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a member is asked for its ring.
-pub(super) const PULL: Duration = Duration::from_secs(1);
+pub(super) const PULL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node counts as ready to join after it said so.
-pub(super) const READY: Duration = Duration::from_secs(3);
+pub(super) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often seeds are asked for addresses of down members.
-pub(super) const CALL: Duration = Duration::from_secs(5);
+pub(super) const SEED_CALL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node that is ready to join.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(super) struct Joiner {
     pub(super) card: FounderInfo,
     /// Since when it has been ready.
     pub(super) since: Now,
-    pub(super) said: Now,
+    pub(super) last_seen: Now,
     /// The newest protocol of its release.
     pub(super) speaks: u16,
     /// The member whose own directory it runs on, under a new ID.
@@ -73,7 +73,7 @@ pub(super) enum Phase {
 
 /// What the register has reported.
 #[derive(Debug)]
-pub(super) enum Happened {
+pub(super) enum RingEvent {
     /// A ring is on the disk, and from now on in force.
     Learnt(Arc<Ring>),
     /// A quorum of the members has the ring.
@@ -83,13 +83,13 @@ pub(super) enum Happened {
 /// The node, its votes, and what all parts share.
 #[derive(Debug)]
 pub(super) struct Core {
-    pub(super) me: Myself,
+    pub(super) me: LocalNode,
     pub(super) random: ChaCha8Rng,
     pub(super) phase: Phase,
     pub(super) register: Register,
-    pub(super) keeping: Keeping,
+    pub(super) persistence: PersistState,
     pub(super) effects: Vec<Effect>,
-    pub(super) happened: VecDeque<Happened>,
+    pub(super) ring_events: VecDeque<RingEvent>,
     pub(super) log: Vec<u64>,
     /// Whether each shard's disk takes writes.
     pub(super) disks: BTreeMap<u16, Disks>,
@@ -101,23 +101,23 @@ pub(super) struct Core {
     pub(super) secrecy: Option<Secrecy>,
     /// Problems that the server has found about this node.
     pub(super) notices: Vec<Notice>,
-    pub(super) ignoring: Ignoring,
+    pub(super) ignored: IgnoredDatagrams,
     /// Nodes that are ready to join.
     pub(super) joiners: BTreeMap<NodeId, Joiner>,
     /// Since when partitions are in their step.
-    pub(super) steps: Steps,
+    pub(super) step_times: StepTimes,
     /// What this node tells founders that come late: the founding vote and its ring, hashed.
     founded: (u64, u64),
     /// The node that sent this one its first ring, and will tell it of all members.
-    pub(super) greets: Option<NodeId>,
+    pub(super) first_ring_from: Option<NodeId>,
     /// From when on this process votes.
     votes_from: Now,
-    pub(super) next_look: Now,
+    pub(super) next_ring_check: Now,
     pub(super) next_call: Now,
     /// Until when seeds are asked even if no member is down, because they may be in another cluster.
     pub(super) check_until: Now,
     /// The last log message that may recur, so that it is not repeated.
-    pub(super) said: String,
+    pub(super) last_logged: String,
 }
 
 impl Core {
@@ -128,7 +128,7 @@ impl Core {
         let register = Register::new(state.id, run_id, state.kept());
         let seeds = Seeds::new(&config.seeds);
         Core {
-            me: Myself {
+            me: LocalNode {
                 run_id,
                 seeds,
                 config,
@@ -142,25 +142,25 @@ impl Core {
             random,
             phase: Phase::New,
             register,
-            keeping: Keeping::default(),
+            persistence: PersistState::default(),
             effects: Vec::new(),
-            happened: VecDeque::new(),
+            ring_events: VecDeque::new(),
             log: Vec::new(),
             disks: BTreeMap::new(),
             recovering: BTreeMap::new(),
             disk_full_in: None,
             secrecy: None,
             notices: Vec::new(),
-            ignoring: Ignoring::default(),
+            ignored: IgnoredDatagrams::default(),
             joiners: BTreeMap::new(),
-            steps: Steps::default(),
+            step_times: StepTimes::default(),
             founded,
-            greets: None,
+            first_ring_from: None,
             votes_from: Duration::ZERO,
-            next_look: Duration::ZERO,
+            next_ring_check: Duration::ZERO,
             next_call: Duration::ZERO,
             check_until: Duration::ZERO,
-            said: String::new(),
+            last_logged: String::new(),
         }
     }
 
@@ -184,7 +184,11 @@ impl Core {
     /// Whether this is a vote of a member that may have forgotten others, or a request for a vote just after this
     /// node's start. Then it cannot know whether it has forgotten votes: it has only just asked the members that would
     /// remember.
-    pub(in crate::control) fn is_void(&self, from: NodeId, message: &ControlMessage) -> bool {
+    pub(in crate::control) fn must_ignore_vote(
+        &self,
+        from: NodeId,
+        message: &ControlMessage,
+    ) -> bool {
         let Phase::Member(members) = &self.phase else { return false };
         match message {
             ControlMessage::Promise { .. } | ControlMessage::Accepted { .. } => {
@@ -209,8 +213,9 @@ impl Core {
     }
 
     /// Nodes that are ready to join.
-    pub(in crate::control) fn ready(&self) -> impl Iterator<Item = &FounderInfo> {
-        let lately = |joiner: &&Joiner| self.me.now.saturating_sub(joiner.said) <= READY;
+    pub(in crate::control) fn ready_joiners(&self) -> impl Iterator<Item = &FounderInfo> {
+        let lately =
+            |joiner: &&Joiner| self.me.now.saturating_sub(joiner.last_seen) <= JOINER_TIMEOUT;
         // An old node may have become ready just before the switch.
         let speaks = |joiner: &&Joiner| joiner.speaks >= self.protocol();
         self.joiners.values().filter(lately).filter(speaks).map(|joiner| &joiner.card)
@@ -245,42 +250,42 @@ impl Core {
     }
 
     /// Whether it is time to look after the ring.
-    pub(in crate::control) fn looks(&mut self) -> bool {
+    pub(in crate::control) fn is_ring_check_due(&mut self) -> bool {
         let now = self.me.now;
-        if now < self.next_look {
+        if now < self.next_ring_check {
             return false;
         }
-        self.next_look = now + LOOK;
-        self.joiners.retain(|_, joiner| now.saturating_sub(joiner.said) <= READY);
+        self.next_ring_check = now + RING_CHECK_INTERVAL;
+        self.joiners.retain(|_, joiner| now.saturating_sub(joiner.last_seen) <= JOINER_TIMEOUT);
         true
     }
 
     /// Has this node look at once whether there is something to do about the ring.
-    pub(in crate::control) fn look_now(&mut self) {
-        self.next_look = self.me.now;
+    pub(in crate::control) fn check_ring_now(&mut self) {
+        self.next_ring_check = self.me.now;
     }
 
     /// Whether a member's votes count: it has forgotten none, and no other process gives any in its name.
     pub(in crate::control) fn is_trusted(&self, known: &Known) -> bool {
         let doubled =
-            known.doubled && self.ignoring.lately(Ignored::Doubled, self.me.now).is_some();
+            known.doubled && self.ignored.recent_sender(Ignored::Doubled, self.me.now).is_some();
         !(doubled || known.rolled_back)
     }
 
     /// Whether enough members answer to decide on the next ring.
     pub(in crate::control) fn has_quorum(&self) -> bool {
         let Phase::Member(members) = &self.phase else { return false };
-        let living = self.living();
+        let living = self.live_voters();
         quorum(&members.ring, |id| living.contains(&id))
     }
 
     /// The nodes that answered lately, under that ID, and remember their votes: members that are up, and nodes ready to join.
-    pub(in crate::control) fn living(&self) -> BTreeSet<NodeId> {
+    pub(in crate::control) fn live_voters(&self) -> BTreeSet<NodeId> {
         let Phase::Member(members) = &self.phase else { return BTreeSet::new() };
         let up = members.known.values().filter(|known| known.up && self.is_trusted(known));
         let up = up.map(|known| known.id);
         let me = (!self.register.kept().forgot).then_some(self.me.state.id);
-        up.chain(self.ready().map(|card| card.id)).chain(me).collect()
+        up.chain(self.ready_joiners().map(|card| card.id)).chain(me).collect()
     }
 
     pub(in crate::control) fn worst_disk(&self) -> Disks {

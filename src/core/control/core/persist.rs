@@ -21,11 +21,11 @@ use crate::control::register::{Kept, Register};
 use crate::ring::NodeId;
 
 /// How often a state that the disk refused is handed out again.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What is known of the states that were handed out.
 #[derive(Debug, Default)]
-pub(in crate::control) struct Keeping {
+pub(in crate::control) struct PersistState {
     /// The number of the last one.
     last: u64,
     /// The number of the state that must be saved first, if any.
@@ -43,18 +43,18 @@ struct Refusal {
     why: String,
     since: Now,
     /// When the next one is handed out.
-    again: Now,
+    retry_at: Now,
 }
 
-impl Keeping {
+impl PersistState {
     /// Since when the disk refuses this node's state, and why; `None` while it does not.
     pub(in crate::control) fn refusal(&self) -> Option<(Now, &str)> {
         self.refusal.as_ref().map(|refusal| (refusal.since, refusal.why.as_str()))
     }
 
     /// When a refused state is due again.
-    pub(in crate::control) fn due(&self) -> Option<Now> {
-        self.refusal.as_ref().map(|refusal| refusal.again)
+    pub(in crate::control) fn next_retry(&self) -> Option<Now> {
+        self.refusal.as_ref().map(|refusal| refusal.retry_at)
     }
 }
 
@@ -71,61 +71,61 @@ impl Core {
 
     /// Hands the state out to be saved; `awaited` if nothing may go on without it.
     pub(in crate::control) fn persist(&mut self, awaited: bool) {
-        self.keeping.last += 1;
+        self.persistence.last += 1;
         self.me.state.keep(self.register.kept());
-        self.register.handed_out(self.keeping.last);
-        if self.keeping.protocol.0 < self.me.state.protocol {
-            self.keeping.protocol = (self.me.state.protocol, self.keeping.last);
+        self.register.handed_out(self.persistence.last);
+        if self.persistence.protocol.0 < self.me.state.protocol {
+            self.persistence.protocol = (self.me.state.protocol, self.persistence.last);
         }
         if awaited {
-            self.keeping.awaited = Some(self.keeping.last);
+            self.persistence.awaited = Some(self.persistence.last);
         }
-        if let Some(refusal) = &mut self.keeping.refusal {
-            refusal.again = self.me.now + AGAIN;
+        if let Some(refusal) = &mut self.persistence.refusal {
+            refusal.retry_at = self.me.now + RETRY_INTERVAL;
         }
-        self.effects.push(Effect::Persist(self.keeping.last, Box::new(self.me.state.clone())));
+        self.effects.push(Effect::Persist(self.persistence.last, Box::new(self.me.state.clone())));
     }
 
     /// Has the state of the register saved, unless it is already, or the disk refuses for now.
     pub(in crate::control) fn persist_register(&mut self) {
-        if self.register.unwritten() && self.keeping.refusal.is_none() {
+        if self.register.unwritten() && self.persistence.refusal.is_none() {
             self.persist(false);
         }
     }
 
     /// Tries once more to save the state that the disk refused.
     pub(in crate::control) fn persist_again(&mut self) {
-        if self.keeping.due().is_some_and(|due| due <= self.me.now) {
-            self.persist(self.keeping.awaited.is_some());
+        if self.persistence.next_retry().is_some_and(|due| due <= self.me.now) {
+            self.persist(self.persistence.awaited.is_some());
         }
     }
 
     pub(in crate::control) fn persisted(&mut self, number: u64) {
-        if let Some(refusal) = &self.keeping.refusal {
+        if let Some(refusal) = &self.persistence.refusal {
             if number <= refusal.number {
                 return;
             }
-            self.keeping.refusal = None;
+            self.persistence.refusal = None;
             let sentence = "the control state is saved again".to_owned();
             self.effects.push(Effect::Log(log::Level::Warn, sentence));
         }
-        if let (protocol, first) = self.keeping.protocol
+        if let (protocol, first) = self.persistence.protocol
             && first <= number
         {
             self.me.committed = protocol;
         }
-        self.go_on_from(number);
+        self.resume_after_persist(number);
         let mut out = Vec::new();
         self.register.persisted(number, &mut out);
         self.carry_out(out);
     }
 
     /// The awaited state is on the disk.
-    pub(in crate::control) fn go_on_from(&mut self, number: u64) {
-        if self.keeping.awaited.is_none_or(|awaited| number < awaited) {
+    pub(in crate::control) fn resume_after_persist(&mut self, number: u64) {
+        if self.persistence.awaited.is_none_or(|awaited| number < awaited) {
             return;
         }
-        self.keeping.awaited = None;
+        self.persistence.awaited = None;
         match &mut self.phase {
             Phase::New | Phase::Member(_) | Phase::Left(_) => {}
             Phase::Booting => self.booted(),
@@ -144,7 +144,7 @@ impl Core {
 
     pub(in crate::control) fn persist_failed(&mut self, number: u64, why: String) {
         self.register.refused(number);
-        let since = match &self.keeping.refusal {
+        let since = match &self.persistence.refusal {
             Some(refusal) => refusal.since,
             None => {
                 let sentence =
@@ -153,11 +153,12 @@ impl Core {
                 self.me.now
             }
         };
-        self.keeping.refusal = Some(Refusal { number, why, since, again: self.me.now + AGAIN });
+        self.persistence.refusal =
+            Some(Refusal { number, why, since, retry_at: self.me.now + RETRY_INTERVAL });
     }
 
     /// Takes a new ID: the cluster that the old one voted for cannot be founded.
-    pub(in crate::control) fn give_way(&mut self) {
+    pub(in crate::control) fn take_new_id(&mut self) {
         let old = self.me.state.id;
         let mut hasher = SipHasher128::new();
         hasher.write(b"new id");

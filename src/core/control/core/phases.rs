@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{CALL, Core, PULL, Phase};
+use super::{Core, PULL_INTERVAL, Phase, SEED_CALL_INTERVAL};
 use crate::control::event::Effect;
 use crate::control::founding::{Founding, Pending};
 use crate::control::membership::{LocalMember, Membership};
@@ -17,21 +17,21 @@ use crate::wire::control::ControlMessage;
 use crate::wire::gossip::Disks;
 
 /// How long a member listens to the others before it votes: they may remember more of it than its disk.
-const HEARS: Duration = Duration::from_secs(1);
+const VOTE_DELAY_AFTER_START: Duration = Duration::from_secs(1);
 /// How long seeds are asked after a start even if no member is down.
-const CHECK: Duration = Duration::from_secs(20);
+const SEED_CHECK_TIME: Duration = Duration::from_secs(20);
 
 impl Core {
     /// Puts a ring in force, and returns the one before it.
     pub(in crate::control) fn adopt(&mut self, ring: &Arc<Ring>) -> Option<Arc<Ring>> {
         self.joiners.retain(|id, _| ring.member_by_id(*id).is_none());
-        self.steps.learnt(ring, self.me.now);
-        self.next_look = self.me.now;
+        self.step_times.on_ring_adopted(ring, self.me.now);
+        self.next_ring_check = self.me.now;
         let before = match &mut self.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => return None,
             Phase::Founding(_) => {
                 self.become_member(ring);
-                if let Some(to) = self.greets.take() {
+                if let Some(to) = self.first_ring_from.take() {
                     let (at, message) = (self.address(to), Box::new(ControlMessage::Greet));
                     self.effects.push(Effect::Tell { to, at, message });
                 }
@@ -40,7 +40,7 @@ impl Core {
             Phase::Member(members) => Arc::clone(&members.ring),
         };
         if before.epoch < ring.epoch {
-            self.effects.push(Effect::Log(log::Level::Info, change(&before, ring)));
+            self.effects.push(Effect::Log(log::Level::Info, describe_change(&before, ring)));
             if ring.member_by_id(self.me.state.id).is_none() {
                 self.leave(ring);
             } else if let Phase::Member(members) = &mut self.phase {
@@ -68,12 +68,12 @@ impl Core {
     }
 
     /// A node that has left asks whether the others can do without it.
-    pub(in crate::control) fn go_on_left(&mut self) {
+    pub(in crate::control) fn tick_left(&mut self) {
         let Phase::Left(ring) = &self.phase else { return };
         if self.me.now < self.next_call || self.register.may_go() {
             return;
         }
-        self.next_call = self.me.now + PULL;
+        self.next_call = self.me.now + PULL_INTERVAL;
         let mut out = Vec::new();
         ring.members.iter().for_each(|member| self.register.pull(member.id, &mut out));
         self.carry_out(out);
@@ -110,7 +110,7 @@ impl Core {
             ring.members.len()
         );
         self.effects.push(Effect::Log(log::Level::Info, sentence));
-        let elsewhere = self.me.stands_elsewhere(ring);
+        let elsewhere = self.me.zone_mismatch(ring);
         self.effects.extend(elsewhere.map(|sentence| Effect::Log(log::Level::Warn, sentence)));
         let voice = LocalMember {
             id: self.me.state.id,
@@ -135,11 +135,11 @@ impl Core {
         };
         // A single node may have seeds in other clusters, so it asks them at once.
         let alone = ring.members.len() == 1;
-        self.next_call = self.me.now + if alone { Duration::ZERO } else { CALL };
-        self.check_until = self.me.now + CHECK;
-        self.votes_from = self.me.now + HEARS;
+        self.next_call = self.me.now + if alone { Duration::ZERO } else { SEED_CALL_INTERVAL };
+        self.check_until = self.me.now + SEED_CHECK_TIME;
+        self.votes_from = self.me.now + VOTE_DELAY_AFTER_START;
         let (moved, seed) = (&self.me.state.moved, self.random.random());
-        self.steps.learnt(ring, self.me.now);
+        self.step_times.on_ring_adopted(ring, self.me.now);
         let members =
             Membership::new((**ring).clone(), moved, voice, seed, self.me.now, &mut self.effects);
         self.phase = Phase::Member(Box::new(members));
@@ -147,7 +147,7 @@ impl Core {
 }
 
 /// The changes between rings, in words.
-pub(in crate::control) fn change(old: &Ring, new: &Ring) -> String {
+pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
     let names = |some: &Ring, others: &Ring| {
         let some = some.members.iter().filter(|member| others.member_by_id(member.id).is_none());
         some.map(|member| member.name.clone()).collect::<Vec<_>>().join(", ")

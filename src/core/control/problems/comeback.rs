@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::super::advice::{called, name};
+use super::super::member_names::{command_name, name};
 use crate::ring::{MemberNumber, NodeId, Ring};
 
 /// What can be done about members that are down.
@@ -42,7 +42,7 @@ impl Comeback {
         let others = down.iter().filter(|number| !done(number));
         Comeback {
             start: sorted(back.map(|number| name(ring, *number))),
-            remove: sorted(others.map(|number| called(ring, *number))),
+            remove: sorted(others.map(|number| command_name(ring, *number))),
             lost,
             heir: None,
         }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use super::comeback::Comeback;
 use super::kinds::{Problem, Rejoin};
 use super::{Found, Subject};
-use crate::control::advice;
+use crate::control::member_names;
 use crate::control::membership::{Known, Membership};
 use crate::control::register::quorum;
 use crate::control::shares::{has_little, is_staged, shares};
@@ -42,7 +42,7 @@ impl Diagnosis<'_> {
     }
 
     pub fn name(&self, number: MemberNumber) -> String {
-        advice::name(self.ring, number)
+        member_names::name(self.ring, number)
     }
 
     /// Their names, each once and in order.
@@ -126,7 +126,8 @@ impl Diagnosis<'_> {
     /// A member that may have forgotten votes, one of `all` that may.
     pub fn votes_lost(&self, number: MemberNumber, all: &[MemberNumber]) -> Found {
         let rest = self.ring.members.iter().filter(|member| !all.contains(&member.number));
-        let rest = Vec::from_iter(rest.map(|member| advice::called(self.ring, member.number)));
+        let rest =
+            Vec::from_iter(rest.map(|member| member_names::command_name(self.ring, member.number)));
         let enough = quorum(self.ring, |id| {
             self.ring.member_by_id(id).is_some_and(|member| !all.contains(&member.number))
         });

@@ -21,8 +21,8 @@ pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem};
 pub use words::SECURE;
 
-use super::advice::name;
 use super::event::Now;
+use super::member_names::name;
 use crate::ring::{MemberNumber, Ring};
 use crate::wire::Finding;
 

@@ -11,7 +11,7 @@ use super::diagnosis::Diagnosis;
 use super::kinds::{Problem, Stall};
 use super::{Found, Subject};
 use crate::control::event::Now;
-use crate::control::since::Steps;
+use crate::control::step_times::StepTimes;
 use crate::ring::{Change, MemberNumber, Partition};
 
 /// What a partition waits for.
@@ -41,7 +41,7 @@ enum Wait {
 
 impl Diagnosis<'_> {
     /// One problem for all partitions that wait for the same thing.
-    pub(in crate::control) fn partitions(&self, steps: &Steps) -> Vec<Found> {
+    pub(in crate::control) fn partitions(&self, steps: &StepTimes) -> Vec<Found> {
         let mut waits: BTreeMap<Wait, (u32, Option<Now>)> = BTreeMap::new();
         for partition in &self.ring.partitions {
             let Some(wait) = self.waits_for(partition) else { continue };

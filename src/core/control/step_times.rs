@@ -9,11 +9,11 @@ use crate::ring::{Epoch, Partition, Ring, Slot};
 
 /// Since when partitions are in their step, as this node knows it.
 #[derive(Debug, Default)]
-pub(super) struct Steps(BTreeMap<(Slot, Epoch), Now>);
+pub(super) struct StepTimes(BTreeMap<(Slot, Epoch), Now>);
 
-impl Steps {
+impl StepTimes {
     /// A ring is in force.
-    pub(super) fn learnt(&mut self, ring: &Ring, now: Now) {
+    pub(super) fn on_ring_adopted(&mut self, ring: &Ring, now: Now) {
         let before = std::mem::take(&mut self.0);
         let moving =
             |at: &&Partition| at.change.is_some() || at.goal.is_some() || !at.former.is_empty();

@@ -17,25 +17,25 @@ use super::membership::Known;
 use crate::ring::MemberNumber;
 
 /// For how long a member must have been the oldest that is up before it leads, if an older one is down or passed over.
-const GRACE: Duration = Duration::from_secs(5);
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 /// The same for the oldest of all, which only has to see which others are up.
-const SETTLING: Duration = Duration::from_secs(1);
+const STARTUP_DELAY: Duration = Duration::from_secs(1);
 /// For how long a member must have been unable to have anything decided before it says so.
-const LASTING: Duration = Duration::from_secs(3);
+const UNABLE_DELAY: Duration = Duration::from_secs(3);
 /// After how many failed attempts a leader lets others try, and for how long.
-const IN_VAIN: u32 = 6;
-const REST: Duration = Duration::from_secs(60);
+const MAX_FAILED_ATTEMPTS: u32 = 6;
+const STEP_DOWN_TIME: Duration = Duration::from_secs(60);
 
 /// What a member remembers of the leader.
 #[derive(Debug, Default)]
-pub(super) struct Leading {
+pub(super) struct Leadership {
     /// The member that should lead, and since when, if this node saw an older one lead before it. About itself it
     /// always knows.
-    one: Option<(MemberNumber, Option<Now>)>,
+    candidate: Option<(MemberNumber, Option<Now>)>,
     /// Since when it cannot lead.
     unable_since: Option<Now>,
     /// Until when it lets others try.
-    rests: Option<Now>,
+    stepped_down_until: Option<Now>,
 }
 
 /// Why there is no leader, as this node sees it.
@@ -64,14 +64,14 @@ impl NoLeader {
     }
 }
 
-impl Leading {
+impl Leadership {
     /// Whether this node can have no ring decided, as it found last.
-    pub(super) fn is_hindered(&self) -> bool {
+    pub(super) fn cannot_decide(&self) -> bool {
         self.unable_since.is_some()
     }
 }
 
-impl Leading {
+impl Leadership {
     /// The leader, or why there is none, as this node sees it.
     pub(super) fn leader(&self, core: &Core) -> Result<MemberNumber, NoLeader> {
         let Phase::Member(members) = &core.phase else { return Err(NoLeader::NoQuorum) };
@@ -87,7 +87,7 @@ impl Leading {
         // Others may still reach a member that this node does not.
         let silent = |known: &Known| !known.up && !known.unreachable;
         let silent = members.known.get(&leader).is_some_and(silent);
-        if !silent && (is_oldest || self.has_led(core, leader, GRACE)) {
+        if !silent && (is_oldest || self.has_led(core, leader, TAKEOVER_DELAY)) {
             Ok(leader)
         } else {
             Err(NoLeader::Waiting)
@@ -95,50 +95,50 @@ impl Leading {
     }
 
     /// Whether this node must drive ring changes now.
-    pub(super) fn drives(&self, core: &Core) -> bool {
+    pub(super) fn is_active_leader(&self, core: &Core) -> bool {
         let Phase::Member(members) = &core.phase else { return false };
         // The cheap question first: most members never lead, and a quorum takes a walk through all.
-        self.has_led(core, members.me, SETTLING) && self.leader(core) == Ok(members.me)
+        self.has_led(core, members.me, STARTUP_DELAY) && self.leader(core) == Ok(members.me)
     }
 
     /// Whether a member has been the one to lead for this long.
     fn has_led(&self, core: &Core, leader: MemberNumber, wait: Duration) -> bool {
-        let noted = self.one.filter(|(one, _)| *one == leader);
+        let noted = self.candidate.filter(|(one, _)| *one == leader);
         noted.is_some_and(|(_, since)| since.is_none_or(|since| core.me.now >= since + wait))
     }
 
     /// Notes the member that should lead, and since when this node cannot.
-    pub(super) fn see_who_leads(&mut self, core: &mut Core) {
+    pub(super) fn update(&mut self, core: &mut Core) {
         let now = core.me.now;
-        let rests = self.rests.is_some_and(|until| now < until);
+        let rests = self.stepped_down_until.is_some_and(|until| now < until);
         let hindered = core.register.fork().is_some()
             || core.register.kept().forgot
-            || core.keeping.refusal().is_some()
+            || core.persistence.refusal().is_some()
             || !core.has_quorum();
         let unable_since = hindered.then(|| self.unable_since.unwrap_or(now));
         self.unable_since = unable_since;
         let Phase::Member(members) = &mut core.phase else { return };
-        let unable = rests || unable_since.is_some_and(|since| now >= since + LASTING);
+        let unable = rests || unable_since.is_some_and(|since| now >= since + UNABLE_DELAY);
         if unable && !members.voice.unable && members.leader() == members.me {
             let sentence = "this node cannot lead now; another member will".to_owned();
             core.effects.push(Effect::Log(log::Level::Warn, sentence));
         }
         members.is_unable(now, unable);
         let leader = members.leader();
-        let before = self.one.map(|(one, _)| one);
+        let before = self.candidate.map(|(one, _)| one);
         if before != Some(leader) {
             // A member that has left the ring was older, too.
             let age = |number| members.ring.member(number).map(|it| (it.since, it.number));
             let follows = before.is_some_and(|before| age(before) < age(leader));
             let noted = follows || leader == members.me;
-            self.one = Some((leader, noted.then_some(now)));
+            self.candidate = Some((leader, noted.then_some(now)));
         }
     }
 
     /// This leader has tried this often without a new ring: perhaps another can do better.
-    pub(super) fn tried_in_vain(&mut self, core: &Core, times: u32) {
-        if times > 0 && times.is_multiple_of(IN_VAIN) {
-            self.rests = Some(core.me.now + REST);
+    pub(super) fn note_failed_attempts(&mut self, core: &Core, times: u32) {
+        if times > 0 && times.is_multiple_of(MAX_FAILED_ATTEMPTS) {
+            self.stepped_down_until = Some(core.me.now + STEP_DOWN_TIME);
         }
     }
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::advice::called;
 use super::event::Now;
+use super::member_names::command_name;
 use super::proposal::seeds_hash;
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
@@ -19,7 +19,7 @@ use crate::wire::gossip::Protocols;
 
 /// The node, as its control machine knows it.
 #[derive(Debug)]
-pub(super) struct Myself {
+pub(super) struct LocalNode {
     pub config: ControlConfig,
     pub state: ControlState,
     pub seeds: Seeds,
@@ -39,7 +39,7 @@ pub(super) struct Myself {
 /// How much of a seed list is shown beside earlier IDs.
 const SEEDS_BESIDE_PAST: usize = 100;
 
-impl Myself {
+impl LocalNode {
     /// Its card: the one it has voted for; or, before that and in a cluster, what it was started with.
     pub(super) fn card(&self) -> FounderInfo {
         let vote = self.state.vote.as_ref().filter(|_| self.state.ring.is_none());
@@ -55,13 +55,13 @@ impl Myself {
     }
 
     /// The message if the ring has this node in another zone than it was started with: the ring's zone counts.
-    pub(super) fn stands_elsewhere(&self, ring: &Ring) -> Option<String> {
+    pub(super) fn zone_mismatch(&self, ring: &Ring) -> Option<String> {
         let (given, member) = (&self.config.zone, ring.member_by_id(self.state.id)?);
         let (name, zone) = (&member.name, &member.zone);
         let stands = if zone.is_empty() { "no zone".to_owned() } else { format!("zone {zone}") };
         (!given.is_empty() && given != zone).then(|| {
             let separator = if given.starts_with('-') { "-- " } else { "" };
-            let arguments = format!("{separator}{} {}", called(ring, member.number), shell::quote(given));
+            let arguments = format!("{separator}{} {}", command_name(ring, member.number), shell::quote(given));
             format!(
                 "started with zone {given}, but the ring has {name} in {stands}, and that counts: `ringdove apply zone \
                  {arguments}` changes it"

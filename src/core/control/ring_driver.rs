@@ -10,13 +10,13 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
-use super::actor_gc::Retirements;
-use super::change_requests::Asking;
-use super::core::{Core, PULL, Phase, READY, change};
+use super::actor_gc::ActorGc;
+use super::change_requests::ChangeRequests;
+use super::core::{Core, JOINER_TIMEOUT, PULL_INTERVAL, Phase, describe_change};
 use super::event::{Effect, Now};
-use super::leading::Leading;
+use super::leadership::Leadership;
+use super::pacing::Pacing;
 use super::register::{Output, quorum};
-use super::tempo::Tempo;
 use super::upgrade;
 use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
@@ -28,43 +28,43 @@ use crate::wire::datagram::FounderInfo;
 
 /// How many seconds an attempt may take before the next, at least and at most. Disks may be slow, so the time doubles
 /// with each attempt, up to `RETRY_DOUBLED` times.
-const RETRY: (f64, f64) = (0.5, 2.0);
-const RETRY_DOUBLED: u32 = 4;
+const RETRY_SECONDS: (f64, f64) = (0.5, 2.0);
+const MAX_RETRY_DOUBLINGS: u32 = 4;
 /// How long the leader waits for more nodes after one became ready, and at most: partitions that are planned for all
 /// new nodes at once move only once.
-const GATHER: Duration = Duration::from_secs(1);
-const GATHER_MOST: Duration = Duration::from_secs(4);
+const JOIN_BATCH_DELAY: Duration = Duration::from_secs(1);
+const MAX_JOIN_BATCH_DELAY: Duration = Duration::from_secs(4);
 
 /// What a member remembers about rings, besides its register.
 #[derive(Debug, Default)]
-pub(super) struct Deciding {
+pub(super) struct RingDriver {
     next_attempt: Now,
     /// Attempts since the ring last changed, or there was nothing to change.
     attempts: u32,
-    pub(super) tempo: Tempo,
+    pub(super) pacing: Pacing,
     next_pull: Now,
-    next_told: Now,
+    next_report: Now,
     /// What members have reported about changing partitions.
     progress: Progress,
     /// Reports by only some of this node's shards, and by which.
-    partly: BTreeMap<Report, BTreeSet<u16>>,
+    partial_reports: BTreeMap<Report, BTreeSet<u16>>,
 }
 
-impl Deciding {
+impl RingDriver {
     /// A ring is in force.
-    pub(super) fn learnt(&mut self, core: &Core, ring: &Ring) {
+    pub(super) fn on_ring_adopted(&mut self, core: &Core, ring: &Ring) {
         self.forget_reports(core, ring);
         let moves = ring.partitions.iter().any(|it| it.change.is_some() || !it.former.is_empty());
-        let pause = self.tempo.pause(core.me.now);
+        let pause = self.pacing.pause(core.me.now);
         let pause = if moves { pause } else { Duration::ZERO };
         (self.attempts, self.next_attempt) = (0, core.me.now + pause);
     }
 
     /// Whether it is time for the next attempt. If not, the node will look again then.
-    pub(super) fn due(&self, core: &mut Core) -> bool {
+    pub(super) fn is_attempt_due(&self, core: &mut Core) -> bool {
         let is_due = core.me.now >= self.next_attempt;
         if !is_due {
-            core.next_look = core.next_look.min(self.next_attempt);
+            core.next_ring_check = core.next_ring_check.min(self.next_attempt);
         }
         is_due
     }
@@ -80,7 +80,7 @@ impl Deciding {
             report.is_awaited(ring) && (next || report.stage != steps::Stage::Delivered)
         };
         self.progress.keep(holds);
-        self.partly.retain(|report, _| holds(report));
+        self.partial_reports.retain(|report, _| holds(report));
     }
 
     /// Heartbeats say which ring each member has. A newer one is pulled, repeatedly, from one member at a time; the
@@ -93,7 +93,7 @@ impl Deciding {
         }
         let newer = members.newer_ring().and_then(|number| members.known.get(&number));
         if let Some(known) = newer.filter(|_| now >= self.next_pull) {
-            self.next_pull = now + PULL;
+            self.next_pull = now + PULL_INTERVAL;
             core.register.heard_of(known.id, known.epoch, known.ring, &mut out);
         }
         if !out.is_empty() {
@@ -108,7 +108,7 @@ impl Deciding {
     fn next_ring(
         &self,
         core: &Core,
-        closing: &Retirements,
+        closing: &ActorGc,
         ring: &Ring,
     ) -> Result<Option<Ring>, Refused> {
         let Phase::Member(members) = &core.phase else { return Ok(None) };
@@ -117,9 +117,9 @@ impl Deciding {
         }
         let up = |number| members.is_up(number);
         let may_own = |number| members.may_own(number, core.me.now);
-        let new = core.ready().filter(|card| ring.member_by_id(card.id).is_none());
+        let new = core.ready_joiners().filter(|card| ring.member_by_id(card.id).is_none());
         let ring_changes: Vec<RingChange> =
-            new.filter_map(|card| comes(core, ring, card, up)).collect();
+            new.filter_map(|card| join_change(core, ring, card, up)).collect();
         let come = !ring_changes.is_empty() && !more_may_come(core, ring);
         let joined = come.then(|| apply_changes(ring, &ring_changes, may_own));
         if let Some(Ok(next)) = joined {
@@ -136,7 +136,7 @@ impl Deciding {
         let next = plan_around(ring, |number| progress.misses(number), may_own);
         let steps =
             |departures| advance(ring, &progress, up, Limits { departures, ..Limits::default() });
-        let living = core.living();
+        let living = core.live_voters();
         let decides = |next: &Ring| quorum(next, |id| living.contains(&id));
         // Members leave only if the rest can decide.
         let leaving = ring.members.iter().filter(|member| member.leaving && up(member.number));
@@ -150,36 +150,36 @@ impl Deciding {
     }
 
     /// A shard of this node reports the progress of a partition.
-    pub(super) fn reported_here(&mut self, core: &mut Core, shard: u16, report: Report) {
+    pub(super) fn on_shard_report(&mut self, core: &mut Core, shard: u16, report: Report) {
         if !core.register.ring().is_some_and(|ring| report.is_awaited(ring)) {
             return;
         }
-        let said = self.partly.entry(report).or_default();
+        let said = self.partial_reports.entry(report).or_default();
         said.insert(shard);
         if said.len() == usize::from(core.me.config.shards) {
-            self.partly.remove(&report);
-            self.next_told = core.me.now;
-            self.reported(core, &[report]);
+            self.partial_reports.remove(&report);
+            self.next_report = core.me.now;
+            self.on_reports(core, &[report]);
         }
     }
 
     /// This node or another member reports the progress of partitions. The leader is told repeatedly, until the
     /// partition has gone on.
-    pub(super) fn reported(&mut self, core: &mut Core, reports: &[Report]) {
+    pub(super) fn on_reports(&mut self, core: &mut Core, reports: &[Report]) {
         let Some(ring) = core.register.ring() else { return };
         reports.iter().for_each(|report| self.progress.note(ring, *report));
-        core.next_look = core.me.now;
+        core.next_ring_check = core.me.now;
     }
 
     /// Tells the leader of reports that the ring does not reflect yet, by this node's shards and by members that may
     /// not reach the leader. If this node does not reach it either, it tells any member, which passes them on.
-    pub(super) fn tell_leader(&mut self, core: &mut Core) {
+    pub(super) fn forward_reports(&mut self, core: &mut Core) {
         let Phase::Member(members) = &core.phase else { return };
         let (leader, reports) = (members.leader(), self.progress.all());
-        if leader == members.me || reports.is_empty() || core.me.now < self.next_told {
+        if leader == members.me || reports.is_empty() || core.me.now < self.next_report {
             return;
         }
-        self.next_told = core.me.now + PULL;
+        self.next_report = core.me.now + PULL_INTERVAL;
         let up: Vec<_> = members.known.values().filter(|known| known.up).collect();
         let leader = members.known.get(&leader).filter(|known| known.up);
         let Some(to) = leader.or_else(|| up.choose(&mut core.random).copied()) else { return };
@@ -191,12 +191,12 @@ impl Deciding {
     pub(super) fn drive(
         &mut self,
         core: &mut Core,
-        leading: &mut Leading,
-        asking: &mut Asking,
-        closing: &Retirements,
+        leading: &mut Leadership,
+        asking: &mut ChangeRequests,
+        closing: &ActorGc,
     ) {
         let Some(ring) = core.register.ring().cloned() else { return };
-        let wanted = asking.wanted_ring(core, &ring);
+        let wanted = asking.requested_ring(core, &ring);
         let ring_change = match wanted
             .map_or_else(|| self.next_ring(core, closing, &ring), |wanted| Ok(Some(wanted)))
         {
@@ -206,19 +206,22 @@ impl Deciding {
                 return;
             }
             Err(why) => {
-                self.next_attempt = core.me.now + READY;
+                self.next_attempt = core.me.now + JOINER_TIMEOUT;
                 return core.effects.push(Effect::Log(log::Level::Error, why.to_string()));
             }
         };
-        let wait = core.random.random_range(RETRY.0..RETRY.1);
-        let wait = wait * f64::from(1 << self.attempts.min(RETRY_DOUBLED));
-        leading.tried_in_vain(core, self.attempts);
+        let wait = core.random.random_range(RETRY_SECONDS.0..RETRY_SECONDS.1);
+        let wait = wait * f64::from(1 << self.attempts.min(MAX_RETRY_DOUBLINGS));
+        leading.note_failed_attempts(core, self.attempts);
         self.attempts += 1;
         self.next_attempt = core.me.now + Duration::from_secs_f64(wait);
-        let sentence =
-            format!("proposing epoch {}: {}", ring_change.epoch, change(&ring, &ring_change));
+        let sentence = format!(
+            "proposing epoch {}: {}",
+            ring_change.epoch,
+            describe_change(&ring, &ring_change)
+        );
         core.effects.push(Effect::Log(log::Level::Info, sentence));
-        let (living, mut out) = (core.living(), Vec::new());
+        let (living, mut out) = (core.live_voters(), Vec::new());
         if let Err(why) = core.register.propose(ring_change, |id| living.contains(&id), &mut out) {
             core.effects
                 .push(Effect::Log(log::Level::Warn, format!("the ring stays as it is: {why}")));
@@ -228,7 +231,7 @@ impl Deciding {
 }
 
 /// What a node that has left waits for.
-pub(super) fn has_left(core: &Core, ring: &Ring) -> String {
+pub(super) fn left_message(core: &Core, ring: &Ring) -> String {
     let (epoch, cluster) = (ring.epoch, ring.cluster);
     let is_away = ring.away.iter().any(|away| away.id == core.me.state.id);
     if core.register.may_go() && is_away {
@@ -255,11 +258,11 @@ fn more_may_come(core: &Core, ring: &Ring) -> bool {
     let new = joiners.filter(|(id, _)| ring.member_by_id(**id).is_none());
     let since: Vec<Now> = new.map(|(_, joiner)| joiner.since).collect();
     let lately = |at: Option<&Now>, time| at.is_some_and(|at| core.me.now < *at + time);
-    lately(since.iter().max(), GATHER) && lately(since.iter().min(), GATHER_MOST)
+    lately(since.iter().max(), JOIN_BATCH_DELAY) && lately(since.iter().min(), MAX_JOIN_BATCH_DELAY)
 }
 
 /// How a ready node joins. If it replaces a member, it waits until that one is known to be down.
-fn comes(
+fn join_change(
     core: &Core,
     ring: &Ring,
     card: &FounderInfo,

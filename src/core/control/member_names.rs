@@ -18,7 +18,7 @@ pub(super) fn name(ring: &Ring, number: MemberNumber) -> String {
 
 /// A member as commands name it: by its name, or by its ID if another one has the same name or a shell would not
 /// pass the name on as it is.
-pub(super) fn called(ring: &Ring, number: MemberNumber) -> String {
+pub(super) fn command_name(ring: &Ring, number: MemberNumber) -> String {
     let Some(member) = ring.member(number) else { return number.to_string() };
     let alone = ring.members.iter().filter(|other| other.name == member.name).count() == 1;
     if alone && is_plain_argument(&member.name) {

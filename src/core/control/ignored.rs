@@ -15,14 +15,14 @@ pub(super) const RECENT: Duration = Duration::from_secs(60);
 
 /// The datagrams that this node ignored.
 #[derive(Debug, Default)]
-pub(super) struct Ignoring {
+pub(super) struct IgnoredDatagrams {
     pub counts: BTreeMap<Ignored, u64>,
     last: BTreeMap<Ignored, (Now, SocketAddr)>,
 }
 
-impl Ignoring {
+impl IgnoredDatagrams {
     /// One more came from there.
-    pub fn take(&mut self, why: Ignored, from: SocketAddr, now: Now, effects: &mut Vec<Effect>) {
+    pub fn record(&mut self, why: Ignored, from: SocketAddr, now: Now, effects: &mut Vec<Effect>) {
         *self.counts.entry(why).or_default() += 1;
         if self.last.insert(why, (now, from)).is_none() {
             effects.extend(first(why, from));
@@ -30,7 +30,7 @@ impl Ignoring {
     }
 
     /// From where the last one came, if that was a moment ago.
-    pub fn lately(&self, why: Ignored, now: Now) -> Option<SocketAddr> {
+    pub fn recent_sender(&self, why: Ignored, now: Now) -> Option<SocketAddr> {
         self.last.get(&why).filter(|(at, _)| now <= *at + RECENT).map(|(_, from)| *from)
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use rand::RngExt;
 
-use super::{Core, Happened, Joiner, Phase};
+use super::{Core, Joiner, Phase, RingEvent};
 use crate::control::event::Effect;
 use crate::control::register::Output;
 use crate::ring::{NodeId, is_name};
@@ -13,9 +13,9 @@ use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, Hello, Stage};
 
 /// How many down members are called with the seeds.
-const CALLED: usize = 8;
+const MAX_DOWN_MEMBERS_CALLED: usize = 8;
 /// Nodes that may be ready at once; more wait their turn.
-const JOINERS: usize = 256;
+const MAX_JOINERS: usize = 256;
 
 impl Core {
     /// Carries out the outputs of the register, and has its new state saved.
@@ -32,16 +32,16 @@ impl Core {
                     let at = self.address(to);
                     self.effects.push(Effect::Tell { to, at, message: Box::new(message) });
                 }
-                Output::Learnt(ring) => self.happened.push_back(Happened::Learnt(ring)),
+                Output::Learnt(ring) => self.ring_events.push_back(RingEvent::Learnt(ring)),
                 Output::Done(epoch) => {
                     let text = format!("a quorum of the members of epoch {epoch} has it");
                     self.effects.push(Effect::Log(log::Level::Info, text));
-                    self.happened.push_back(Happened::Confirmed);
+                    self.ring_events.push_back(RingEvent::Confirmed);
                 }
                 // A refused ring is offered repeatedly: log it once.
-                Output::Say(_, text) if text == self.said => {}
+                Output::Say(_, text) if text == self.last_logged => {}
                 Output::Say(level, text) => {
-                    self.said.clone_from(&text);
+                    self.last_logged.clone_from(&text);
                     self.effects.push(Effect::Log(level, text));
                 }
             }
@@ -63,7 +63,7 @@ impl Core {
 
     /// A node that is not a member reports its stage. If it is ready to join, that is remembered; if it has been
     /// admitted already, it is sent the ring.
-    pub(in crate::control) fn hear_joiner(&mut self, hello: &Hello) {
+    pub(in crate::control) fn note_joiner(&mut self, hello: &Hello) {
         let (Some(ring), Stage::Ready { cluster }) = (self.register.ring(), hello.stage) else {
             return;
         };
@@ -74,12 +74,12 @@ impl Core {
         }
         let is_member = ring.member_by_id(card.id).is_some();
         let before = self.joiners.get(&card.id).map(|joiner| joiner.since);
-        if before.is_some() || self.joiners.len() < JOINERS {
+        if before.is_some() || self.joiners.len() < MAX_JOINERS {
             let said = self.me.now;
             let (since, speaks) = (before.unwrap_or(said), hello.protocols.speaks);
             let past = hello.past.as_ref().filter(|past| past.original);
             let original = past.and_then(|past| past.ids.first().copied());
-            let joiner = Joiner { card: card.clone(), since, said, speaks, original };
+            let joiner = Joiner { card: card.clone(), since, last_seen: said, speaks, original };
             self.joiners.insert(card.id, joiner);
         }
         if is_member {
@@ -90,7 +90,7 @@ impl Core {
     }
 
     /// A new member asks for the list of all members.
-    pub(in crate::control) fn hear_greeting(&mut self, from: NodeId) {
+    pub(in crate::control) fn on_greeting(&mut self, from: NodeId) {
         let Phase::Member(members) = &self.phase else { return };
         // The new member may have the ring on its disk before this node does.
         if self.register.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
@@ -99,21 +99,24 @@ impl Core {
         }
     }
 
-    pub(in crate::control) fn hello(&mut self, from: SocketAddr, hello: Hello) {
+    pub(in crate::control) fn on_hello(&mut self, from: SocketAddr, on_hello: Hello) {
         match &mut self.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => {}
-            Phase::Founding(founding) => founding.hear(&self.me, from, hello, &mut self.effects),
+            Phase::Founding(founding) => {
+                founding.on_hello(&self.me, from, on_hello, &mut self.effects)
+            }
             Phase::Member(members) => {
-                if !hello.answer && hello.card.id != self.me.state.id {
+                if !on_hello.answer && on_hello.card.id != self.me.state.id {
                     let (proposal, ring) = self.founded;
                     let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
                     let leader = members.known.get(&members.leader()).map(|known| known.addr);
-                    let answer = self.me.hello(true, hello.round, hello.at, stage, leader);
-                    let sighting = hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
+                    let answer = self.me.hello(true, on_hello.round, on_hello.at, stage, leader);
+                    let sighting =
+                        on_hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
                     let answer = Hello { sighting, ..answer };
                     self.effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
                 }
-                let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);
+                let (id, boot, addr) = (on_hello.card.id, on_hello.boot, on_hello.card.addr);
                 members.seen_at(self.me.now, id, boot, addr, &mut self.effects);
             }
         }
@@ -138,7 +141,7 @@ impl Core {
         let down: Vec<SocketAddr> = down.collect();
         // Some of them each time, because in a large cluster many may be down.
         let from = self.random.random_range(0..=down.len());
-        let some = down[from..].iter().chain(&down[..from]).take(CALLED);
+        let some = down[from..].iter().chain(&down[..from]).take(MAX_DOWN_MEMBERS_CALLED);
         let mut called = self.me.seeds.addrs();
         called.extend(some.copied());
         for addr in called {

@@ -8,27 +8,27 @@ use std::time::Duration;
 use super::event::Now;
 
 /// The pause after a ring, ...
-const APART: Duration = Duration::from_millis(200);
+const RING_INTERVAL: Duration = Duration::from_millis(200);
 /// ... and while the node handles so many frames of requests in a second.
-const APART_WHEN_BUSY: Duration = Duration::from_secs(2);
-const BUSY: f64 = 2_000.0;
+const BUSY_RING_INTERVAL: Duration = Duration::from_secs(2);
+const BUSY_FRAMES_PER_SECOND: f64 = 2_000.0;
 
 /// How much the node has had to do since the last ring.
 #[derive(Debug, Default)]
-pub(super) struct Tempo {
+pub(super) struct Pacing {
     /// The frames of requests that its shards have handled since the start, ...
     pub(super) frames: u64,
     /// ... and until the last ring.
     before: (Now, u64),
 }
 
-impl Tempo {
+impl Pacing {
     /// A ring is in force. Returns the pause before the next.
     pub(super) fn pause(&mut self, now: Now) -> Duration {
         let (then, before) = std::mem::replace(&mut self.before, (now, self.frames));
-        let time = now.saturating_sub(then).max(APART);
+        let time = now.saturating_sub(then).max(RING_INTERVAL);
         let rate = self.frames.saturating_sub(before) as f64 / time.as_secs_f64();
-        if rate >= BUSY { APART_WHEN_BUSY } else { APART }
+        if rate >= BUSY_FRAMES_PER_SECOND { BUSY_RING_INTERVAL } else { RING_INTERVAL }
     }
 }
 
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn rings_are_further_apart_while_there_are_many_requests() {
-        let mut tempo = Tempo::default();
+        let mut tempo = Pacing::default();
         let mut pause = |ms: u64, frames: u64| {
             tempo.frames += frames;
             tempo.pause(Duration::from_millis(ms)).as_millis()

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::advice::called;
 use super::availability::Availability;
-use super::deciding::has_left;
 use super::foreign_nodes::loopback;
-use super::leading::NoLeader;
+use super::leadership::NoLeader;
+use super::member_names::command_name;
 use super::membership::{Ignored, Membership};
 use super::problems::{Diagnosis, Found, Problem, Subject};
 use super::register::Fork;
+use super::ring_driver::left_message;
 use super::{Control, Phase, Severity, clocks, secrecy, unreadable, upgrade};
 use crate::ring::{Member, MemberNumber};
 use crate::wire::datagram::FounderInfo;
@@ -27,11 +27,11 @@ impl Control {
     pub(super) fn problems(&self) -> Vec<Found> {
         let mut found = match &self.core.phase {
             Phase::Left(ring) => {
-                vec![Problem::HasLeft(has_left(&self.core, ring)).of(Subject::Node)]
+                vec![Problem::HasLeft(left_message(&self.core, ring)).of(Subject::Node)]
             }
             Phase::Member(members) => self.problems_of_member(members),
             Phase::New | Phase::Booting | Phase::Founding(_) => {
-                let restored = self.succession.succession_waits(&self.core);
+                let restored = self.succession.wait_reason(&self.core);
                 let restored = restored.map(|(waits, next)| Problem::Restored { waits, next });
                 let problem =
                     restored.unwrap_or_else(|| match self.core.me.locked_out.is_empty() {
@@ -57,8 +57,8 @@ impl Control {
 
     /// What this node waits for, while it is in no cluster.
     pub(super) fn waiting(&self) -> String {
-        match (self.core.keeping.refusal(), &self.core.phase) {
-            (_, Phase::Left(ring)) => has_left(&self.core, ring),
+        match (self.core.persistence.refusal(), &self.core.phase) {
+            (_, Phase::Left(ring)) => left_message(&self.core, ring),
             (Some((_, why)), _) => {
                 format!("waiting for the disk: the ring state cannot be written: {why}")
             }
@@ -66,7 +66,7 @@ impl Control {
                 "waiting for the disk to save the boot counter".to_owned()
             }
             (None, Phase::Founding(founding)) => {
-                let restored = self.succession.succession_waits(&self.core).map(|(waits, _)| waits);
+                let restored = self.succession.wait_reason(&self.core).map(|(waits, _)| waits);
                 restored.unwrap_or_else(|| founding.waiting(&self.core.me))
             }
             (None, Phase::Member(_)) => String::new(),
@@ -75,10 +75,12 @@ impl Control {
 
     fn problems_of_member(&self, members: &Membership) -> Vec<Found> {
         let ring = members.ring_as_called();
-        let decides =
-            !matches!(self.leading.leader(&self.core), Err(NoLeader::NoQuorum | NoLeader::Forked));
+        let decides = !matches!(
+            self.leadership.leader(&self.core),
+            Err(NoLeader::NoQuorum | NoLeader::Forked)
+        );
         let locked_out = &self.core.me.locked_out;
-        let present = self.succession.heard.present(&self.core);
+        let present = self.succession.recent.present(&self.core);
         let earlier = present.map(|(id, past, _)| (id, past.ids.as_slice())).collect();
         let diagnosis = Diagnosis { members, ring: &ring, decides, locked_out, earlier };
         let mut found = self.forks(&diagnosis);
@@ -93,7 +95,7 @@ impl Control {
         // Before the advice to force an epoch, which would split a cluster that has only moved.
         found.extend(self.moved(&diagnosis));
         found.extend(self.leaderless(&diagnosis, &replaced));
-        found.extend(self.core.keeping.refusal().map(|(since, why)| {
+        found.extend(self.core.persistence.refusal().map(|(since, why)| {
             Problem::StateNotSaved(why.to_owned()).of_member(members.me).since(since)
         }));
         found.extend(self.strangers(members));
@@ -153,8 +155,10 @@ impl Control {
         found.extend(leaving.filter_map(|member| diagnosis.delivers(member.number)));
         found.extend(ring.away.iter().map(|away| diagnosis.left_away(away)));
         found.extend(
-            diagnosis
-                .retired(self.closing.unlisted(&self.core), &self.closing.unconfirmed(&self.core)),
+            diagnosis.retired(
+                self.actor_gc.unlisted(&self.core),
+                &self.actor_gc.unconfirmed(&self.core),
+            ),
         );
         found.extend(diagnosis.few_replicas());
         let few = Availability::of(members, &self.core.recovering).unwritable;
@@ -163,7 +167,7 @@ impl Control {
                 Problem::FewWritable { count: few }.of(Subject::Partitions(few, Vec::new()))
             }),
         );
-        let partitions = diagnosis.partitions(&self.core.steps);
+        let partitions = diagnosis.partitions(&self.core.step_times);
         let waits = partitions.iter().any(|found| found.problem.code() == Problem::Paused.code());
         found.extend((ring.paused && !waits).then(|| Problem::Paused.of(Subject::Node)));
         found.extend(partitions);
@@ -215,12 +219,12 @@ impl Control {
     /// Why there is no leader. Forked rings are told already.
     fn leaderless(&self, diagnosis: &Diagnosis<'_>, replaced: &[MemberNumber]) -> Option<Found> {
         let members = diagnosis.ring.members.iter();
-        match self.leading.leader(&self.core) {
+        match self.leadership.leader(&self.core) {
             Ok(_) | Err(NoLeader::Forked) => None,
             Err(NoLeader::Waiting) => Some(Problem::NoLeaderYet.of(Subject::Node)),
             Err(NoLeader::NoQuorum) if !replaced.is_empty() => {
                 let left = members.filter(|member| !replaced.contains(&member.number));
-                let left = left.map(|member| called(diagnosis.ring, member.number)).collect();
+                let left = left.map(|member| command_name(diagnosis.ring, member.number)).collect();
                 let gone = diagnosis.names(replaced);
                 let problem = Problem::QuorumReplaced { gone, left };
                 Some(problem.of(Subject::Members(replaced.to_vec())))
@@ -231,7 +235,7 @@ impl Control {
                     diagnosis.is_up(member.number)
                         || self.waiting_successor(diagnosis, member.number).is_some()
                 });
-                let left = left.map(|member| called(diagnosis.ring, member.number)).collect();
+                let left = left.map(|member| command_name(diagnosis.ring, member.number)).collect();
                 Some(Problem::NoQuorum { left }.of(Subject::Node))
             }
         }
@@ -240,7 +244,7 @@ impl Control {
     /// The members that are down, if nothing can be decided without them and each rejoined with a new node ID, so that it has no
     /// vote and waits to be admitted.
     fn quorum_replaced(&self, diagnosis: &Diagnosis<'_>) -> Vec<MemberNumber> {
-        if self.leading.leader(&self.core) != Err(NoLeader::NoQuorum) {
+        if self.leadership.leader(&self.core) != Err(NoLeader::NoQuorum) {
             return Vec::new();
         }
         let down = diagnosis.ring.members.iter().filter(|member| !diagnosis.is_up(member.number));
@@ -256,7 +260,8 @@ impl Control {
         number: MemberNumber,
     ) -> Option<&FounderInfo> {
         let ring = &diagnosis.members.ring;
-        let mut waiting = self.core.ready().filter(|card| ring.member_by_id(card.id).is_none());
+        let mut waiting =
+            self.core.ready_joiners().filter(|card| ring.member_by_id(card.id).is_none());
         let successor = waiting.find(|card| self.core.replaced_by(ring, card) == Some(number));
         successor.filter(|_| !diagnosis.is_up(number))
     }
@@ -270,14 +275,14 @@ impl Control {
 
     /// Nodes that speak to this one and are not members, or use a member's ID.
     fn strangers(&self, members: &Membership) -> Vec<Found> {
-        let last = |why| self.core.ignoring.lately(why, self.core.me.now);
+        let last = |why| self.core.ignored.recent_sender(why, self.core.me.now);
         let doubled = members.known.iter().filter(|(_, known)| known.doubled);
         let copies = last(Ignored::Doubled).into_iter().flat_map(|from| {
             doubled.clone().map(move |(number, known)| {
                 Problem::CopyOfMember { name: known.name.clone(), from }.of_member(*number)
             })
         });
-        let elsewhere = self.elsewhere.problem(members, self.core.me.now);
+        let elsewhere = self.foreign_nodes.problem(members, self.core.me.now);
         let foreign = last(Ignored::Foreign).filter(|_| elsewhere.is_none());
         let foreign = foreign.map(|from| Problem::ForeignHeartbeats { from });
         let stranger = last(Ignored::Stranger).map(|from| Problem::NotAMember { from });

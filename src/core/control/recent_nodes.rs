@@ -13,38 +13,39 @@ use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, Hello, Past, Stage};
 
 /// How long a successor counts as present after it was heard.
-const FRESH: Duration = Duration::from_secs(3);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for a member, which says hello to the seeds every five seconds. Were it forgotten in between, successors
 /// would at times found a ring without it.
-const FRESH_MEMBER: Duration = Duration::from_secs(12);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(12);
 /// The most nodes that are remembered at a time.
-const HEARD: usize = 1024;
+const MAX_NODES: usize = 1024;
 
 /// A node of this cluster that was heard lately.
 #[derive(Debug)]
-pub(super) struct Heard {
+pub(super) struct RecentNode {
     pub(super) card: FounderInfo,
     pub(super) past: Past,
     /// Whether it has a ring that names it.
     pub(super) member: bool,
-    said: Now,
+    last_seen: Now,
 }
 
-impl Heard {
+impl RecentNode {
     fn is_present(&self, now: Now) -> bool {
-        now.saturating_sub(self.said) <= if self.member { FRESH_MEMBER } else { FRESH }
+        now.saturating_sub(self.last_seen)
+            <= if self.member { MEMBER_TIMEOUT } else { SUCCESSOR_TIMEOUT }
     }
 }
 
 /// All of them.
 #[derive(Debug, Default)]
-pub(super) struct HeardNodes {
-    pub(super) nodes: BTreeMap<NodeId, Heard>,
+pub(super) struct RecentNodes {
+    pub(super) nodes: BTreeMap<NodeId, RecentNode>,
 }
 
 /// The nodes that replace a ring's members.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct Successors {
     /// Each member, with the node that is its successor, or that member itself.
     pub(super) founders: BTreeMap<NodeId, NodeId>,
     /// Earlier members that a founder was, with its place.
@@ -53,11 +54,11 @@ pub(super) struct Places {
     pub(super) missing: Vec<NodeId>,
 }
 
-pub(super) fn rank(past: &Past) -> (u16, Epoch, u64) {
+pub(super) fn ring_order(past: &Past) -> (u16, Epoch, u64) {
     (past.lineage, past.epoch, past.ring)
 }
 
-impl HeardNodes {
+impl RecentNodes {
     /// A node says which members it was.
     pub(super) fn note(&mut self, core: &Core, hello: &Hello) {
         let (Some(past), id) = (&hello.past, hello.card.id) else { return };
@@ -69,9 +70,9 @@ impl HeardNodes {
             return;
         }
         past.ids.iter().for_each(|id| drop(self.nodes.remove(id)));
-        if self.nodes.len() < HEARD || self.nodes.contains_key(&id) {
+        if self.nodes.len() < MAX_NODES || self.nodes.contains_key(&id) {
             let (card, past, said) = (hello.card.clone(), past.clone(), core.me.now);
-            self.nodes.insert(id, Heard { card, past, member, said });
+            self.nodes.insert(id, RecentNode { card, past, member, last_seen: said });
         }
     }
 
@@ -87,8 +88,8 @@ impl HeardNodes {
 
     /// The newest ring that any node remembers, if it is this node that does.
     pub(super) fn base<'a>(&self, core: &'a Core) -> Option<&'a Ring> {
-        let mine = rank(core.me.past.as_ref()?);
-        let newer = self.nodes.values().any(|heard| rank(&heard.past) > mine);
+        let mine = ring_order(core.me.past.as_ref()?);
+        let newer = self.nodes.values().any(|heard| ring_order(&heard.past) > mine);
         if newer && holds(Rule::NewestRing) {
             return None;
         }
@@ -121,7 +122,7 @@ impl HeardNodes {
 
     /// Whether the founders of `next` together remember every decision of the lineage before it. They do if every member
     /// has a successor among them, and none of these has lost control state.
-    pub(super) fn forget_nothing(&self, core: &Core, next: &Ring) -> bool {
+    pub(super) fn remember_all_decisions(&self, core: &Core, next: &Ring) -> bool {
         let last = core.me.state.former.as_ref().and_then(|former| former.ring.as_ref());
         let Some(last) = last else { return false };
         // The founders may continue from a newer ring than this node has. With the same highest number, that one had
@@ -144,8 +145,8 @@ impl HeardNodes {
             && next.members.iter().all(is_sure)
     }
 
-    pub(super) fn places(&self, core: &Core, base: &Ring) -> Places {
-        let mut places = Places::default();
+    pub(super) fn successors(&self, core: &Core, base: &Ring) -> Successors {
+        let mut places = Successors::default();
         let mut all: BTreeMap<NodeId, NodeId> = BTreeMap::new();
         for (id, past, _) in self.present(core) {
             let was = [id].into_iter().chain(past.ids.iter().copied());
