@@ -130,7 +130,7 @@ impl ActorGc {
             told.push((to, ControlMessage::LivesRefused { refused, in_use }));
         }
         let again = core.me.now >= self.next_told;
-        let boot = members.known.get(&leader).map_or(0, |known| known.boot);
+        let boot = members.others.get(&leader).map_or(0, |known| known.boot);
         if again || self.told != Some((leader, boot)) {
             self.told = Some((leader, boot));
             self.next_told = core.me.now + REPORT_INTERVAL;
@@ -293,7 +293,7 @@ impl ActorGc {
         }
         // Each of a member's shards may have its own actor ID, and leaves only that out of its report.
         let shards = |number: &MemberNumber| {
-            let known = members.known.get(number).and_then(|known| known.essentials);
+            let known = members.others.get(number).and_then(|known| known.essentials);
             known.map_or(1, |essentials| usize::from(essentials.shards))
         };
         let over = |(number, candidates): (&MemberNumber, &BTreeSet<Actor>)| {

@@ -32,7 +32,7 @@ impl Availability {
     /// A member that is `recovering` answers, but counts for no read.
     pub fn of(members: &Membership, recovering: &BTreeMap<MemberNumber, Recovering>) -> Self {
         let is_up = |number: &MemberNumber| {
-            *number == members.me || members.known.get(number).is_some_and(|known| known.usable())
+            *number == members.me || members.others.get(number).is_some_and(|known| known.usable())
         };
         let able = |number: &&MemberNumber| is_up(number) && members.takes_writes(**number);
         let mut availability = Availability {

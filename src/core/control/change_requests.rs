@@ -18,7 +18,7 @@ use rand::RngExt;
 use super::core::{Core, Phase};
 use super::event::{Effect, Now, Outcome};
 use super::leadership::{Leadership, NoLeader};
-use super::membership::{Known, Membership};
+use super::membership::{Membership, RemoteMember};
 use super::planning::{basis, by_id, check_preconditions, ring_changes};
 use super::register::Output;
 use crate::ring::steps::{Refused, apply_changes};
@@ -150,7 +150,7 @@ impl ChangeRequests {
         }
         let Phase::Member(members) = &core.phase else { return };
         let leader = members.leader();
-        let boot = members.known.get(&leader).map_or(0, |known| known.boot);
+        let boot = members.others.get(&leader).map_or(0, |known| known.boot);
         let Some(leader) = members.ring.member(leader).map(|member| member.id) else { return };
         // The next leader would grant a decided change again.
         let due = |asked: &&mut PendingChange| asked.decided.is_none() && now >= asked.next_send;
@@ -239,10 +239,10 @@ impl ChangeRequests {
         let (Some(asked), Phase::Member(members)) = (self.pending.get(&number), &core.phase) else {
             return false;
         };
-        let over = |known: &Known| {
+        let over = |known: &RemoteMember| {
             asked.sent_to.is_some_and(|(id, boot)| known.id == id && known.boot != boot)
         };
-        asked.leader_changed || members.known.values().any(over)
+        asked.leader_changed || members.others.values().any(over)
     }
 
     fn answer(&mut self, core: &mut Core, number: u64, outcome: Outcome) {
@@ -329,7 +329,7 @@ impl ChangeRequests {
                 "there is no ring yet; nothing was forced; run `ringdove status`".to_owned()
             );
         };
-        let ring = members.ring_as_called();
+        let ring = members.ring_with_current_names();
         let find = |called: &String| super::planning::find(&ring, called);
         let left = left.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         check_others_are_down(members, &left)?;

@@ -16,7 +16,7 @@ const TOLERATED_MS: u64 = 1000;
 
 /// The members that are up and have told their time, each with its offset in milliseconds if that is too large.
 fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<i64>)> {
-    members.known.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
+    members.others.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
         let clock = known.clock?;
         let certain = clock.ahead_ms.unsigned_abs().saturating_sub(clock.error_ms);
         Some((*number, (certain > TOLERATED_MS).then_some(clock.ahead_ms)))

@@ -74,7 +74,7 @@ impl Control {
     }
 
     fn problems_of_member(&self, members: &Membership) -> Vec<Found> {
-        let ring = members.ring_as_called();
+        let ring = members.ring_with_current_names();
         let decides = !matches!(
             self.leadership.leader(&self.core),
             Err(NoLeader::NoQuorum | NoLeader::Forked)
@@ -103,7 +103,7 @@ impl Control {
         found.extend(votes_lost.iter().map(|number| diagnosis.votes_lost(*number, &votes_lost)));
         let missed: BTreeSet<MemberNumber> =
             self.core.recovering.values().flat_map(|it| it.missed.iter().copied()).collect();
-        for (number, known) in &members.known {
+        for (number, known) in &members.others {
             let is_told = replaced.contains(number)
                 || missed.contains(number)
                 || self.outdated.runs_at(known.addr);
@@ -116,7 +116,7 @@ impl Control {
             };
             found.extend(problem.filter(|_| !is_told));
             // If no member can lead, that is told above.
-            let cannot_lead = known.up && known.unable && decides && !known.rolled_back;
+            let cannot_lead = known.up && known.cannot_lead && decides && !known.rolled_back;
             found.extend(cannot_lead.then(|| {
                 let (name, addr) = (diagnosis.name(*number), known.addr);
                 Problem::CannotLead { name, addr }.of_member(*number)
@@ -176,7 +176,7 @@ impl Control {
         found.extend(diagnosis.same_names());
         found.extend(diagnosis.zones());
         if let [_] = ring.members.as_slice() {
-            found.push(Problem::OnlyCopy { addr: members.voice.addr }.of(Subject::Node));
+            found.push(Problem::OnlyCopy { addr: members.local.addr }.of(Subject::Node));
         }
         found
     }
@@ -206,9 +206,11 @@ impl Control {
     /// since its start. They may have moved, too.
     fn moved(&self, diagnosis: &Diagnosis<'_>) -> Option<Found> {
         let members = diagnosis.members;
-        let (from, to) = (diagnosis.ring.member(members.me)?.addr, members.voice.addr);
-        let unheard = members.known.iter().filter(|(_, known)| {
-            !known.up && known.heard.is_none() && self.core.me.now >= known.since + FIRST_ANSWER
+        let (from, to) = (diagnosis.ring.member(members.me)?.addr, members.local.addr);
+        let unheard = members.others.iter().filter(|(_, known)| {
+            !known.up
+                && known.last_heard.is_none()
+                && self.core.me.now >= known.since + FIRST_ANSWER
         });
         let unheard = Vec::from_iter(unheard.map(|(number, _)| *number));
         let is_lost = from != to && !unheard.is_empty() && !self.core.has_quorum();
@@ -269,14 +271,14 @@ impl Control {
     /// Members that may have forgotten votes.
     fn votes_lost(&self, members: &Membership) -> Vec<MemberNumber> {
         let forgot = self.core.register.kept().forgot.then_some(members.me);
-        let known = members.known.iter().filter(|(_, known)| known.rolled_back);
+        let known = members.others.iter().filter(|(_, known)| known.rolled_back);
         known.map(|(number, _)| *number).chain(forgot).collect()
     }
 
     /// Nodes that speak to this one and are not members, or use a member's ID.
     fn strangers(&self, members: &Membership) -> Vec<Found> {
         let last = |why| self.core.ignored.recent_sender(why, self.core.me.now);
-        let doubled = members.known.iter().filter(|(_, known)| known.doubled);
+        let doubled = members.others.iter().filter(|(_, known)| known.duplicated);
         let copies = last(Ignored::Doubled).into_iter().flat_map(|from| {
             doubled.clone().map(move |(number, known)| {
                 Problem::CopyOfMember { name: known.name.clone(), from }.of_member(*number)
@@ -294,7 +296,7 @@ impl Control {
 
 /// The notices that other members have told of in their heartbeats.
 fn notices_of_members(members: &Membership) -> impl Iterator<Item = Found> {
-    members.known.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
+    members.others.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
         let severity = known.notices.iter().map(|(grade, _)| Severity::of_grade(*grade)).min()?;
         let codes = known.notices.iter().map(|(_, code)| code.clone()).collect();
         let (name, addr) = (known.name.clone(), known.addr);

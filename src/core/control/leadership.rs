@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::core::{Core, Phase};
 use super::event::{Effect, Now};
-use super::membership::Known;
+use super::membership::RemoteMember;
 use crate::ring::MemberNumber;
 
 /// For how long a member must have been the oldest that is up before it leads, if an older one is down or passed over.
@@ -85,8 +85,8 @@ impl Leadership {
         let oldest = members.ring.members.iter().min_by_key(|m| (m.since, m.number));
         let is_oldest = oldest.is_some_and(|member| member.number == leader);
         // Others may still reach a member that this node does not.
-        let silent = |known: &Known| !known.up && !known.unreachable;
-        let silent = members.known.get(&leader).is_some_and(silent);
+        let silent = |known: &RemoteMember| !known.up && !known.unreachable;
+        let silent = members.others.get(&leader).is_some_and(silent);
         if !silent && (is_oldest || self.has_led(core, leader, TAKEOVER_DELAY)) {
             Ok(leader)
         } else {
@@ -119,11 +119,11 @@ impl Leadership {
         self.unable_since = unable_since;
         let Phase::Member(members) = &mut core.phase else { return };
         let unable = rests || unable_since.is_some_and(|since| now >= since + UNABLE_DELAY);
-        if unable && !members.voice.unable && members.leader() == members.me {
+        if unable && !members.local.cannot_lead && members.leader() == members.me {
             let sentence = "this node cannot lead now; another member will".to_owned();
             core.effects.push(Effect::Log(log::Level::Warn, sentence));
         }
-        members.is_unable(now, unable);
+        members.set_cannot_lead(now, unable);
         let leader = members.leader();
         let before = self.candidate.map(|(one, _)| one);
         if before != Some(leader) {

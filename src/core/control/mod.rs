@@ -183,7 +183,7 @@ impl Control {
                 self.core.disks.insert(shard, disk);
                 let disks = self.core.worst_disk();
                 if let Phase::Member(members) = &mut self.core.phase {
-                    members.voice.disks = disks;
+                    members.local.disks = disks;
                 }
             }
             Event::LogPosition(positions) => {
@@ -240,7 +240,7 @@ impl Control {
     /// The problems that the server has found about this node, for the next answers.
     pub fn set_notices(&mut self, notices: Vec<Notice>) {
         if let Phase::Member(members) = &mut self.core.phase {
-            members.voice.notices = notice::codes(&notices);
+            members.local.notices = notice::codes(&notices);
         }
         self.core.notices = notices;
     }
@@ -248,14 +248,14 @@ impl Control {
     /// The wall clock at the next event, in milliseconds since 1970. It is only compared with those of other members.
     pub fn set_wall_clock(&mut self, ms: u64) {
         if let Phase::Member(members) = &mut self.core.phase {
-            members.voice.wall_ms = ms;
+            members.local.wall_ms = ms;
         }
     }
 
     /// How many milliseconds the wall clocks of members are ahead of this node's, for those that are up and tell their time.
     pub fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
         let Phase::Member(members) = &self.core.phase else { return BTreeMap::new() };
-        let up = members.known.values().filter(|known| known.up);
+        let up = members.others.values().filter(|known| known.up);
         up.filter_map(|known| Some((known.id, known.clock?.ahead_ms))).collect()
     }
 
@@ -273,8 +273,8 @@ impl Control {
     pub fn set_secrecy(&mut self, secrecy: Secrecy) {
         self.core.secrecy = Some(secrecy);
         if let Phase::Member(members) = &mut self.core.phase {
-            members.voice.secret = secrecy.newest;
-            members.voice.plain = secrecy.lets_others_in();
+            members.local.secret = secrecy.newest;
+            members.local.plain = secrecy.lets_others_in();
         }
     }
 
@@ -283,8 +283,8 @@ impl Control {
         match &self.core.phase {
             Phase::Founding(founding) => founding.silent(&self.core.me),
             Phase::Member(members) => {
-                let down = members.known.values().filter(|known| !known.up);
-                down.filter(|known| known.rank() != Some(MemberState::Left))
+                let down = members.others.values().filter(|known| !known.up);
+                down.filter(|known| known.state() != Some(MemberState::Left))
                     .map(|it| it.addr)
                     .collect()
             }
@@ -321,7 +321,7 @@ impl Control {
     /// Whether a member that was heard has a newer ring, which this node has still to get.
     pub fn is_behind(&self) -> bool {
         let Phase::Member(members) = &self.core.phase else { return false };
-        members.known.values().any(|known| known.epoch > members.ring.epoch)
+        members.others.values().any(|known| known.epoch > members.ring.epoch)
     }
 
     /// The member that drives ring changes, in this node's own view: the oldest that is up and can have one decided;
@@ -334,7 +334,7 @@ impl Control {
     /// The claim about another member; `None` if none has come yet, or there is no ring.
     pub fn claim(&self, member: MemberNumber) -> Option<Claim> {
         let Phase::Member(members) = &self.core.phase else { return None };
-        members.known.get(&member)?.claim
+        members.others.get(&member)?.claim
     }
 
     /// How many datagrams changed nothing, by reason.
@@ -366,7 +366,7 @@ impl Control {
                 let seeds = self.core.me.seeds.next_deadline().unwrap_or(idle);
                 idle.min(founding.next_deadline(&self.core.me).unwrap_or(idle)).min(seeds)
             }
-            Phase::Member(members) => idle.min(members.due().unwrap_or(idle)),
+            Phase::Member(members) => idle.min(members.next_deadline().unwrap_or(idle)),
         }
     }
 }

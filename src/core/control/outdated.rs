@@ -117,7 +117,7 @@ fn sender(core: &Core, datagram: &Datagram) -> Option<(String, SocketAddr)> {
         return Some((card.name.clone(), card.addr));
     }
     let Phase::Member(members) = &core.phase else { return None };
-    let known = members.known.get(&core.number_of(datagram.head()?.from)?)?;
+    let known = members.others.get(&core.number_of(datagram.head()?.from)?)?;
     Some((known.name.clone(), known.addr))
 }
 

@@ -54,7 +54,7 @@ impl Control {
                 "there is no ring yet; nothing was planned; run `ringdove status`".to_owned()
             );
         };
-        let ring = members.ring_as_called();
+        let ring = members.ring_with_current_names();
         let ring_changes = ring_changes(&ring, proposed, false)?;
         check_preconditions(&self.core, &ring_changes)?;
         let numbers = || ring.members.iter().map(|member| member.number);
@@ -68,7 +68,7 @@ impl Control {
 /// The same changes, with IDs in place of current names, because another node's ring may have other names.
 pub(super) fn by_id(core: &Core, proposed: &[Proposed]) -> Result<Vec<Proposed>, String> {
     let Phase::Member(members) = &core.phase else { return Ok(proposed.to_vec()) };
-    let ring = members.ring_as_called();
+    let ring = members.ring_with_current_names();
     let id_of = |number: MemberNumber| {
         let left = ring.away.iter().find(|away| away.number == number).map(|away| away.id);
         let id = ring.member(number).map(|member| member.id).or(left);

@@ -91,7 +91,7 @@ impl RingDriver {
         for (id, epoch, ring) in members.rings_to_compare() {
             core.register.heard_of(id, epoch, ring, &mut out);
         }
-        let newer = members.newer_ring().and_then(|number| members.known.get(&number));
+        let newer = members.newer_ring().and_then(|number| members.others.get(&number));
         if let Some(known) = newer.filter(|_| now >= self.next_pull) {
             self.next_pull = now + PULL_INTERVAL;
             core.register.heard_of(known.id, known.epoch, known.ring, &mut out);
@@ -126,10 +126,10 @@ impl RingDriver {
             return Ok(Some(next));
         }
         let mut progress = self.progress.clone();
-        for (number, known) in &members.known {
+        for (number, known) in &members.others {
             // A member that only others hear can report that it has nothing left.
             let speaks = || ring.member(*number).is_some_and(|it| it.leaving) && known.unreachable;
-            if members.misses(*number, core.me.now) && !speaks() {
+            if members.is_missing(*number, core.me.now) && !speaks() {
                 progress.miss(*number);
             }
         }
@@ -180,8 +180,8 @@ impl RingDriver {
             return;
         }
         self.next_report = core.me.now + PULL_INTERVAL;
-        let up: Vec<_> = members.known.values().filter(|known| known.up).collect();
-        let leader = members.known.get(&leader).filter(|known| known.up);
+        let up: Vec<_> = members.others.values().filter(|known| known.up).collect();
+        let leader = members.others.get(&leader).filter(|known| known.up);
         let Some(to) = leader.or_else(|| up.choose(&mut core.random).copied()) else { return };
         let told = Output::Tell(to.id, ControlMessage::Reports(reports));
         core.carry_out(vec![told]);

@@ -37,7 +37,7 @@ impl Control {
             }
             (Ok(_), Phase::Founding(_) | Phase::Left(_)) => Err(Ignored::Early),
             (Ok(datagram), Phase::Member(members)) => {
-                members.hear(self.core.me.now, from, datagram, &mut self.core.effects)
+                members.on_datagram(self.core.me.now, from, datagram, &mut self.core.effects)
             }
         };
         if let Err(why) = heard {
@@ -91,7 +91,7 @@ impl Control {
             ControlMessage::Greet => self.core.on_greeting(from),
             ControlMessage::Everybody(news) => {
                 if let Phase::Member(members) = &mut self.core.phase {
-                    members.hear_everybody(self.core.me.now, from, news, &mut self.core.effects);
+                    members.on_full_state(self.core.me.now, from, news, &mut self.core.effects);
                 }
             }
             ControlMessage::Lives(_)
@@ -246,8 +246,8 @@ impl Control {
 
     pub(super) fn tick_member(&mut self) {
         let Phase::Member(members) = &mut self.core.phase else { return };
-        let asks = members.voice.protocols.asks;
-        members.voice.protocols = Protocols { asks, ..self.core.me.protocols() };
+        let asks = members.local.protocols.asks;
+        members.local.protocols = Protocols { asks, ..self.core.me.protocols() };
         members.tick(self.core.me.now, &mut self.core.effects);
         let changed = members.publish(self.core.me.now, &mut self.core.effects);
         if members.rolled_back {
@@ -256,7 +256,7 @@ impl Control {
         let Phase::Member(members) = &mut self.core.phase else { return };
         if self.core.me.now >= self.core.next_call {
             self.core.next_call = self.core.me.now + SEED_CALL_INTERVAL;
-            let anyone_down = members.known.values().any(|known| !known.up);
+            let anyone_down = members.others.values().any(|known| !known.up);
             let checks = self.core.me.now <= self.core.check_until
                 || self.core.ignored.recent_sender(Ignored::Foreign, self.core.me.now).is_some()
                 || self.foreign_nodes.any_recent(self.core.me.now)

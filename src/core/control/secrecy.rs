@@ -24,9 +24,9 @@ fn here(core: &Core, members: Option<&Membership>) -> Option<Found> {
     }
     let members = members?;
     let lags = |number: &MemberNumber| {
-        members.known.get(number).is_some_and(|it| it.secret != secrecy.newest)
+        members.others.get(number).is_some_and(|it| it.secret != secrecy.newest)
     };
-    let lagging: Vec<MemberNumber> = members.known.keys().copied().filter(lags).collect();
+    let lagging: Vec<MemberNumber> = members.others.keys().copied().filter(lags).collect();
     let names = lagging.iter().map(|number| members.name_of(*number)).collect();
     let problem = match secrecy.plain {
         true => Problem::HalfOpen { lagging: names },
@@ -40,7 +40,7 @@ fn half_open_elsewhere(core: &Core, members: &Membership) -> Option<Found> {
     if core.secrecy?.plain {
         return None;
     }
-    let open = members.known.iter().filter(|(_, known)| known.up && known.plain);
+    let open = members.others.iter().filter(|(_, known)| known.up && known.plain);
     let open: Vec<MemberNumber> = open.map(|(number, _)| *number).collect();
     let names = open.iter().map(|number| members.name_of(*number)).collect();
     (!open.is_empty()).then(|| Problem::HalfOpenElsewhere { names }.of(Subject::Members(open)))

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::availability::Availability;
 use super::event::Now;
-use super::membership::{Known, Membership};
+use super::membership::{Membership, RemoteMember};
 use super::planning::moves;
 use super::problems::{Found, Problem, gravest};
 use super::shares::{is_staged, shares};
@@ -82,7 +82,7 @@ impl Control {
     /// Every problem, the gravest first; nothing when all is well.
     pub fn doctor(&self) -> Vec<Finding> {
         let ring = match &self.core.phase {
-            Phase::Member(members) => Some(members.ring_as_called()),
+            Phase::Member(members) => Some(members.ring_with_current_names()),
             Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => None,
         };
         let found = self.problems();
@@ -94,7 +94,7 @@ impl Control {
         let Phase::Member(members) = &self.core.phase else { return self.status_waiting() };
         let ring = &members.ring;
         let availability = Availability::of(members, &self.core.recovering);
-        let up = members.known.values().filter(|known| known.usable()).count() + 1;
+        let up = members.others.values().filter(|known| known.usable()).count() + 1;
         let (problems, apart) = (self.problems(), self.foreign_nodes.is_isolated(&self.core));
         let (alarms, others): (Vec<Found>, Vec<Found>) =
             problems.into_iter().partition(|found| found.problem.is_alarm());
@@ -174,16 +174,16 @@ fn member_line(
     now: Now,
 ) -> MemberLine {
     let me = member.number == members.me;
-    let known = members.known.get(&member.number);
+    let known = members.others.get(&member.number);
     // A member that takes no data counts as down, whatever it answers.
-    let up = me || known.is_some_and(Known::usable);
+    let up = me || known.is_some_and(RemoteMember::usable);
     let name = members.name_of(member.number);
     let total = f64::from(shares.values().sum::<u32>().max(u32::from(SLOTS)));
     let share = shares.get(&member.number).copied().unwrap_or_default();
     MemberLine {
         name,
         id: member.id.to_string(),
-        addr: known.map_or(members.voice.addr, |known| known.addr).to_string(),
+        addr: known.map_or(members.local.addr, |known| known.addr).to_string(),
         zone: member.zone.clone(),
         state: state(members, member, up).to_owned(),
         leader: leader == Some(member.number),
@@ -191,7 +191,7 @@ fn member_line(
         number: member.number.0,
         share_percent: format!("{:.1}", f64::from(share) / total * 100.0),
         seen_ms: known
-            .and_then(|known| known.heard)
+            .and_then(|known| known.last_heard)
             .map(|heard| now.saturating_sub(heard).as_millis() as u64),
         note: String::new(),
         weight: member.weight,

@@ -30,9 +30,9 @@ const PROBED_AT_ONCE: usize = 16;
 /// What a member says of its protocols, if it is up and its running process was heard.
 fn protocols_of(members: &Membership, number: MemberNumber) -> Option<Protocols> {
     if number == members.me {
-        return Some(members.voice.protocols);
+        return Some(members.local.protocols);
     }
-    members.known.get(&number).filter(|known| known.up)?.protocols()
+    members.others.get(&number).filter(|known| known.up)?.protocols()
 }
 
 /// The newest protocol that all members of the ring offer, if the ring does not have it yet.
@@ -48,17 +48,18 @@ pub(super) fn prepare(core: &mut Core, leading: &Leadership) {
     let leads = core.protocol() < PROTOCOL_MAX && leading.is_active_leader(core);
     let Phase::Member(members) = &mut core.phase else { return };
     let asks = if leads { offered(members, &members.ring).unwrap_or(0) } else { 0 };
-    members.voice.protocols.asks = asks;
+    members.local.protocols.asks = asks;
     if leads {
         // In a large cluster the leader would otherwise wait minutes for its turn to probe each member.
         let lags = |it: Option<Protocols>| it.is_none_or(|it| it.committed < asks);
-        let lagging = members.known.iter().filter(|(_, known)| known.up && lags(known.protocols()));
+        let lagging =
+            members.others.iter().filter(|(_, known)| known.up && lags(known.protocols()));
         for number in Vec::from_iter(lagging.map(|(number, _)| *number).take(PROBED_AT_ONCE)) {
             members.call(core.me.now, number, &mut core.effects);
         }
     }
     let asked = asks.max(std::mem::take(&mut members.asked_to_commit));
-    if core.me.state.protocol < asked && asked <= members.voice.protocols.offers {
+    if core.me.state.protocol < asked && asked <= members.local.protocols.offers {
         core.me.state.protocol = asked;
         let sentence = format!(
             "all members speak protocol {asked}, so the cluster switches to it; from now on older releases \

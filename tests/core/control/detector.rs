@@ -48,7 +48,7 @@ fn all_agree_soon_that_a_dead_member_is_down() {
             let is_down = |net: &Net| {
                 let claim = |place: usize| net.machine(place).claim(number(count - 1));
                 (0..count - 1)
-                    .all(|it| claim(it).is_some_and(|claim| claim.rank == MemberState::Down))
+                    .all(|it| claim(it).is_some_and(|claim| claim.state == MemberState::Down))
             };
             assert!(net.run_slices(7.0, is_down), "{count} members, seed {seed}");
             println!("{count} members: down after {:.2} s", (net.now - start).as_secs_f64());
@@ -145,7 +145,7 @@ fn a_deaf_node_condemns_nobody() {
         for (place, of) in (1..count).flat_map(|place| (1..count).map(move |of| (place, of))) {
             let claim = net.machine(place).claim(number(of));
             assert!(
-                claim.is_none_or(|it| it.rank != MemberState::Down),
+                claim.is_none_or(|it| it.state != MemberState::Down),
                 "n{} at {:?}",
                 of + 1,
                 net.now

@@ -315,7 +315,7 @@ fn loss_is_no_death() {
             net.run(0.2);
             for place in 0..count {
                 let claim = |of: usize| net.machine(place).claim(number(of));
-                let down = |of: &usize| claim(*of).is_some_and(|it| it.rank == MemberState::Down);
+                let down = |of: &usize| claim(*of).is_some_and(|it| it.state == MemberState::Down);
                 assert_eq!((0..count).find(down), None, "of {loss}");
             }
         }

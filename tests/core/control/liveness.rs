@@ -357,7 +357,7 @@ fn a_heartbeat_counts_once_and_in_its_time() {
         net.run(0.2);
     }
     assert!(net.settled(), "what was said once keeps nobody alive");
-    assert_eq!(net.machine(0).claim(silent).map(|claim| claim.rank), Some(MemberState::Down));
+    assert_eq!(net.machine(0).claim(silent).map(|claim| claim.state), Some(MemberState::Down));
     // Datagrams to another node do not count.
     let head = Head { to: NodeId(5), ..beat.head };
     let other = Beat { seq: beat.seq + 1, head, ..beat };
@@ -606,7 +606,7 @@ fn who_is_said_to_have_stopped_is_back_with_its_next_life() {
     tell(&mut net, 2, 0, vec![claims(1, left)]);
     net.run(20.0);
     for place in [0, 2, 3, 4] {
-        assert_eq!(net.machine(place).claim(number(1)).map(|it| it.rank), Some(MemberState::Left));
+        assert_eq!(net.machine(place).claim(number(1)).map(|it| it.state), Some(MemberState::Left));
         assert!(!net.seen(place).contains(&number(1)), "n{}", place + 1);
     }
     let said = net.nodes[1].said.iter();

@@ -148,7 +148,7 @@ fn a_suspicion_does_not_ripen_in_a_pause() {
     for _ in 0..300 {
         net.run(0.01);
         let claim = net.machine(0).claim(number(suspect));
-        assert!(claim.is_none_or(|claim| claim.rank != MemberState::Down), "condemned unheard");
+        assert!(claim.is_none_or(|claim| claim.state != MemberState::Down), "condemned unheard");
     }
     net.cut.clear();
     assert!(net.run_slices(3.0, all_up), "{:?}", missed(&net));
@@ -169,7 +169,7 @@ fn nobody_is_condemned_right_after_a_pause() {
         net
     };
     let is_down = |net: &Net| {
-        net.machine(0).claim(number(suspect)).is_some_and(|claim| claim.rank == MemberState::Down)
+        net.machine(0).claim(number(suspect)).is_some_and(|claim| claim.state == MemberState::Down)
     };
     let mut net = begin();
     assert!(net.run_until(seconds(300.0), is_down), "who is not refuted is down");
@@ -316,7 +316,7 @@ fn who_stops_in_order_is_missed_at_once() {
             let left = |net: &Net, place: usize| {
                 net.machine(place)
                     .claim(number(last))
-                    .is_some_and(|it| it.rank == MemberState::Left)
+                    .is_some_and(|it| it.state == MemberState::Left)
             };
             let within = if loss > 0.0 { within + 3.0 } else { within };
             assert!(

@@ -52,7 +52,7 @@ impl Core {
     /// The address of a node, if it is known.
     pub(in crate::control) fn address(&self, id: NodeId) -> Option<SocketAddr> {
         let seen = match &self.phase {
-            Phase::Member(members) => members.known.values().find(|known| known.id == id),
+            Phase::Member(members) => members.others.values().find(|known| known.id == id),
             Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => None,
         };
         let listed = || self.register.ring().and_then(|ring| ring.member_by_id(id));
@@ -94,7 +94,7 @@ impl Core {
         let Phase::Member(members) = &self.phase else { return };
         // The new member may have the ring on its disk before this node does.
         if self.register.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
-            let told = Output::Tell(from, ControlMessage::Everybody(members.everybody()));
+            let told = Output::Tell(from, ControlMessage::Everybody(members.full_state()));
             self.carry_out(vec![told]);
         }
     }
@@ -109,7 +109,7 @@ impl Core {
                 if !on_hello.answer && on_hello.card.id != self.me.state.id {
                     let (proposal, ring) = self.founded;
                     let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
-                    let leader = members.known.get(&members.leader()).map(|known| known.addr);
+                    let leader = members.others.get(&members.leader()).map(|known| known.addr);
                     let answer = self.me.hello(true, on_hello.round, on_hello.at, stage, leader);
                     let sighting =
                         on_hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
@@ -137,7 +137,7 @@ impl Core {
         let Phase::Member(members) = &self.phase else { return };
         let (proposal, ring) = self.founded;
         let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
-        let down = members.known.values().filter(|known| !known.up).map(|known| known.addr);
+        let down = members.others.values().filter(|known| !known.up).map(|known| known.addr);
         let down: Vec<SocketAddr> = down.collect();
         // Some of them each time, because in a large cluster many may be down.
         let from = self.random.random_range(0..=down.len());

@@ -18,7 +18,7 @@ use super::event::{Effect, Now, Secrecy};
 use super::founding::Founding;
 use super::ignored::IgnoredDatagrams;
 use super::local_node::LocalNode;
-use super::membership::{Ignored, Known, Membership};
+use super::membership::{Ignored, Membership, RemoteMember};
 use super::notice::Notice;
 use super::register::{Register, quorum};
 use super::seeds::Seeds;
@@ -192,7 +192,7 @@ impl Core {
         let Phase::Member(members) = &self.phase else { return false };
         match message {
             ControlMessage::Promise { .. } | ControlMessage::Accepted { .. } => {
-                members.known.values().any(|known| known.id == from && !self.is_trusted(known))
+                members.others.values().any(|known| known.id == from && !self.is_trusted(known))
             }
             ControlMessage::Prepare { .. } | ControlMessage::Accept { .. } => {
                 self.me.now < self.votes_from
@@ -233,7 +233,7 @@ impl Core {
         let place = (&card.name, card.addr);
         let is_replaced = |member: &&Member| {
             // The ring has the address at which a member joined. It may have moved since.
-            let known = members.known.get(&member.number);
+            let known = members.others.get(&member.number);
             Some(member.id) == original
                 || (&member.name, member.addr) == place
                 || known.is_some_and(|known| (&known.name, known.addr) == place)
@@ -266,9 +266,9 @@ impl Core {
     }
 
     /// Whether a member's votes count: it has forgotten none, and no other process gives any in its name.
-    pub(in crate::control) fn is_trusted(&self, known: &Known) -> bool {
+    pub(in crate::control) fn is_trusted(&self, known: &RemoteMember) -> bool {
         let doubled =
-            known.doubled && self.ignored.recent_sender(Ignored::Doubled, self.me.now).is_some();
+            known.duplicated && self.ignored.recent_sender(Ignored::Doubled, self.me.now).is_some();
         !(doubled || known.rolled_back)
     }
 
@@ -282,7 +282,7 @@ impl Core {
     /// The nodes that answered lately, under that ID, and remember their votes: members that are up, and nodes ready to join.
     pub(in crate::control) fn live_voters(&self) -> BTreeSet<NodeId> {
         let Phase::Member(members) = &self.phase else { return BTreeSet::new() };
-        let up = members.known.values().filter(|known| known.up && self.is_trusted(known));
+        let up = members.others.values().filter(|known| known.up && self.is_trusted(known));
         let up = up.map(|known| known.id);
         let me = (!self.register.kept().forgot).then_some(self.me.state.id);
         up.chain(self.ready_joiners().map(|card| card.id)).chain(me).collect()

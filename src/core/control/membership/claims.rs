@@ -6,7 +6,7 @@
 //! members (`detector`).
 
 use super::super::{Effect, Now};
-use super::fingerprints::print;
+use super::fingerprints::fingerprint_of;
 use super::{Membership, detector};
 use crate::ring::MemberNumber;
 use crate::wire::gossip::{Claim, Details, Digest, Essentials, MAX_ACCUSERS, MemberState, News};
@@ -15,9 +15,9 @@ use crate::wire::gossip::{Claim, Details, Digest, Essentials, MAX_ACCUSERS, Memb
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
     /// By a rumour, from the member itself, or by this node's own judgement: others must hear it.
-    Spreads,
+    Gossip,
     /// By comparing what two members know: others will get it the same way.
-    Settled,
+    Reconciliation,
 }
 
 impl Membership {
@@ -45,9 +45,9 @@ impl Membership {
     ) -> bool {
         let News { of, claim, accusers, essentials, details } = news;
         if of == self.me {
-            return self.hear_of_me(claim, effects);
+            return self.on_claim_about_self(claim, effects);
         }
-        let Some(known) = self.known.get_mut(&of) else { return false };
+        let Some(known) = self.others.get_mut(&of) else { return false };
         let learnt = known.learn(essentials, details);
         if learnt {
             self.to_compare.insert(of);
@@ -59,7 +59,7 @@ impl Membership {
             && add_accusers(&mut known.accusers, &accusers);
         if larger {
             known.claim = Some(claim);
-            known.lived(claim.boot, now);
+            known.note_boot(claim.boot, now);
             known.accusers.clear();
             if claim.rank == MemberState::Suspect {
                 add_accusers(&mut known.accusers, &accusers);
@@ -68,19 +68,19 @@ impl Membership {
         if !(learnt || larger || accused) {
             return false;
         }
-        self.reprint(of);
+        self.update_fingerprint(of);
         self.changed = true;
         if larger {
-            self.claimed(now, of, before, claim, effects);
+            self.on_new_claim(now, of, before, claim, effects);
         }
-        if source == Source::Spreads && (larger || accused) {
+        if source == Source::Gossip && (larger || accused) {
             self.rumours.start(of);
         }
         true
     }
 
     /// What follows from a larger claim.
-    fn claimed(
+    fn on_new_claim(
         &mut self,
         now: Now,
         of: MemberNumber,
@@ -92,22 +92,22 @@ impl Membership {
         match claim.rank {
             MemberState::Alive => {
                 let another_run_id = before.is_none_or(|before| before.boot < claim.boot);
-                if let Some(known) = self.known.get_mut(&of)
+                if let Some(known) = self.others.get_mut(&of)
                     && another_run_id
                 {
                     (known.doubted, known.unreachable) = (false, false);
                 }
-                self.sign(of);
+                self.note_sign_of_activity(of);
             }
             MemberState::Suspect => {
                 self.detector.suspicions.insert(of, now);
-                if self.confirms(of) {
+                if self.must_confirm_suspicion(of) {
                     self.inquire(now, of, effects);
                 }
             }
             MemberState::Down | MemberState::Left => {
                 self.detector.inquiries.remove(&of);
-                if let Some(known) = self.known.get_mut(&of) {
+                if let Some(known) = self.others.get_mut(&of) {
                     known.doubted = false;
                 }
             }
@@ -115,8 +115,8 @@ impl Membership {
     }
 
     /// Another member claims something of this node: refutes it if it is wrong.
-    fn hear_of_me(&mut self, claim: Claim, effects: &mut Vec<Effect>) -> bool {
-        let mine = self.voice.claim();
+    fn on_claim_about_self(&mut self, claim: Claim, effects: &mut Vec<Effect>) -> bool {
+        let mine = self.local.claim();
         if claim <= mine {
             return false;
         }
@@ -125,66 +125,66 @@ impl Membership {
             (self.rolled_back, self.changed) = (true, true);
         }
         if claim.boot > mine.boot || claim.rank == MemberState::Left {
-            if !self.outlived {
-                self.outlived = true;
+            if !self.superseded {
+                self.superseded = true;
                 effects.push(Effect::Log(log::Level::Error, outlived(claim, mine.boot)));
             }
             return false;
         }
-        self.detector.strained(1);
-        self.reassert(claim.incarnation.saturating_add(1));
+        self.detector.worsen_local_health(1);
+        self.announce_alive(claim.incarnation.saturating_add(1));
         true
     }
 
     /// Claims that this node is alive, overriding all earlier claims.
-    pub(super) fn reassert(&mut self, incarnation: u64) {
-        self.voice.incarnation = incarnation;
-        self.reprint(self.me);
+    pub(super) fn announce_alive(&mut self, incarnation: u64) {
+        self.local.incarnation = incarnation;
+        self.update_fingerprint(self.me);
         self.rumours.start(self.me);
     }
 
     /// This node itself found a member silent.
-    pub(super) fn accuse(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
-        let Some(claim) = self.known.get(&of).and_then(|known| known.claim) else { return };
+    pub(super) fn suspect(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
+        let Some(claim) = self.others.get(&of).and_then(|known| known.claim) else { return };
         if !matches!(claim.rank, MemberState::Alive | MemberState::Suspect) {
             return;
         }
         let (claim, accusers) = (claim.ranked(MemberState::Suspect), vec![self.me]);
         let news = News { of, claim, accusers, essentials: None, details: None };
-        self.merge(now, news, Source::Spreads, effects);
+        self.merge(now, news, Source::Gossip, effects);
         // The accused is told first, because it may well be alive.
         self.send_rumours(of, effects);
     }
 
     /// A suspicion was not refuted in time.
-    pub(super) fn condemn(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
-        let Some(claim) = self.known.get(&of).and_then(|known| known.claim) else { return };
+    pub(super) fn declare_down(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
+        let Some(claim) = self.others.get(&of).and_then(|known| known.claim) else { return };
         let claim = claim.ranked(MemberState::Down);
         let news = News { of, claim, accusers: Vec::new(), essentials: None, details: None };
-        self.merge(now, news, Source::Spreads, effects);
+        self.merge(now, news, Source::Gossip, effects);
     }
 
     /// Brings a member's part of the fingerprint up to date.
-    pub(super) fn reprint(&mut self, of: MemberNumber) {
+    pub(super) fn update_fingerprint(&mut self, of: MemberNumber) {
         if of == self.me {
-            let new = print(&self.voice.digest(of));
-            self.prints.replace(of, std::mem::replace(&mut self.my_print, new), new);
-        } else if let Some(known) = self.known.get_mut(&of) {
-            let new = print(&known.digest(of));
-            self.prints.replace(of, std::mem::replace(&mut known.print, new), new);
+            let new = fingerprint_of(&self.local.digest(of));
+            self.fingerprints.replace(of, std::mem::replace(&mut self.own_fingerprint, new), new);
+        } else if let Some(known) = self.others.get_mut(&of) {
+            let new = fingerprint_of(&known.digest(of));
+            self.fingerprints.replace(of, std::mem::replace(&mut known.fingerprint, new), new);
         }
     }
 
     /// What a node with this digest of a member lacks: first the member's address, then the rest.
-    pub(super) fn newer(&self, than: &Digest) -> (Option<News>, Option<News>) {
+    pub(super) fn news_since(&self, than: &Digest) -> (Option<News>, Option<News>) {
         let own = self.digest(than.of);
         let Some((own, claim)) = own.and_then(|own| own.claim.map(|claim| (own, claim))) else {
             return (None, None);
         };
-        let (essentials, details) = self.told(than.of);
+        let (essentials, details) = self.metadata_of(than.of);
         let essentials = essentials.filter(|_| than.essentials < own.essentials);
         let details = details.filter(|_| than.details < own.details);
-        let accusers = self.known.get(&than.of).map(|known| known.accusers.clone());
+        let accusers = self.others.get(&than.of).map(|known| known.accusers.clone());
         let accusers = accusers.unwrap_or_default();
         let first = News { of: than.of, claim, accusers, essentials, details: None };
         let second =
@@ -193,29 +193,30 @@ impl Membership {
         (some.then_some(first), second)
     }
 
-    pub(super) fn told(&self, of: MemberNumber) -> (Option<Essentials>, Option<Details>) {
+    pub(super) fn metadata_of(&self, of: MemberNumber) -> (Option<Essentials>, Option<Details>) {
         if of == self.me {
-            return (Some(self.voice.essentials()), Some(self.voice.details()));
+            return (Some(self.local.essentials()), Some(self.local.details()));
         }
-        let known = self.known.get(&of);
+        let known = self.others.get(&of);
         (known.and_then(|it| it.essentials), known.and_then(|it| it.details.clone()))
     }
 
     /// How much this node knows of a member of its ring.
     pub(super) fn digest(&self, of: MemberNumber) -> Option<Digest> {
         if of == self.me {
-            return Some(self.voice.digest(of));
+            return Some(self.local.digest(of));
         }
-        self.known.get(&of).map(|known| known.digest(of))
+        self.others.get(&of).map(|known| known.digest(of))
     }
 
     /// Whether this node must check a suspicion: it is in the small committee that all members pick alike.
-    fn confirms(&self, suspect: MemberNumber) -> bool {
-        let accused = self.known.get(&suspect).is_some_and(|it| it.accusers.contains(&self.me));
+    fn must_confirm_suspicion(&self, suspect: MemberNumber) -> bool {
+        let accused = self.others.get(&suspect).is_some_and(|it| it.accusers.contains(&self.me));
         let mine = detector::rendezvous(suspect, self.me);
-        let alive = self.known.iter().filter(|(_, known)| known.rank() == Some(MemberState::Alive));
+        let alive =
+            self.others.iter().filter(|(_, known)| known.state() == Some(MemberState::Alive));
         let before = alive.filter(|(other, _)| detector::rendezvous(suspect, **other) < mine);
-        !accused && before.take(detector::COMMITTEE).count() < detector::COMMITTEE
+        !accused && before.take(detector::COMMITTEE_SIZE).count() < detector::COMMITTEE_SIZE
     }
 }
 
@@ -235,9 +236,9 @@ fn add_accusers(known: &mut Vec<MemberNumber>, more: &[MemberNumber]) -> bool {
 fn outlived(claim: Claim, mine: u64) -> String {
     let why = "this data directory is an older copy, or a second process runs on a copy";
     if claim.boot > mine {
-        let claimed = claim.boot;
+        let on_new_claim = claim.boot;
         format!(
-            "members know start {claimed} of this node, but this is start {mine}: {why}. Members ignore this node until it is \
+            "members know start {on_new_claim} of this node, but this is start {mine}: {why}. Members ignore this node until it is \
              restarted"
         )
     } else {

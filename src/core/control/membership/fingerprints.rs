@@ -27,7 +27,7 @@ impl Fingerprints {
     }
 
     /// One number for each bucket, as it is sent.
-    pub fn told(&self) -> Vec<u32> {
+    pub fn bucket_hashes(&self) -> Vec<u32> {
         self.0.iter().map(|print| (print ^ (print >> 32)) as u32).collect()
     }
 }
@@ -38,7 +38,7 @@ pub(super) fn bucket(of: MemberNumber) -> usize {
 }
 
 /// A number that differs, almost surely, when anything in a digest does; 0 when nothing is known.
-pub(super) fn print(digest: &Digest) -> u64 {
+pub(super) fn fingerprint_of(digest: &Digest) -> u64 {
     let Some(claim) = digest.claim else { return 0 };
     let Stamp { boot, version } = digest.essentials;
     let words = [
@@ -81,15 +81,15 @@ mod tests {
             .chain(later.map(|essentials| Digest { essentials, ..digest }))
             .chain(later.map(|details| Digest { details, ..digest }))
             .chain([Digest { of: MemberNumber(65), ..digest }, Digest { claim: None, ..digest }]);
-        let mut seen = vec![print(&digest)];
+        let mut seen = vec![fingerprint_of(&digest)];
         for other in others {
-            let print = print(&other);
+            let print = fingerprint_of(&other);
             assert!(!seen.contains(&print), "{other:?}");
             seen.push(print);
         }
         let mut prints = Fingerprints::new();
         prints.replace(of, 0, seen[0]);
-        assert_eq!(prints.told().iter().filter(|print| **print != 0).count(), 1);
+        assert_eq!(prints.bucket_hashes().iter().filter(|print| **print != 0).count(), 1);
         prints.replace(of, seen[0], 0);
         assert_eq!(prints, Fingerprints::new());
     }

@@ -19,33 +19,33 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::super::{Effect, Now};
-use super::local_member::About;
-use super::{Known, Membership};
+use super::local_member::ProbeTarget;
+use super::{Membership, RemoteMember};
 use crate::ring::MemberNumber;
 use crate::wire::gossip::IndirectProbe;
 
 /// The shortest and the longest wait for an answer before others are asked.
-const HASTE: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_millis(250);
+const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+const MAX_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 /// The length of the first round, with relays, and of a round of doubt.
 pub(super) const FIRST_ROUND: Duration = Duration::from_millis(500);
-const DOUBT: Duration = Duration::from_millis(250);
+const RETRY_ROUND: Duration = Duration::from_millis(250);
 /// How many others are asked to probe a member.
 const RELAYS: usize = 3;
 /// After how many rounds without a sign a member is suspect.
-const SILENT: u8 = 3;
+const MAX_SILENT_ROUNDS: u8 = 3;
 /// After how long without a sign this node sends it no more data, whatever its own troubles: about two rounds.
-const DOUBTED: Duration = Duration::from_millis(660);
+const DOUBT_DELAY: Duration = Duration::from_millis(660);
 /// After how many rounds in which only relays reached it a member is unreachable.
-const MISSES: u8 = 6;
+const MAX_MISSED_ROUNDS: u8 = 6;
 /// How many probes may be under way for others.
-const ERRANDS_MAX: usize = 64;
+const MAX_RELAYED_PROBES: usize = 64;
 
 /// A probe on behalf of another member.
 #[derive(Debug)]
-pub(super) struct Sent {
+pub(super) struct RelayedProbe {
     pub by: MemberNumber,
-    pub about: About,
+    pub about: ProbeTarget,
     pub until: Now,
 }
 
@@ -65,19 +65,19 @@ pub(super) struct Inquiry {
     /// Whether it was heard in this round, other than by an answer to this node.
     reached: bool,
     /// When this node doubts that it is alive; not before the next round, if it does already or had a sign.
-    doubt: Now,
+    doubt_at: Now,
     first: bool,
     silent: u8,
     misses: u8,
     seq: u64,
     /// The factor by which all times are lengthened.
-    slowness: u32,
+    timeout_multiplier: u32,
 }
 
 impl Inquiry {
     /// When there is something to do about it.
-    pub(super) fn due(&self) -> Now {
-        self.until.min(self.doubt)
+    pub(super) fn next_deadline(&self) -> Now {
+        self.until.min(self.doubt_at)
     }
 
     /// Whether the wait for an answer is over.
@@ -86,7 +86,7 @@ impl Inquiry {
     }
 
     /// Whether the first probe is not late yet.
-    pub(super) fn needed_nobody(&self) -> bool {
+    pub(super) fn is_first_probe_on_time(&self) -> bool {
         self.first && !self.asked
     }
 
@@ -94,7 +94,7 @@ impl Inquiry {
     pub(super) fn shift(&mut self, away: Duration) {
         self.began += away;
         self.until += away;
-        self.doubt = self.doubt.saturating_add(away);
+        self.doubt_at = self.doubt_at.saturating_add(away);
     }
 }
 
@@ -104,10 +104,14 @@ impl Membership {
         if self.detector.inquiries.contains_key(&of) {
             return;
         }
-        let Some(known) = self.known.get(&of) else { return };
-        let late = known.round_trip.late().unwrap_or(PATIENCE).clamp(HASTE, PATIENCE);
+        let Some(known) = self.others.get(&of) else { return };
+        let late = known
+            .round_trip
+            .timeout()
+            .unwrap_or(MAX_PROBE_TIMEOUT)
+            .clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         let seq = self.probe(now, of, effects);
-        let slowness = self.detector.slowness();
+        let slowness = self.detector.timeout_multiplier();
         let inquiry = Inquiry {
             began: now,
             until: now + late * slowness,
@@ -116,23 +120,28 @@ impl Membership {
             of_this_round: 0,
             nacks: 0,
             reached: false,
-            doubt: now + DOUBTED,
+            doubt_at: now + DOUBT_DELAY,
             first: true,
             silent: 0,
             misses: 0,
             seq,
-            slowness,
+            timeout_multiplier: slowness,
         };
         self.detector.inquiries.insert(of, inquiry);
     }
 
     /// A round, or the wait for an answer in it, is over.
-    pub(super) fn go_on_asking(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
+    pub(super) fn on_probe_timeout(
+        &mut self,
+        now: Now,
+        of: MemberNumber,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         if !inquiry.asked {
             let late = inquiry.until.saturating_sub(inquiry.began);
-            let rest = (FIRST_ROUND * inquiry.slowness).saturating_sub(late);
-            inquiry.until = now + rest.mul_f64(0.8).max(HASTE);
+            let rest = (FIRST_ROUND * inquiry.timeout_multiplier).saturating_sub(late);
+            inquiry.until = now + rest.mul_f64(0.8).max(MIN_PROBE_TIMEOUT);
             return self.ask_relays(of, effects);
         }
         inquiry.misses += 1;
@@ -141,58 +150,58 @@ impl Membership {
         inquiry.silent = if reached { 0 } else { inquiry.silent + 1 };
         let (silent, misses) = (inquiry.silent, inquiry.misses);
         if reached && first {
-            self.detector.lossy_now(1.0);
+            self.detector.record_loss(1.0);
         } else if !reached && first && unheard > 0 {
             // The relays are silent, too: perhaps this node itself receives nothing.
-            self.detector.strained(1);
+            self.detector.worsen_local_health(1);
         }
-        let Some(known) = self.known.get_mut(&of) else { return };
-        let unreachable = known.unreachable || misses >= MISSES;
+        let Some(known) = self.others.get_mut(&of) else { return };
+        let unreachable = known.unreachable || misses >= MAX_MISSED_ROUNDS;
         self.changed |= reached && unreachable != known.unreachable;
-        if silent >= SILENT {
+        if silent >= MAX_SILENT_ROUNDS {
             self.detector.inquiries.remove(&of);
             known.doubted = false;
-            return self.accuse(now, of, effects);
+            return self.suspect(now, of, effects);
         }
         if reached && unreachable {
             known.unreachable = true;
             self.detector.inquiries.remove(&of);
             return;
         }
-        self.ask_again(now, of, effects);
+        self.start_retry_round(now, of, effects);
     }
 
     /// There is a sign that a member is alive, other than an answer to this node.
-    pub(super) fn sign(&mut self, of: MemberNumber) {
+    pub(super) fn note_sign_of_activity(&mut self, of: MemberNumber) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
-        (inquiry.reached, inquiry.doubt) = (true, Duration::MAX);
-        if let Some(known) = self.known.get_mut(&of) {
+        (inquiry.reached, inquiry.doubt_at) = (true, Duration::MAX);
+        if let Some(known) = self.others.get_mut(&of) {
             self.changed |= std::mem::take(&mut known.doubted);
         }
     }
 
     pub(super) fn doubt(&mut self, now: Now, of: MemberNumber) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
-        if inquiry.doubt <= now {
-            inquiry.doubt = Duration::MAX;
-            if let Some(known) = self.known.get_mut(&of) {
+        if inquiry.doubt_at <= now {
+            inquiry.doubt_at = Duration::MAX;
+            if let Some(known) = self.others.get_mut(&of) {
                 (known.doubted, self.changed) = (true, true);
             }
         }
     }
 
-    fn ask_again(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
-        let relays = self.known.len().saturating_sub(1).min(RELAYS);
+    fn start_retry_round(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
+        let relays = self.others.len().saturating_sub(1).min(RELAYS);
         let mut seq = self.probe(now, of, effects);
         // With few relays, this node sends more probes.
         for _ in relays..RELAYS {
             seq = self.probe(now, of, effects);
         }
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
-        if inquiry.doubt == Duration::MAX {
-            inquiry.doubt = now + DOUBTED;
+        if inquiry.doubt_at == Duration::MAX {
+            inquiry.doubt_at = now + DOUBT_DELAY;
         }
-        (inquiry.began, inquiry.until) = (now, now + DOUBT * inquiry.slowness);
+        (inquiry.began, inquiry.until) = (now, now + RETRY_ROUND * inquiry.timeout_multiplier);
         (inquiry.seq, inquiry.nacks, inquiry.reached, inquiry.first) = (seq, 0, false, false);
         self.ask_relays(of, effects);
     }
@@ -203,7 +212,7 @@ impl Membership {
         let Some(inquiry) = self.detector.inquiries.get_mut(&target) else { return };
         (inquiry.asked, inquiry.of_this_round) = (true, relays.len());
         inquiry.relays.extend(&relays);
-        let about = About { seq: inquiry.seq, target, answered: false };
+        let about = ProbeTarget { seq: inquiry.seq, target, answered: false };
         relays.into_iter().for_each(|relay| self.send_ask(relay, about, effects));
     }
 
@@ -217,7 +226,7 @@ impl Membership {
             let at =
                 if len <= 32 { (start + step) % len } else { self.random.random_range(0..len) };
             let of = self.detector.order[at];
-            let fit = self.known.get(&of).is_some_and(Known::answers);
+            let fit = self.others.get(&of).is_some_and(RemoteMember::answers);
             if fit && of != target && !picked.contains(&of) {
                 picked.push(of);
             }
@@ -230,31 +239,37 @@ impl Membership {
     }
 
     /// Another member asks for a probe on its behalf.
-    pub(super) fn asked(
+    pub(super) fn on_indirect_probe_request(
         &mut self,
         now: Now,
         by: MemberNumber,
         errand: &IndirectProbe,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(known) = self.known.get(&errand.target) else { return };
-        if self.detector.errands.len() >= ERRANDS_MAX {
+        let Some(known) = self.others.get(&errand.target) else { return };
+        if self.detector.relayed.len() >= MAX_RELAYED_PROBES {
             return;
         }
-        let late = known.round_trip.late().unwrap_or(PATIENCE).clamp(HASTE, PATIENCE);
+        let late = known
+            .round_trip
+            .timeout()
+            .unwrap_or(MAX_PROBE_TIMEOUT)
+            .clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         let seq = self.probe(now, errand.target, effects);
-        let about = About { seq: errand.seq, target: errand.target, answered: false };
-        self.detector.errands.insert(seq, Sent { by, about, until: now + late.mul_f64(0.8) });
+        let about = ProbeTarget { seq: errand.seq, target: errand.target, answered: false };
+        self.detector
+            .relayed
+            .insert(seq, RelayedProbe { by, about, until: now + late.mul_f64(0.8) });
     }
 
     /// A relay says whether the target answered.
-    pub(super) fn told_by_relay(&mut self, by: MemberNumber, errand: &IndirectProbe) {
+    pub(super) fn on_indirect_probe_result(&mut self, by: MemberNumber, errand: &IndirectProbe) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&errand.target) else { return };
         if !inquiry.relays.contains(&by) {
             return;
         }
         if errand.answered {
-            self.sign(errand.target);
+            self.note_sign_of_activity(errand.target);
         } else if errand.seq == inquiry.seq {
             inquiry.nacks += 1;
         }

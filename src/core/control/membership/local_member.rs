@@ -38,7 +38,7 @@ pub(in crate::control) struct LocalMember {
     pub disks: Disks,
     /// What it last said of its ring and its disks, and whether it can have no ring decided; then the version counter
     /// of these details.
-    pub told: (Epoch, u64, Disks, bool),
+    pub announced: (Epoch, u64, Disks, bool),
     pub version: u64,
     /// The ID of its newest secret.
     pub secret: u64,
@@ -47,7 +47,7 @@ pub(in crate::control) struct LocalMember {
     /// Whether this process is shutting down cleanly.
     pub left: bool,
     /// Whether it can have no ring decided, and this has lasted.
-    pub unable: bool,
+    pub cannot_lead: bool,
     /// What it says about protocols.
     pub protocols: Protocols,
     /// The codes of its gravest notices.
@@ -71,7 +71,7 @@ impl LocalMember {
 
     pub fn details(&self) -> Details {
         let stamp = Stamp { boot: self.boot, version: self.version };
-        let (epoch, ring, disks, unable) = self.told;
+        let (epoch, ring, disks, unable) = self.announced;
         Details { stamp, name: self.name.clone(), epoch, ring, disks, unable }
     }
 
@@ -83,38 +83,38 @@ impl LocalMember {
 
 impl Membership {
     /// What this node would now say of itself that can change while it runs.
-    pub(super) fn to_tell(&self) -> (Epoch, u64, Disks, bool) {
-        (self.ring.epoch, self.ring_hash, self.voice.disks, self.voice.unable)
+    pub(super) fn current_details(&self) -> (Epoch, u64, Disks, bool) {
+        (self.ring.epoch, self.ring_hash, self.local.disks, self.local.cannot_lead)
     }
 
     pub(super) fn head(&self, to: NodeId) -> Head {
         Head {
             cluster: self.ring.cluster,
-            from: self.voice.id,
+            from: self.local.id,
             to,
-            boot: self.voice.boot,
-            run_id: self.voice.run_id,
-            incarnation: self.voice.incarnation,
+            boot: self.local.boot,
+            run_id: self.local.run_id,
+            incarnation: self.local.incarnation,
             epoch: self.ring.epoch,
             ring: self.ring_hash,
-            fingerprint: self.prints.all(),
+            fingerprint: self.fingerprints.all(),
         }
     }
 
     /// News of a member for a rumour: the claim, and its address if it is alive. Of itself a node says everything.
     fn rumour(&self, of: MemberNumber) -> Option<News> {
         if of == self.me {
-            let (claim, accusers) = (self.voice.claim(), Vec::new());
-            let essentials = Some(self.voice.essentials());
+            let (claim, accusers) = (self.local.claim(), Vec::new());
+            let essentials = Some(self.local.essentials());
             return Some(News {
                 of,
                 claim,
                 accusers,
                 essentials,
-                details: Some(self.voice.details()),
+                details: Some(self.local.details()),
             });
         }
-        let known = self.known.get(&of)?;
+        let known = self.others.get(&of)?;
         let claim = known.claim?;
         let there = claim.rank == MemberState::Alive;
         let essentials = known.essentials.filter(|it| there && it.stamp.boot == claim.boot);
@@ -125,20 +125,20 @@ impl Membership {
     fn news_for(&mut self, to: MemberNumber, beside: usize) -> Vec<News> {
         let mut room = BODY_BYTES - beside;
         let accused =
-            self.known.get(&to).and_then(|known| known.rank()) != Some(MemberState::Alive);
+            self.others.get(&to).and_then(|known| known.state()) != Some(MemberState::Alive);
         let mut news = Vec::from_iter(self.rumour(to).filter(|_| accused));
         room -= news.iter().map(News::bytes).sum::<usize>();
         let mut rumours = std::mem::take(&mut self.rumours);
-        let limit = rumours::limit(self.ring.members.len());
+        let limit = rumours::retransmit_limit(self.ring.members.len());
         news.extend(rumours.take(room, limit, |of| self.rumour(of).filter(|_| of != to)));
         self.rumours = rumours;
         news
     }
 
     fn beat(&mut self, to: MemberNumber, seq: u64) -> Option<Beat> {
-        let known = self.known.get(&to)?;
+        let known = self.others.get(&to)?;
         let (id, rolled_back) = (known.id, known.rolled_back);
-        let news = self.news_for(to, beat_bytes(&self.voice.log, &self.voice.notices));
+        let news = self.news_for(to, beat_bytes(&self.local.log, &self.local.notices));
         Some(Beat { rolled_back, news, ..self.beat_without_news(id, seq) })
     }
 
@@ -146,13 +146,13 @@ impl Membership {
         Beat {
             head: self.head(to),
             seq,
-            log: self.voice.log.clone(),
+            log: self.local.log.clone(),
             rolled_back: false,
-            secret: self.voice.secret,
-            plain: self.voice.plain,
-            protocols: self.voice.protocols,
+            secret: self.local.secret,
+            plain: self.local.plain,
+            protocols: self.local.protocols,
             time_ms: 0,
-            notices: self.voice.notices.clone(),
+            notices: self.local.notices.clone(),
             news: Vec::new(),
         }
     }
@@ -171,29 +171,39 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(beat) = self.beat(to, seq) else { return };
-        let beat = Beat { time_ms: self.voice.wall_ms, ..beat };
+        let beat = Beat { time_ms: self.local.wall_ms, ..beat };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
-    fn errand(&mut self, to: MemberNumber, about: About) -> Option<IndirectProbe> {
-        let id = self.known.get(&to)?.id;
+    fn errand(&mut self, to: MemberNumber, about: ProbeTarget) -> Option<IndirectProbe> {
+        let id = self.others.get(&to)?.id;
         let news = self.news_for(to, 40);
-        let About { seq, target, answered } = about;
+        let ProbeTarget { seq, target, answered } = about;
         Some(IndirectProbe { head: self.head(id), seq, target, answered, news })
     }
 
-    pub(super) fn send_ask(&mut self, to: MemberNumber, about: About, effects: &mut Vec<Effect>) {
+    pub(super) fn send_ask(
+        &mut self,
+        to: MemberNumber,
+        about: ProbeTarget,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(errand) = self.errand(to, about) else { return };
         self.send(to, Datagram::Ask(errand), effects);
     }
 
-    pub(super) fn send_told(&mut self, to: MemberNumber, about: About, effects: &mut Vec<Effect>) {
+    pub(super) fn send_told(
+        &mut self,
+        to: MemberNumber,
+        about: ProbeTarget,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(errand) = self.errand(to, about) else { return };
         self.send(to, Datagram::Told(errand), effects);
     }
 
     pub(super) fn send_rumours(&mut self, to: MemberNumber, effects: &mut Vec<Effect>) {
-        let Some(id) = self.known.get(&to).map(|known| known.id) else { return };
+        let Some(id) = self.others.get(&to).map(|known| known.id) else { return };
         let news = self.news_for(to, 0);
         if !news.is_empty() {
             let gossip = Gossip { head: self.head(id), news };
@@ -203,7 +213,7 @@ impl Membership {
 
     /// Tells a member, at this address, the claim about it.
     pub(super) fn send_claim(&self, to: MemberNumber, at: SocketAddr, effects: &mut Vec<Effect>) {
-        let Some(id) = self.known.get(&to).map(|known| known.id) else { return };
+        let Some(id) = self.others.get(&to).map(|known| known.id) else { return };
         let news = Vec::from_iter(self.rumour(to));
         let gossip = Gossip { head: self.head(id), news };
         effects.push(Effect::Datagram(at, Datagram::Facts(gossip).encode()));
@@ -214,7 +224,7 @@ impl Membership {
     /// is told that its disk was rolled back, unless it has written more: then only this node heard the other one
     /// first.
     pub(super) fn send_outlived(&self, probe: &Beat, at: SocketAddr, effects: &mut Vec<Effect>) {
-        let known = self.numbers.get(&probe.head.from).and_then(|from| self.known.get(from));
+        let known = self.numbers.get(&probe.head.from).and_then(|from| self.others.get(from));
         if known.is_none_or(|known| known.is_behind(&probe.log)) {
             return;
         }
@@ -232,21 +242,24 @@ impl Membership {
 
     /// Tells all members that this node is reached at another address from now on.
     pub fn move_to(&mut self, addr: SocketAddr) {
-        self.voice.addr = addr;
-        self.voice.addr_version += 1;
+        self.local.addr = addr;
+        self.local.addr_version += 1;
         // Members pass a rumour on only if its claim is new.
-        self.reassert(self.voice.incarnation.saturating_add(1));
+        self.announce_alive(self.local.incarnation.saturating_add(1));
     }
 
     /// Tells as many members as hear a rumour that this process stops, so that none has to find out. They pass it on.
     pub fn leave(&mut self, effects: &mut Vec<Effect>) {
-        self.voice.left = true;
-        let (claim, accusers) = (self.voice.claim(), Vec::new());
+        self.local.left = true;
+        let (claim, accusers) = (self.local.claim(), Vec::new());
         let news = News { of: self.me, claim, accusers, essentials: None, details: None };
-        let there = self.known.iter().filter(|(_, known)| known.rank() == Some(MemberState::Alive));
+        let there =
+            self.others.iter().filter(|(_, known)| known.state() == Some(MemberState::Alive));
         let mut told = Vec::from_iter(there.map(|(of, known)| (*of, known.id)));
         told.shuffle(&mut self.random);
-        told.truncate(rumours::TOLD * rumours::limit(self.ring.members.len()) as usize);
+        told.truncate(
+            rumours::FANOUT * rumours::retransmit_limit(self.ring.members.len()) as usize,
+        );
         for (to, id) in told {
             let gossip = Gossip { head: self.head(id), news: vec![news.clone()] };
             self.send(to, Datagram::Rumours(gossip), effects);
@@ -254,7 +267,7 @@ impl Membership {
     }
 
     pub(super) fn send(&self, to: MemberNumber, datagram: Datagram, effects: &mut Vec<Effect>) {
-        if let Some(known) = self.known.get(&to) {
+        if let Some(known) = self.others.get(&to) {
             effects.push(Effect::Datagram(known.addr, datagram.encode()));
         }
     }
@@ -262,7 +275,7 @@ impl Membership {
 
 /// What an errand is about.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct About {
+pub(super) struct ProbeTarget {
     pub seq: u64,
     pub target: MemberNumber,
     pub answered: bool,

@@ -21,11 +21,11 @@ mod claims;
 mod detector;
 mod fingerprints;
 mod inquiry;
-mod known;
 mod local_member;
+mod reconcile;
+mod remote_member;
 mod rumours;
 mod sighting;
-mod sync;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -46,19 +46,19 @@ use crate::wire::gossip::{Claim, Head, News};
 use claims::Source;
 use detector::Detector;
 use fingerprints::Fingerprints;
-pub(super) use known::Known;
 pub(super) use local_member::LocalMember;
+use reconcile::Reconciliation;
+pub(super) use remote_member::RemoteMember;
 use rumours::Rumours;
-use sync::Sync;
-use view::Shown;
+use view::PublishedView;
 pub(super) use view::two_rings;
 
 /// How often an outdated process of a member is told of the later one.
-const CORRECTION: Duration = Duration::from_secs(1);
+const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this long a leaving member that is down is not waited for any more, and any that is down gets no partitions
 /// that others can have. Before, it may be restarting.
-const MISSING: Duration = Duration::from_secs(30);
+const MISSING_AFTER: Duration = Duration::from_secs(30);
 
 /// Why a datagram changed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,7 +88,7 @@ pub(super) struct Membership {
     pub ring_hash: u64,
     pub me: MemberNumber,
     /// All others.
-    pub known: BTreeMap<MemberNumber, Known>,
+    pub others: BTreeMap<MemberNumber, RemoteMember>,
     /// All members, the oldest first.
     by_age: Vec<MemberNumber>,
     /// The last member that named a later ring than this node's.
@@ -97,25 +97,25 @@ pub(super) struct Membership {
     /// changed.
     to_compare: BTreeSet<MemberNumber>,
     numbers: BTreeMap<NodeId, MemberNumber>,
-    pub voice: LocalMember,
+    pub local: LocalMember,
     detector: Detector,
     rumours: Rumours,
     next_rumours: Now,
-    sync: Sync,
+    reconciliation: Reconciliation,
     /// Hashes of all that is known, and this node's own part.
-    prints: Fingerprints,
-    my_print: u64,
+    fingerprints: Fingerprints,
+    own_fingerprint: u64,
     random: ChaCha8Rng,
     /// Whether members remember more of this node than its disk: longer logs, or a later start.
     pub rolled_back: bool,
     /// The protocol that a leader has asked this node to commit to, until that is acted on; otherwise 0.
     pub asked_to_commit: u16,
     /// Whether members know of a later start of this node, or that it left.
-    outlived: bool,
+    superseded: bool,
     /// Whether something changed that others may want to be told.
     changed: bool,
     next_publish: Now,
-    shown: Option<Shown>,
+    published: Option<PublishedView>,
     dialled: Vec<super::Route>,
 }
 
@@ -136,49 +136,49 @@ impl Membership {
             ring_hash: ring.hash(),
             me: number_of(&ring, voice.id),
             ring: Arc::new(ring),
-            known: BTreeMap::new(),
+            others: BTreeMap::new(),
             by_age: Vec::new(),
             ahead: None,
             to_compare: BTreeSet::new(),
             numbers: BTreeMap::new(),
-            voice,
+            local: voice,
             detector: Detector::new(now),
             rumours: Rumours::default(),
             next_rumours: now,
-            sync: Sync::new(now),
-            prints: Fingerprints::new(),
-            my_print: 0,
+            reconciliation: Reconciliation::new(now),
+            fingerprints: Fingerprints::new(),
+            own_fingerprint: 0,
             random: ChaCha8Rng::seed_from_u64(seed),
             rolled_back: false,
             asked_to_commit: 0,
-            outlived: false,
+            superseded: false,
             changed: true,
             next_publish: now,
-            shown: None,
+            published: None,
             dialled: Vec::new(),
         };
-        membership.voice.told = membership.to_tell();
-        membership.take_members(moved, now);
-        membership.reassert(0);
-        membership.call_first(now, effects);
+        membership.local.announced = membership.current_details();
+        membership.rebuild_members(moved, now);
+        membership.announce_alive(0);
+        membership.probe_at_start(now, effects);
         membership
     }
 
     /// Whether a member answers, as far as this node knows. This node does.
     pub fn is_up(&self, number: MemberNumber) -> bool {
-        number == self.me || self.known.get(&number).is_some_and(|known| known.up)
+        number == self.me || self.others.get(&number).is_some_and(|known| known.up)
     }
 
     /// Whether a member has been down for so long that it is waited for only where it is indispensable.
-    pub fn misses(&self, number: MemberNumber, now: Now) -> bool {
-        let missing = |known: &Known| !known.up && now >= known.since + MISSING;
-        self.known.get(&number).is_some_and(missing)
+    pub fn is_missing(&self, number: MemberNumber, now: Now) -> bool {
+        let missing = |known: &RemoteMember| !known.up && now >= known.since + MISSING_AFTER;
+        self.others.get(&number).is_some_and(missing)
     }
 
     /// Whether partitions may go to a member: it answers, or is so new that there is no claim about it yet.
     pub fn may_own(&self, number: MemberNumber, now: Now) -> bool {
-        let new = |known: &Known| known.rank().is_none();
-        let new = self.known.get(&number).is_some_and(new) && !self.misses(number, now);
+        let new = |known: &RemoteMember| known.state().is_none();
+        let new = self.others.get(&number).is_some_and(new) && !self.is_missing(number, now);
         self.is_up(number) || new
     }
 
@@ -189,35 +189,37 @@ impl Membership {
     /// When this node is no member of it.
     pub fn adopt(&mut self, ring: Arc<Ring>, now: Now) {
         assert_eq!(ring.cluster, self.ring.cluster, "a ring of another cluster");
-        assert_eq!(number_of(&ring, self.voice.id), self.me, "a member keeps its number");
+        assert_eq!(number_of(&ring, self.local.id), self.me, "a member keeps its number");
         (self.ring_hash, self.ring) = (ring.hash(), ring);
-        self.take_members(&[], now);
+        self.rebuild_members(&[], now);
         (self.changed, self.next_publish) = (true, now);
     }
 
-    fn take_members(&mut self, moved: &[Moved], now: Now) {
+    fn rebuild_members(&mut self, moved: &[Moved], now: Now) {
         let ring = Arc::clone(&self.ring);
-        let mut before = std::mem::take(&mut self.known);
+        let mut before = std::mem::take(&mut self.others);
         let others = ring.members.iter().filter(|member| member.number != self.me);
         self.numbers = others.clone().map(|member| (member.id, member.number)).collect();
-        self.known = others
+        self.others = others
             .map(|member| {
                 let known = before.remove(&member.number);
-                (member.number, known.unwrap_or_else(|| Known::new(member, moved, now)))
+                (member.number, known.unwrap_or_else(|| RemoteMember::new(member, moved, now)))
             })
             .collect();
         let mut members = Vec::from_iter(&ring.members);
         members.sort_by_key(|member| (member.since, member.number));
         self.by_age = members.into_iter().map(|member| member.number).collect();
-        self.to_compare = self.known.keys().copied().collect();
-        self.prints = Fingerprints::new();
-        self.prints.replace(self.me, 0, self.my_print);
-        self.known.iter().for_each(|(of, known)| self.prints.replace(*of, 0, known.print));
+        self.to_compare = self.others.keys().copied().collect();
+        self.fingerprints = Fingerprints::new();
+        self.fingerprints.replace(self.me, 0, self.own_fingerprint);
+        self.others
+            .iter()
+            .for_each(|(of, known)| self.fingerprints.replace(*of, 0, known.fingerprint));
         self.reorder();
     }
 
     /// A datagram came in from there.
-    pub fn hear(
+    pub fn on_datagram(
         &mut self,
         now: Now,
         at: SocketAddr,
@@ -239,28 +241,28 @@ impl Membership {
             Datagram::Probe(beat) => {
                 // First, so that the answer refutes wrong claims about this node.
                 let news = beat.news.clone();
-                self.merge_all(now, news, Source::Spreads, effects);
-                self.probed(now, at, from, &beat, effects)?;
+                self.merge_all(now, news, Source::Gossip, effects);
+                self.on_probe(now, at, from, &beat, effects)?;
             }
             Datagram::Ack(beat) => {
-                self.acked(now, from, &beat, effects)?;
-                self.merge_all(now, beat.news, Source::Spreads, effects);
+                self.on_ack(now, from, &beat, effects)?;
+                self.merge_all(now, beat.news, Source::Gossip, effects);
             }
             Datagram::Ask(errand) => {
-                self.asked(now, from, &errand, effects);
-                self.merge_all(now, errand.news, Source::Spreads, effects);
+                self.on_indirect_probe_request(now, from, &errand, effects);
+                self.merge_all(now, errand.news, Source::Gossip, effects);
             }
             Datagram::Told(errand) => {
-                self.told_by_relay(from, &errand);
-                self.merge_all(now, errand.news, Source::Spreads, effects);
+                self.on_indirect_probe_result(from, &errand);
+                self.merge_all(now, errand.news, Source::Gossip, effects);
             }
             Datagram::Rumours(gossip) => {
-                self.merge_all(now, gossip.news, Source::Spreads, effects);
+                self.merge_all(now, gossip.news, Source::Gossip, effects);
             }
-            Datagram::Root(root) => self.root(now, from, &root, effects),
+            Datagram::Root(root) => self.on_root(now, from, &root, effects),
             Datagram::Digests(digests) => self.digests(from, &digests, effects),
-            Datagram::Pull(pull) => self.pull(now, from, pull, effects),
-            Datagram::Facts(gossip) => self.facts(now, from, gossip.news, effects),
+            Datagram::Pull(pull) => self.on_pull(now, from, pull, effects),
+            Datagram::Facts(gossip) => self.on_facts(now, from, gossip.news, effects),
         }
         self.compare(now, from, &head, effects);
         Ok(())
@@ -277,27 +279,27 @@ impl Membership {
         if head.cluster != self.ring.cluster {
             return Err(Ignored::Foreign);
         }
-        if head.from == self.voice.id {
-            let doubled = head.run_id != self.voice.run_id && head.boot >= self.voice.boot;
+        if head.from == self.local.id {
+            let doubled = head.run_id != self.local.run_id && head.boot >= self.local.boot;
             return Err(if doubled { Ignored::Doubled } else { Ignored::Misdirected });
         }
         let Some(from) = self.numbers.get(&head.from).copied() else {
-            if head.to == self.voice.id && head.epoch < self.ring.epoch {
+            if head.to == self.local.id && head.epoch < self.ring.epoch {
                 self.send_removed(head.from, at, effects);
             }
             return Err(Ignored::Stranger);
         };
-        if head.to != self.voice.id {
+        if head.to != self.local.id {
             return Err(Ignored::Misdirected);
         }
         if head.epoch > self.ring.epoch {
             self.ahead = Some(from);
         }
         let forked = self.forked(head.epoch, head.ring);
-        let known = self.known.get_mut(&from).expect("who has a number is known");
+        let known = self.others.get_mut(&from).expect("who has a number is known");
         if let Err(why) = known.admits(head, now) {
-            if head.boot < known.boot && known.corrected <= now {
-                known.corrected = now + CORRECTION;
+            if head.boot < known.boot && known.next_correction <= now {
+                known.next_correction = now + CORRECTION_INTERVAL;
                 self.send_claim(from, at, effects);
             }
             return Err(why);
@@ -311,7 +313,7 @@ impl Membership {
         }
         let claim = Claim::alive(head.boot, head.incarnation);
         let news = News { of: from, claim, accusers: Vec::new(), essentials: None, details: None };
-        self.merge(now, news, Source::Spreads, effects);
+        self.merge(now, news, Source::Gossip, effects);
         Ok(from)
     }
 
@@ -326,7 +328,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(of) = self.numbers.get(&id).copied() else { return };
-        if self.known.get_mut(&of).is_some_and(|known| known.seen_at(boot, addr)) {
+        if self.others.get_mut(&of).is_some_and(|known| known.seen_at(boot, addr)) {
             self.changed = true;
             self.call(now, of, effects);
         }

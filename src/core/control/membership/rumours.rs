@@ -10,20 +10,20 @@ use crate::ring::MemberNumber;
 use crate::wire::gossip::News;
 
 /// How often rumours are told to a few members, while there are any.
-pub(super) const EVERY: Duration = Duration::from_millis(100);
+pub(super) const GOSSIP_INTERVAL: Duration = Duration::from_millis(100);
 /// To how many.
-pub(super) const TOLD: usize = 3;
+pub(super) const FANOUT: usize = 3;
 
 /// Members with news to tell.
 #[derive(Debug, Default)]
 pub(super) struct Rumours {
-    slots: BTreeMap<MemberNumber, Place>,
-    queue: BTreeSet<(Place, MemberNumber)>,
+    slots: BTreeMap<MemberNumber, Priority>,
+    queue: BTreeSet<(Priority, MemberNumber)>,
     order: u64,
 }
 
 /// Where in the queue: how often it was told, then the age, the newest first.
-type Place = (u32, u64);
+type Priority = (u32, u64);
 
 impl Rumours {
     /// There is news of this member.
@@ -32,7 +32,7 @@ impl Rumours {
         self.put(of, (0, u64::MAX - self.order));
     }
 
-    fn put(&mut self, of: MemberNumber, place: Place) {
+    fn put(&mut self, of: MemberNumber, place: Priority) {
         self.end(of);
         self.slots.insert(of, place);
         self.queue.insert((place, of));
@@ -50,7 +50,7 @@ impl Rumours {
     }
 
     /// Whether there is news of this member.
-    pub fn speak_of(&self, of: MemberNumber) -> bool {
+    pub fn contains(&self, of: MemberNumber) -> bool {
         self.slots.contains_key(&of)
     }
 
@@ -83,7 +83,7 @@ impl Rumours {
 }
 
 /// How often a rumour is told in a cluster of so many members: enough for all to hear it almost surely.
-pub(super) fn limit(members: usize) -> u32 {
+pub(super) fn retransmit_limit(members: usize) -> u32 {
     (1.5 * ((members + 1) as f64).log2()).ceil() as u32
 }
 
@@ -99,7 +99,15 @@ mod tests {
 
     #[test]
     fn the_least_told_goes_first_and_each_ends() {
-        assert_eq!([limit(2), limit(10), limit(100), limit(1000)], [3, 6, 10, 15]);
+        assert_eq!(
+            [
+                retransmit_limit(2),
+                retransmit_limit(10),
+                retransmit_limit(100),
+                retransmit_limit(1000)
+            ],
+            [3, 6, 10, 15]
+        );
         let mut rumours = Rumours::default();
         let room = news(MemberNumber(1)).map_or(0, |news| news.bytes());
         let mut told = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! What a member tells a node that asks whether a certain member still runs.
 
-use super::{Known, Membership};
+use super::{Membership, RemoteMember};
 use crate::control::event::Now;
 use crate::wire::datagram::{Sighting, Sought};
 
@@ -9,15 +9,17 @@ impl Membership {
     pub fn sighting(&self, sought: &Sought, now: Now) -> Sighting {
         let ms_since = |then: Now| now.saturating_sub(then).as_millis() as u64;
         let is_sought = |id, name: &str| id == sought.id || name == sought.name;
-        if is_sought(self.voice.id, &self.voice.name) && !self.known.is_empty() {
-            return Sighting::Up { addr: self.voice.addr, heard_ms: Some(0) };
+        if is_sought(self.local.id, &self.local.name) && !self.others.is_empty() {
+            return Sighting::Up { addr: self.local.addr, heard_ms: Some(0) };
         }
-        let members = self.known.values().filter(|known| is_sought(known.id, &known.name));
+        let members = self.others.values().filter(|known| is_sought(known.id, &known.name));
         match members.max_by_key(|known| (known.up, known.since)) {
-            Some(Known { up: true, heard, addr, .. }) => {
+            Some(RemoteMember { up: true, last_heard: heard, addr, .. }) => {
                 Sighting::Up { addr: *addr, heard_ms: heard.map(ms_since) }
             }
-            Some(Known { up: false, since, .. }) => Sighting::Down { for_ms: ms_since(*since) },
+            Some(RemoteMember { up: false, since, .. }) => {
+                Sighting::Down { for_ms: ms_since(*since) }
+            }
             None => Sighting::Absent,
         }
     }

@@ -41,12 +41,12 @@ fn voice(ring: &Ring) -> LocalMember {
         log: Vec::new(),
         incarnation: 0,
         disks: Disks::Fine,
-        told: (ring.epoch, 0, Disks::Fine, false),
+        announced: (ring.epoch, 0, Disks::Fine, false),
         version: 1,
         secret: 0,
         plain: false,
         left: false,
-        unable: false,
+        cannot_lead: false,
         protocols: Default::default(),
         notices: Vec::new(),
         wall_ms: 0,
@@ -84,7 +84,7 @@ fn speaker(members: &Membership, from: u16, epoch: u32) -> (SocketAddr, Head) {
     let head = Head {
         cluster: ring.cluster,
         from: from.id,
-        to: members.voice.id,
+        to: members.local.id,
         boot: 3,
         run_id: 9,
         incarnation: 0,
@@ -105,7 +105,7 @@ fn say(
 ) {
     let (at, head) = speaker(members, from, epoch);
     let datagram = Datagram::Rumours(Gossip { head, news });
-    members.hear(Duration::ZERO, at, datagram, effects).expect("a member speaks");
+    members.on_datagram(Duration::ZERO, at, datagram, effects).expect("a member speaks");
 }
 
 /// News that a member refuted something.
@@ -126,17 +126,17 @@ fn ghosts() {
     let mut members = membership(&mut effects);
     say(&mut members, 2, 2, vec![alive(3), alive(4)], &mut effects);
     let known = |members: &Membership| -> Vec<(u16, Option<MemberState>)> {
-        members.known.iter().map(|(number, known)| (number.0, known.rank())).collect()
+        members.others.iter().map(|(number, known)| (number.0, known.state())).collect()
     };
     assert_eq!(
         known(&members),
         [(2, Some(MemberState::Alive)), (3, Some(MemberState::Alive))],
         "4 is no member"
     );
-    let before = members.prints.all();
+    let before = members.fingerprints.all();
     members.adopt(Arc::new(ring(2, [1, 2, 4])), Duration::ZERO);
     assert_eq!(known(&members), [(2, Some(MemberState::Alive)), (4, None)]);
-    assert_ne!(members.prints.all(), before);
+    assert_ne!(members.fingerprints.all(), before);
     for _ in 0..3 {
         say(&mut members, 2, 2, vec![alive(3), alive(4)], &mut effects);
         members.tick(Duration::from_secs(1), &mut effects);

@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::super::{Effect, Moved, Now, Route};
-use super::{Known, Membership};
+use super::{Membership, RemoteMember};
 use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
 use crate::wire::gossip::{Disks, MemberState};
 
 /// How often at most the rest of the node is told of news from others, because a view is as long as the ring. Events at
 /// this node itself are told at once.
-const PUBLISH: Duration = Duration::from_millis(20);
+const MIN_PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Membership {
     /// When the rest of the node must be told of changes.
@@ -27,7 +27,7 @@ impl Membership {
 
     /// The server says whether a member's lanes are open.
     pub fn lane(&mut self, member: MemberNumber, open: bool, now: Now) {
-        if let Some(known) = self.known.get_mut(&member) {
+        if let Some(known) = self.others.get_mut(&member) {
             if known.lane != Some(open) {
                 (known.lane, known.lane_since) = (Some(open), now);
             }
@@ -37,25 +37,25 @@ impl Membership {
 
     /// Members that are elsewhere than the ring says, as they are saved.
     pub fn moved(&self) -> Vec<Moved> {
-        let elsewhere = |(number, known): (&MemberNumber, &Known)| {
+        let elsewhere = |(number, known): (&MemberNumber, &RemoteMember)| {
             let listed = self.ring.member(*number).map(|member| member.addr);
             let moved = Moved { id: known.id, addr: known.addr, boot: known.addr_boot() };
             (listed != Some(known.addr)).then_some(moved)
         };
-        self.known.iter().filter_map(elsewhere).collect()
+        self.others.iter().filter_map(elsewhere).collect()
     }
 
     /// The current name of a member; empty if it is not a member.
     pub fn name_of(&self, number: MemberNumber) -> String {
         if number == self.me {
-            return self.voice.name.clone();
+            return self.local.name.clone();
         }
-        self.known.get(&number).map(|known| known.name.clone()).unwrap_or_default()
+        self.others.get(&number).map(|known| known.name.clone()).unwrap_or_default()
     }
 
     /// The ring with the current names of its members. It has the names with which they joined; they may have been
     /// restarted with others since.
-    pub fn ring_as_called(&self) -> Ring {
+    pub fn ring_with_current_names(&self) -> Ring {
         let mut ring = Ring::clone(&self.ring);
         for member in &mut ring.members {
             // An ID that its node has given up was last heard under an earlier name, if the node has another now.
@@ -69,30 +69,30 @@ impl Membership {
     /// The members that answer and are read-only, because their disks are full or failed, this node first. Each says so
     /// of itself, so every member can tell.
     pub fn read_only(&self) -> impl Iterator<Item = (MemberNumber, Disks)> {
-        let up = self.known.iter().filter(|(_, known)| known.up);
+        let up = self.others.iter().filter(|(_, known)| known.up);
         let others =
             up.filter_map(|(number, known)| Some((*number, known.details.as_ref()?.disks)));
-        let all = [(self.me, self.voice.disks)].into_iter().chain(others);
+        let all = [(self.me, self.local.disks)].into_iter().chain(others);
         all.filter(|(_, disks)| *disks != Disks::Fine)
     }
 
     /// Whether a member's disks take writes, as far as it has said.
     pub fn takes_writes(&self, number: MemberNumber) -> bool {
         if number == self.me {
-            return self.voice.disks == Disks::Fine;
+            return self.local.disks == Disks::Fine;
         }
-        let details = self.known.get(&number).and_then(|known| known.details.as_ref());
+        let details = self.others.get(&number).and_then(|known| known.details.as_ref());
         details.is_none_or(|details| details.disks == Disks::Fine)
     }
 
     /// The cluster as this node sees it.
     pub fn view(&self) -> View {
-        let peer = |known: &Known| {
+        let peer = |known: &RemoteMember| {
             let shards = known.essentials.map(|it| it.shards)?;
             let liveness = if known.usable() { Opinion::Up } else { Opinion::Down };
             Some(Peer { liveness, shards })
         };
-        let peers = self.known.iter().filter_map(|(number, known)| Some((*number, peer(known)?)));
+        let peers = self.others.iter().filter_map(|(number, known)| Some((*number, peer(known)?)));
         View {
             me: self.me,
             ring: std::sync::Arc::clone(&self.ring),
@@ -106,41 +106,41 @@ impl Membership {
         if !self.changed || now < self.next_publish {
             return false;
         }
-        (self.changed, self.next_publish) = (false, now + PUBLISH);
-        for (number, known) in &mut self.known {
+        (self.changed, self.next_publish) = (false, now + MIN_PUBLISH_INTERVAL);
+        for (number, known) in &mut self.others {
             let up = known.answers();
             if up != known.up {
                 (known.up, known.since) = (up, now);
                 self.to_compare.insert(*number);
-                effects.push(turn(known, now));
+                effects.push(liveness_log(known, now));
             }
         }
-        let route = |(number, known): (&MemberNumber, &Known)| Route {
+        let route = |(number, known): (&MemberNumber, &RemoteMember)| Route {
             member: *number,
             id: known.id,
             addr: known.addr,
         };
-        let routes: Vec<Route> = self.known.iter().map(route).collect();
+        let routes: Vec<Route> = self.others.iter().map(route).collect();
         if routes != self.dialled {
             self.dialled.clone_from(&routes);
             effects.push(Effect::Dial(routes));
         }
         let view = self.view();
-        let shown = Shown {
+        let shown = PublishedView {
             epoch: self.ring.epoch,
             rolled_back: view.rolled_back,
             peers: view.peers.clone(),
         };
-        if self.shown.as_ref() != Some(&shown) {
-            self.shown = Some(shown);
+        if self.published.as_ref() != Some(&shown) {
+            self.published = Some(shown);
             effects.push(Effect::Publish(view));
         }
         true
     }
 
     /// Members that have a different ring of this epoch.
-    pub fn forks(&self) -> impl Iterator<Item = &Known> {
-        self.known.values().filter(|known| self.forked(known.epoch, known.ring))
+    pub fn forks(&self) -> impl Iterator<Item = &RemoteMember> {
+        self.others.values().filter(|known| self.forked(known.epoch, known.ring))
     }
 
     pub(super) fn forked(&self, epoch: Epoch, ring: u64) -> bool {
@@ -151,7 +151,7 @@ impl Membership {
     /// among them, because that is pulled first.
     pub fn rings_to_compare(&mut self) -> Vec<(NodeId, Epoch, u64)> {
         let some = std::mem::take(&mut self.to_compare);
-        let those = some.iter().filter_map(|number| self.known.get(number));
+        let those = some.iter().filter_map(|number| self.others.get(number));
         let fit = those.filter(|known| known.up && known.epoch <= self.ring.epoch);
         fit.map(|known| (known.id, known.epoch, known.ring)).collect()
     }
@@ -161,7 +161,7 @@ impl Membership {
     /// down, and none of them refutes that to it any more.
     pub fn newer_ring(&self) -> Option<MemberNumber> {
         let newer = |of: &MemberNumber| {
-            self.known.get(of).is_some_and(|known| known.epoch > self.ring.epoch)
+            self.others.get(of).is_some_and(|known| known.epoch > self.ring.epoch)
         };
         self.ahead.filter(newer)
     }
@@ -169,12 +169,12 @@ impl Membership {
     /// The oldest live member in this node's view that can have a ring decided; just the oldest, if none can.
     pub fn leader(&self) -> MemberNumber {
         let live = |number: MemberNumber| {
-            let rank = self.known.get(&number).and_then(|known| known.rank());
+            let rank = self.others.get(&number).and_then(|known| known.state());
             number == self.me || rank.is_some_and(|rank| rank <= MemberState::Suspect)
         };
-        let able = |number: MemberNumber| match self.known.get(&number) {
-            Some(known) => !known.unable && !known.rolled_back,
-            None => !self.voice.unable,
+        let able = |number: MemberNumber| match self.others.get(&number) {
+            Some(known) => !known.cannot_lead && !known.rolled_back,
+            None => !self.local.cannot_lead,
         };
         let living = || self.by_age.iter().copied().filter(|number| live(*number));
         let leader = living().find(|number| able(*number)).or_else(|| living().next());
@@ -184,7 +184,7 @@ impl Membership {
 
 /// The part of a view that is compared.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Shown {
+pub(super) struct PublishedView {
     epoch: Epoch,
     rolled_back: bool,
     peers: BTreeMap<MemberNumber, Peer>,
@@ -196,14 +196,14 @@ pub(in crate::control) fn two_rings(with: &str, epoch: Epoch) -> String {
 }
 
 /// A member is up or down, as a log line.
-fn turn(known: &Known, now: Now) -> Effect {
+fn liveness_log(known: &RemoteMember, now: Now) -> Effect {
     let (name, addr) = (&known.name, known.addr);
     if known.up {
         return Effect::Log(log::Level::Info, format!("{name} ({addr}) is up"));
     }
-    let heard = known.heard.map(|heard| now.saturating_sub(heard).as_millis());
+    let heard = known.last_heard.map(|heard| now.saturating_sub(heard).as_millis());
     let ago = heard.map_or(String::new(), |ago| format!(", last heard {ago} ms ago"));
-    let why = match known.rank() {
+    let why = match known.state() {
         Some(MemberState::Left) => "it was stopped",
         Some(MemberState::Alive) if known.unreachable => {
             "it is unreachable from this node, but not from others"

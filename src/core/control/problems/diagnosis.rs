@@ -10,7 +10,7 @@ use super::comeback::Comeback;
 use super::kinds::{Problem, Rejoin};
 use super::{Found, Subject};
 use crate::control::member_names;
-use crate::control::membership::{Known, Membership};
+use crate::control::membership::{Membership, RemoteMember};
 use crate::control::register::quorum;
 use crate::control::shares::{has_little, is_staged, shares};
 use crate::ring::planner::ideal;
@@ -74,7 +74,7 @@ impl Diagnosis<'_> {
     fn replacement(&self, old: &Member) -> Option<Comeback> {
         let new = self.heir(old).filter(|_| self.decides)?;
         let addr =
-            self.members.known.get(&new.number).map_or(self.members.voice.addr, |it| it.addr);
+            self.members.others.get(&new.number).map_or(self.members.local.addr, |it| it.addr);
         Some(Comeback::replace(old.id, new.id, addr))
     }
 
@@ -95,7 +95,7 @@ impl Diagnosis<'_> {
     }
 
     /// Why a member cannot be used, if it cannot.
-    pub fn member(&self, number: MemberNumber, known: &Known) -> Option<Found> {
+    pub fn member(&self, number: MemberNumber, known: &RemoteMember) -> Option<Found> {
         if known.usable() {
             return None;
         }
@@ -112,7 +112,7 @@ impl Diagnosis<'_> {
         let is_reborn = member.is_some_and(|member| self.ring.is_reborn(member));
         let replacement = member.and_then(|member| self.replacement(member));
         let back = replacement.unwrap_or_else(|| self.comeback(&[number], false));
-        let problem = match known.rank() {
+        let problem = match known.state() {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if self.locked_out.contains(&addr) => Problem::OtherSecret { name, addr },
             _ if leaves => Problem::LeavingDown { name },

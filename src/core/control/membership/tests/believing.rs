@@ -10,12 +10,12 @@ use crate::wire::gossip::IndirectProbe;
 fn only_a_new_life_can_be_elsewhere() {
     let of = MemberNumber(3);
     let mut world = World::new(1, &["a"; 4]);
-    let (id, before) = (world.members.known[&of].id, world.members.known[&of].addr);
+    let (id, before) = (world.members.others[&of].id, world.members.others[&of].addr);
     let elsewhere = ([192, 0, 2, 3], 7400).into();
     for (boot, addr) in [(0, before), (1, before), (2, elsewhere)] {
         let mut effects = Vec::new();
         world.members.seen_at(world.now, id, boot, elsewhere, &mut effects);
-        assert_eq!(world.members.known[&of].addr, addr, "in life {boot}");
+        assert_eq!(world.members.others[&of].addr, addr, "in life {boot}");
         let called = matches!(&effects[..], [Effect::Datagram(at, _)] if *at == elsewhere);
         assert_eq!(called, addr == elsewhere, "it is called there: {effects:?}");
     }

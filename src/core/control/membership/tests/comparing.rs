@@ -18,12 +18,12 @@ fn facts_that_came_unasked_leave_nothing_due() {
     let news = vec![News { claim: Claim::alive(3, 0).ranked(MemberState::Suspect), ..alive(2) }];
     let (at, head) = speaker(&members, 2, 1);
     let facts = Datagram::Facts(Gossip { head, news });
-    members.hear(Duration::ZERO, at, facts, &mut effects).expect("a member speaks");
+    members.on_datagram(Duration::ZERO, at, facts, &mut effects).expect("a member speaks");
     for _ in 0..10 {
-        let now = members.due().expect("there are others");
+        let now = members.next_deadline().expect("there are others");
         members.tick(now, &mut effects);
         members.publish(now, &mut effects);
-        assert!(members.due() > Some(now), "always due");
+        assert!(members.next_deadline() > Some(now), "always due");
     }
 }
 
@@ -62,7 +62,7 @@ fn members_are_compared_with_wherever_they_speak_from() {
     assert_eq!(compared(&world), [2]);
     let digests = vec![Digest {
         claim: Some(Claim::alive(1, 1)),
-        ..world.members.known[&MemberNumber(3)].digest(MemberNumber(3))
+        ..world.members.others[&MemberNumber(3)].digest(MemberNumber(3))
     }];
     let heard = world.hear_at(outside, Datagram::Digests(Digests { head, digests }));
     assert_eq!(heard, Ok(()));
@@ -81,7 +81,7 @@ fn only_who_was_asked_is_pulled_from() {
         world.said.clear();
         let head = world.head(MemberNumber(from));
         let of = MemberNumber(4);
-        let known = world.members.known[&of].digest(of);
+        let known = world.members.others[&of].digest(of);
         let digests = vec![Digest { claim: Some(Claim::alive(1, 1)), ..known }];
         world.hear(MemberNumber(from), Datagram::Digests(Digests { head, digests }));
         let pulls = world.said.iter().any(|(_, said)| matches!(said, Datagram::Pull(_)));

@@ -67,9 +67,9 @@ fn a_no_spares_the_node_doubts_of_itself() {
                 world.tell(relay, target, seq, false);
             }
         }
-        let before = world.members.detector.slowness();
+        let before = world.members.detector.timeout_multiplier();
         world.run(60.0, |world| world.asked(target).len() > 3);
-        let after = world.members.detector.slowness();
+        let after = world.members.detector.timeout_multiplier();
         assert_eq!(after > before, !nacked, "nacked: {nacked}, {before} then {after}");
     }
 }
@@ -169,20 +169,20 @@ fn what_was_asked_before_a_pause_may_be_answered_after_it() {
         news: Vec::new(),
     };
     world.hear(MemberNumber(2), Datagram::Ask(asked));
-    let late = world.members.known[&target].round_trip.late();
+    let late = world.members.others[&target].round_trip.timeout();
     let away = Duration::from_secs(10);
     world.now += away;
     world.members.paused(away, world.now);
     world.run(0.001, |_| false);
     assert!(world.asked(target).is_empty(), "relays are asked too soon");
     assert!(told(&world).is_empty(), "no is said too soon");
-    assert!(world.members.known[&target].answers());
+    assert!(world.members.others[&target].answers());
     for of in [target, other] {
         let seq = probed(&world, of).expect("both were probed");
         world.answer(of, seq);
     }
     assert_eq!(told(&world), [(2, true)]);
-    assert_eq!(world.members.known[&target].round_trip.late(), late);
+    assert_eq!(world.members.others[&target].round_trip.timeout(), late);
 }
 
 /// A relay that gets no answer says so in time: before the asking member's round is over.
@@ -209,11 +209,11 @@ fn doubts_are_private_and_end_with_a_sign() {
     let target = MemberNumber(11);
     let mut world = World::new(10, &ELEVEN);
     world.silent.insert(target);
-    world.run(60.0, |world| !world.members.known[&target].answers());
+    world.run(60.0, |world| !world.members.others[&target].answers());
     assert_eq!(world.rank(target), Some(MemberState::Alive), "nobody is told");
     let (relay, seq) = *world.asked(target).last().expect("relays are asked");
     world.tell(relay, target, seq, true);
-    assert!(world.members.known[&target].answers());
+    assert!(world.members.others[&target].answers());
 }
 
 /// How long an unrefuted suspicion stands, with this many accusers.
@@ -238,8 +238,8 @@ fn stands(accusers: u16, prepare: impl Fn(&mut World)) -> Duration {
 fn a_suspicion_stands_as_long_as_it_may_be_wrong() {
     let typical = stands(4, |_| {});
     let few = stands(1, |_| {});
-    let strained = stands(4, |world| world.members.detector.strained(8));
-    let lossy = stands(4, |world| (0..50).for_each(|_| world.members.detector.lossy_now(1.0)));
+    let strained = stands(4, |world| world.members.detector.worsen_local_health(8));
+    let lossy = stands(4, |world| (0..50).for_each(|_| world.members.detector.record_loss(1.0)));
     assert!(
         typical < few && typical * 2 < strained && typical * 2 < lossy,
         "{typical:?} {few:?} {strained:?} {lossy:?}"
@@ -261,8 +261,8 @@ fn who_speaks_is_alive_though_it_does_not_answer() {
         world.run(0.1, |_| false);
         assert_eq!(world.rank(target), Some(MemberState::Alive));
     }
-    assert!(!world.members.known[&target].answers(), "no data go there");
+    assert!(!world.members.others[&target].answers(), "no data go there");
     world.silent.clear();
-    world.run(2.0, |world| world.members.known[&target].answers());
-    assert!(world.members.known[&target].answers(), "it is found again at once");
+    world.run(2.0, |world| world.members.others[&target].answers());
+    assert!(world.members.others[&target].answers(), "it is found again at once");
 }

@@ -44,14 +44,14 @@ impl World {
         Head {
             cluster: ring.cluster,
             from: ring.member(from).expect("a member").id,
-            to: self.members.voice.id,
+            to: self.members.local.id,
             boot: 1,
             run_id: 9,
             incarnation: 0,
             epoch: ring.epoch,
             ring: ring.hash(),
             // As the node's own, so nothing is compared.
-            fingerprint: self.members.prints.all(),
+            fingerprint: self.members.fingerprints.all(),
         }
     }
 
@@ -68,7 +68,7 @@ impl World {
     /// A datagram comes from this address.
     pub fn hear_at(&mut self, addr: SocketAddr, datagram: Datagram) -> Result<(), Ignored> {
         let mut effects = Vec::new();
-        let heard = self.members.hear(self.now, addr, datagram, &mut effects);
+        let heard = self.members.on_datagram(self.now, addr, datagram, &mut effects);
         self.carry_out(effects);
         heard
     }
@@ -113,11 +113,11 @@ impl World {
     pub fn run(&mut self, length: f64, mut until: impl FnMut(&World) -> bool) {
         let end = self.now + Duration::from_secs_f64(length);
         while !until(self) && self.now < end {
-            self.now = self.members.due().map_or(end, |due| due.clamp(self.now, end));
+            self.now = self.members.next_deadline().map_or(end, |due| due.clamp(self.now, end));
             let mut effects = Vec::new();
             self.members.tick(self.now, &mut effects);
             self.members.publish(self.now, &mut effects);
-            assert!(self.members.due().is_none_or(|due| due > self.now), "always due");
+            assert!(self.members.next_deadline().is_none_or(|due| due > self.now), "always due");
             self.carry_out(effects);
         }
     }
@@ -132,6 +132,6 @@ impl World {
     }
 
     pub fn rank(&self, of: MemberNumber) -> Option<MemberState> {
-        self.members.known[&of].rank()
+        self.members.others[&of].state()
     }
 }

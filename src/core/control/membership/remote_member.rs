@@ -14,13 +14,13 @@ use crate::wire::gossip::{
 };
 
 /// For how long datagrams from before a member's restart may still arrive after it.
-const STRAGGLING: Duration = Duration::from_secs(5);
+const MAX_DATAGRAM_DELAY: Duration = Duration::from_secs(5);
 /// A member that is heard this long after its data lanes closed did not end with them.
-const OUTLIVED: Duration = Duration::from_secs(1);
+const LANE_GRACE: Duration = Duration::from_secs(1);
 
 /// What is known of another member.
 #[derive(Debug)]
-pub(in crate::control) struct Known {
+pub(in crate::control) struct RemoteMember {
     pub id: NodeId,
     /// Where it was last known to listen.
     pub addr: SocketAddr,
@@ -33,15 +33,15 @@ pub(in crate::control) struct Known {
     pub essentials: Option<Essentials>,
     pub details: Option<Details>,
     /// Its part of the fingerprint.
-    pub print: u64,
+    pub fingerprint: u64,
     /// Its latest process heard: boot counter and random number.
-    life: Option<(u64, u64)>,
+    process: Option<(u64, u64)>,
     /// Since when its latest restart is known of.
-    life_since: Now,
+    restarted_at: Now,
     /// The highest boot counter ever known of.
     pub boot: u64,
     /// When it was last heard.
-    pub heard: Option<Now>,
+    pub last_heard: Option<Now>,
     /// Whether this node and its relays have had no answer for a while, and no other member was told yet.
     pub doubted: bool,
     /// Whether others hear it, but this node does not.
@@ -70,11 +70,11 @@ pub(in crate::control) struct Known {
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
     /// Whether it says that it can have no ring decided.
-    pub unable: bool,
+    pub cannot_lead: bool,
     /// Whether a second process has its ID.
-    pub doubled: bool,
+    pub duplicated: bool,
     /// When an outdated process of it may next be told of the later one.
-    pub corrected: Now,
+    pub next_correction: Now,
     /// What it said about protocols, and its boot counter then.
     protocols: Option<(u64, Protocols)>,
     /// The codes of its gravest notices.
@@ -83,11 +83,11 @@ pub(in crate::control) struct Known {
     pub clock: Option<ClockOffset>,
 }
 
-impl Known {
+impl RemoteMember {
     pub fn new(member: &Member, moved: &[Moved], now: Now) -> Self {
         let moved = moved.iter().find(|moved| moved.id == member.id);
         let boot = moved.map_or(0, |moved| moved.boot);
-        Known {
+        RemoteMember {
             id: member.id,
             addr: moved.map_or(member.addr, |moved| moved.addr),
             addr_boot: boot,
@@ -95,11 +95,11 @@ impl Known {
             accusers: Vec::new(),
             essentials: None,
             details: None,
-            print: 0,
-            life: None,
-            life_since: now,
+            fingerprint: 0,
+            process: None,
+            restarted_at: now,
             boot,
-            heard: None,
+            last_heard: None,
             doubted: false,
             unreachable: false,
             up: false,
@@ -116,22 +116,22 @@ impl Known {
             rolled_back: false,
             secret: 0,
             plain: false,
-            unable: false,
-            doubled: false,
-            corrected: now,
+            cannot_lead: false,
+            duplicated: false,
+            next_correction: now,
             protocols: None,
             notices: Vec::new(),
             clock: None,
         }
     }
 
-    pub fn rank(&self) -> Option<MemberState> {
+    pub fn state(&self) -> Option<MemberState> {
         self.claim.map(|claim| claim.rank)
     }
 
     /// Whether it answers, as far as this node knows.
     pub fn answers(&self) -> bool {
-        let alive = self.rank() == Some(MemberState::Alive) && self.essentials.is_some();
+        let alive = self.state() == Some(MemberState::Alive) && self.essentials.is_some();
         alive && !self.doubted && !self.unreachable
     }
 
@@ -143,8 +143,8 @@ impl Known {
     /// Whether it goes on answering although its data lanes are closed. A process that is killed closes them at once, but
     /// its last heartbeats count for a while; and a process that has just started is still opening them.
     pub fn answers_without_lanes(&self) -> bool {
-        let since = self.lane_since.max(self.life_since);
-        self.lane == Some(false) && self.heard.is_some_and(|heard| heard >= since + OUTLIVED)
+        let since = self.lane_since.max(self.restarted_at);
+        self.lane == Some(false) && self.last_heard.is_some_and(|heard| heard >= since + LANE_GRACE)
     }
 
     /// What its latest process said about protocols. An earlier one may have been of another release.
@@ -161,38 +161,39 @@ impl Known {
     pub fn admits(&mut self, head: &Head, now: Now) -> Result<(), Ignored> {
         if head.boot < self.boot {
             // No datagram travels for so long: the earlier process still runs.
-            self.doubled |= self.life.is_some() && now > self.life_since + STRAGGLING;
-            return Err(if self.doubled { Ignored::Doubled } else { Ignored::Stale });
+            self.duplicated |=
+                self.process.is_some() && now > self.restarted_at + MAX_DATAGRAM_DELAY;
+            return Err(if self.duplicated { Ignored::Doubled } else { Ignored::Stale });
         }
         let run_id = (head.boot, head.run_id);
-        match self.life {
+        match self.process {
             Some(known) if known == run_id => {}
             Some(known) if known.0 == head.boot => {
-                self.doubled = true;
+                self.duplicated = true;
                 return Err(Ignored::Doubled);
             }
             Some(_) | None => {
-                (self.life, self.life_since) = (Some(run_id), now);
+                (self.process, self.restarted_at) = (Some(run_id), now);
                 self.their_seq = 0;
-                (self.doubled, self.rolled_back, self.log_compared) = (false, false, false);
+                (self.duplicated, self.rolled_back, self.log_compared) = (false, false, false);
             }
         }
-        self.lived(head.boot, now);
+        self.note_boot(head.boot, now);
         Ok(())
     }
 
     /// It has reached this boot counter: nothing from before counts any more.
-    pub fn lived(&mut self, boot: u64, now: Now) {
+    pub fn note_boot(&mut self, boot: u64, now: Now) {
         if self.boot < boot {
             self.boot = boot;
-            if self.life.is_some_and(|run_id| run_id.0 < boot) {
-                self.life_since = now;
+            if self.process.is_some_and(|run_id| run_id.0 < boot) {
+                self.restarted_at = now;
             }
         }
     }
 
     /// Whether a probe of this number is a new one.
-    pub fn counts(&mut self, seq: u64) -> bool {
+    pub fn is_new_probe(&mut self, seq: u64) -> bool {
         let counts = self.their_seq < seq;
         self.their_seq = self.their_seq.max(seq);
         counts
@@ -205,8 +206,8 @@ impl Known {
     }
 
     /// Notes what the member says of itself in every heartbeat.
-    pub fn take_in(&mut self, beat: &Beat, now: Now) {
-        self.heard = Some(now);
+    pub fn on_heartbeat(&mut self, beat: &Beat, now: Now) {
+        self.last_heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
@@ -236,7 +237,7 @@ impl Known {
         {
             news = true;
             self.name.clone_from(&new.name);
-            self.unable = new.unable;
+            self.cannot_lead = new.unable;
             if self.epoch < new.epoch {
                 (self.epoch, self.ring) = (new.epoch, new.ring);
             }
@@ -255,7 +256,7 @@ impl Known {
     /// address is from an earlier boot or from before this node started, or if the member is down there. Others may have
     /// told of the new boot, but not of its address. Returns whether the address is new.
     pub fn seen_at(&mut self, boot: u64, addr: SocketAddr) -> bool {
-        let unconfirmed = matches!(self.rank(), None | Some(MemberState::Down));
+        let unconfirmed = matches!(self.state(), None | Some(MemberState::Down));
         let later = self.boot <= boot && (self.addr_boot < boot || unconfirmed);
         let elsewhere = later && self.addr != addr;
         if elsewhere {
@@ -312,7 +313,7 @@ impl RoundTrip {
     }
 
     /// After how long an answer is late; `None` before there was one.
-    pub fn late(&self) -> Option<Duration> {
+    pub fn timeout(&self) -> Option<Duration> {
         self.mean.map(|mean| mean + self.deviation * 4)
     }
 }
@@ -335,13 +336,13 @@ mod tests {
             since: Epoch(1),
             leaving: false,
         };
-        let mut known = Known::new(&member, &[], Now::ZERO);
+        let mut known = RemoteMember::new(&member, &[], Now::ZERO);
         let told =
             |boot| Essentials { stamp: Stamp { boot, version: 1 }, addr: addr(1), shards: 1 };
-        known.lived(1, Now::ZERO);
+        known.note_boot(1, Now::ZERO);
         known.learn(Some(told(1)), None);
         known.claim = Some(Claim { boot: 2, incarnation: 0, rank: MemberState::Alive });
-        known.lived(2, Now::ZERO);
+        known.note_boot(2, Now::ZERO);
         assert!(known.seen_at(2, addr(2)));
         assert_eq!(known.addr, addr(2));
         assert!(!known.seen_at(1, addr(1)), "an earlier process tells nothing");

@@ -22,24 +22,24 @@ use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{self, Digest, Digests, Gossip, Head, MemberState, News, Pull, Root};
 
 /// How often a comparison is asked for while fingerprints differ.
-const EVERY: Duration = Duration::from_secs(1);
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// How soon after one that brought something.
-const SOON: Duration = Duration::from_millis(50);
+const FOLLOW_UP_DELAY: Duration = Duration::from_millis(50);
 /// How often while the rings differ, too, which usually explains it.
-const SELDOM: Duration = Duration::from_secs(5);
+const SLOW_COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// How many datagrams answer one.
 const DIGESTS_MAX: usize = 2;
 const FACTS_MAX: usize = 4;
 /// The most bytes of a pull that say what the sender wants; the rest is for what it knows better.
 const WANT_MAX: usize = 600;
 /// How many datagrams a second are answered.
-const ANSWERS: u32 = 200;
+const MAX_ANSWERS_PER_SECOND: u32 = 200;
 /// How often a node tells all members that its ring has changed (those in contact with it know at once), whether its
 /// disks take writes, or that others must lead.
-const DETAILS: Duration = Duration::from_secs(10);
+const DETAILS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Sync {
+pub(super) struct Reconciliation {
     /// When a comparison may next be asked for.
     next: Now,
     /// The last one that was asked for.
@@ -58,17 +58,22 @@ struct Comparison {
     more: bool,
 }
 
-impl Sync {
+impl Reconciliation {
     pub fn new(now: Now) -> Self {
-        Sync { next: now, asked: None, counted: (now, 0), details: now + DETAILS }
+        Reconciliation {
+            next: now,
+            asked: None,
+            counted: (now, 0),
+            details: now + DETAILS_INTERVAL,
+        }
     }
 
     fn may_answer(&mut self, now: Now) -> bool {
-        if now.saturating_sub(self.counted.0) >= EVERY {
+        if now.saturating_sub(self.counted.0) >= COMPARE_INTERVAL {
             self.counted = (now, 0);
         }
         self.counted.1 += 1;
-        self.counted.1 <= ANSWERS
+        self.counted.1 <= MAX_ANSWERS_PER_SECOND
     }
 }
 
@@ -82,56 +87,57 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let fit =
-            self.known.get(&with).is_some_and(|known| known.rank() == Some(MemberState::Alive));
-        if head.fingerprint == self.prints.all() || now < self.sync.next || !fit {
+            self.others.get(&with).is_some_and(|known| known.state() == Some(MemberState::Alive));
+        if head.fingerprint == self.fingerprints.all() || now < self.reconciliation.next || !fit {
             return;
         }
-        let every = if head.ring == self.ring_hash { EVERY } else { SELDOM };
-        self.ask_root(now, with, every, effects);
+        let every =
+            if head.ring == self.ring_hash { COMPARE_INTERVAL } else { SLOW_COMPARE_INTERVAL };
+        self.send_root(now, with, every, effects);
     }
 
-    fn ask_root(
+    fn send_root(
         &mut self,
         now: Now,
         with: MemberNumber,
         every: Duration,
         effects: &mut Vec<Effect>,
     ) {
-        self.sync.next = now + every.mul_f64(self.random.random_range(0.8..1.2));
-        self.sync.asked = Some(Comparison { with, more: false });
+        self.reconciliation.next = now + every.mul_f64(self.random.random_range(0.8..1.2));
+        self.reconciliation.asked = Some(Comparison { with, more: false });
         // It may have left since the last comparison.
-        let Some(id) = self.known.get(&with).map(|known| known.id) else { return };
-        let root = Root { head: self.head(id), buckets: self.prints.told() };
+        let Some(id) = self.others.get(&with).map(|known| known.id) else { return };
+        let root = Root { head: self.head(id), buckets: self.fingerprints.bucket_hashes() };
         self.send(with, Datagram::Root(root), effects);
     }
 
     /// Compares again with the same member, if the last comparison brought something.
     pub(super) fn compare_again(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if let Some(Comparison { with, more: true }) = self.sync.asked
-            && self.sync.next <= now
+        if let Some(Comparison { with, more: true }) = self.reconciliation.asked
+            && self.reconciliation.next <= now
         {
-            self.ask_root(now, with, EVERY, effects);
+            self.send_root(now, with, COMPARE_INTERVAL, effects);
         }
     }
 
     /// When there is something to do about comparisons.
-    pub(super) fn sync_due(&self) -> Option<Now> {
-        self.sync.asked.filter(|asked| asked.more).map(|_| self.sync.next)
+    pub(super) fn next_comparison(&self) -> Option<Now> {
+        self.reconciliation.asked.filter(|asked| asked.more).map(|_| self.reconciliation.next)
     }
 
-    pub(super) fn root(
+    pub(super) fn on_root(
         &mut self,
         now: Now,
         from: MemberNumber,
         root: &Root,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.sync.may_answer(now) {
+        if !self.reconciliation.may_answer(now) {
             return;
         }
-        let own = self.prints.told();
+        let own = self.fingerprints.bucket_hashes();
         let differ = |of: &MemberNumber| own[bucket(*of)] != root.buckets[bucket(*of)];
-        let mut of = Vec::from_iter(self.known.keys().copied().chain([self.me]).filter(differ));
+        let mut of = Vec::from_iter(self.others.keys().copied().chain([self.me]).filter(differ));
         if of.is_empty() {
             return;
         }
@@ -151,7 +157,7 @@ impl Membership {
     }
 
     pub(super) fn digests(&self, from: MemberNumber, digests: &Digests, effects: &mut Vec<Effect>) {
-        if self.sync.asked.is_none_or(|asked| asked.with != from) {
+        if self.reconciliation.asked.is_none_or(|asked| asked.with != from) {
             return;
         }
         let (mut want, mut first, mut second) = (Vec::new(), Vec::new(), Vec::new());
@@ -161,7 +167,7 @@ impl Membership {
             if own.claim < theirs.claim || later {
                 want.push(own);
             }
-            let (more, rest) = self.newer(theirs);
+            let (more, rest) = self.news_since(theirs);
             first.extend(more);
             second.extend(rest);
         }
@@ -179,63 +185,64 @@ impl Membership {
         }
     }
 
-    pub(super) fn pull(
+    pub(super) fn on_pull(
         &mut self,
         now: Now,
         from: MemberNumber,
         pull: Pull,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.sync.may_answer(now) {
+        if !self.reconciliation.may_answer(now) {
             return;
         }
         let (mut first, mut second) = (Vec::new(), Vec::new());
         for wanted in &pull.want {
-            let (more, rest) = self.newer(wanted);
+            let (more, rest) = self.news_since(wanted);
             first.extend(more);
             second.extend(rest);
         }
-        self.facts(now, from, pull.news, effects);
+        self.on_facts(now, from, pull.news, effects);
         first.append(&mut second);
         for _ in 0..FACTS_MAX {
             let news = gossip::fit(&mut first, 0, News::bytes);
             if !news.is_empty() {
-                let facts = Gossip { head: self.head(pull.head.from), news };
-                self.send(from, Datagram::Facts(facts), effects);
+                let on_facts = Gossip { head: self.head(pull.head.from), news };
+                self.send(from, Datagram::Facts(on_facts), effects);
             }
         }
     }
 
     /// The result of a comparison: this node's own, or one that the other asked for.
-    pub(super) fn facts(
+    pub(super) fn on_facts(
         &mut self,
         now: Now,
         from: MemberNumber,
         news: Vec<News>,
         effects: &mut Vec<Effect>,
     ) {
-        if self.merge_all(now, news, Source::Settled, effects)
-            && let Some(asked) = self.sync.asked.as_mut().filter(|asked| asked.with == from)
+        if self.merge_all(now, news, Source::Reconciliation, effects)
+            && let Some(asked) =
+                self.reconciliation.asked.as_mut().filter(|asked| asked.with == from)
         {
             asked.more = true;
-            self.sync.next = self.sync.next.min(now + SOON);
+            self.reconciliation.next = self.reconciliation.next.min(now + FOLLOW_UP_DELAY);
         }
     }
 
     /// All that this node knows of members, for one that knows nothing yet.
-    pub fn everybody(&self) -> Vec<News> {
-        let all = self.known.keys().copied().chain([self.me]);
+    pub fn full_state(&self) -> Vec<News> {
+        let all = self.others.keys().copied().chain([self.me]);
         let of = |of: MemberNumber| {
             let claim = self.digest(of)?.claim?;
-            let accusers = self.known.get(&of).map(|known| known.accusers.clone());
-            let (essentials, details) = self.told(of);
+            let accusers = self.others.get(&of).map(|known| known.accusers.clone());
+            let (essentials, details) = self.metadata_of(of);
             Some(News { of, claim, accusers: accusers.unwrap_or_default(), essentials, details })
         };
         all.filter_map(of).collect()
     }
 
     /// A member tells this one all that it knows.
-    pub fn hear_everybody(
+    pub fn on_full_state(
         &mut self,
         now: Now,
         from: NodeId,
@@ -243,7 +250,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         if self.ring.member_by_id(from).is_some() {
-            self.merge_all(now, news, Source::Settled, effects);
+            self.merge_all(now, news, Source::Reconciliation, effects);
             // The shards of a new member wait for this.
             self.next_publish = now;
         }
@@ -251,22 +258,22 @@ impl Membership {
 
     /// When rumours must be told, if there are any. The only other member needs no news about itself.
     pub(super) fn rumours_due(&self) -> Option<Now> {
-        let some = match self.known.len() {
-            0 | 1 => self.rumours.speak_of(self.me),
+        let some = match self.others.len() {
+            0 | 1 => self.rumours.contains(self.me),
             _ => !self.rumours.is_empty(),
         };
         some.then_some(self.next_rumours)
     }
 
     /// Tells a few members the current rumours.
-    pub(super) fn tell_rumours(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn gossip(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.send_new_details(now);
         if self.rumours_due().is_none_or(|due| now < due) {
             return;
         }
-        self.next_rumours = now + rumours::EVERY;
+        self.next_rumours = now + rumours::GOSSIP_INTERVAL;
         let of_rank = |there: fn(Option<MemberState>) -> bool| {
-            let those = self.known.iter().filter(|(_, known)| there(known.rank()));
+            let those = self.others.iter().filter(|(_, known)| there(known.state()));
             Vec::from_iter(those.map(|(of, _)| *of))
         };
         let mut order =
@@ -279,7 +286,7 @@ impl Membership {
             return;
         }
         let mut told = Vec::new();
-        for _ in 0..rumours::TOLD.min(order.len()) {
+        for _ in 0..rumours::FANOUT.min(order.len()) {
             let mut at = self.random.random_range(0..order.len());
             while told.contains(&at) {
                 at = (at + 1) % order.len();
@@ -292,26 +299,26 @@ impl Membership {
     }
 
     /// Notes whether this node can have no ring decided, so that others must lead.
-    pub fn is_unable(&mut self, now: Now, unable: bool) {
-        if self.voice.unable != unable {
-            self.voice.unable = unable;
-            self.sync.details = self.sync.details.max(now + SOON);
+    pub fn set_cannot_lead(&mut self, now: Now, unable: bool) {
+        if self.local.cannot_lead != unable {
+            self.local.cannot_lead = unable;
+            self.reconciliation.details = self.reconciliation.details.max(now + FOLLOW_UP_DELAY);
         }
     }
 
     /// When this node has something new to say of itself.
     pub(super) fn details_due(&self) -> Option<Now> {
-        let said = self.voice.told == self.to_tell();
-        (!said).then_some(self.sync.details)
+        let said = self.local.announced == self.current_details();
+        (!said).then_some(self.reconciliation.details)
     }
 
     /// These details are sent at long intervals: they change all members' fingerprints.
     fn send_new_details(&mut self, now: Now) {
         if self.details_due().is_some_and(|due| due <= now) {
-            self.sync.details = now + DETAILS;
-            self.voice.told = self.to_tell();
-            self.voice.version += 1;
-            self.reprint(self.me);
+            self.reconciliation.details = now + DETAILS_INTERVAL;
+            self.local.announced = self.current_details();
+            self.local.version += 1;
+            self.update_fingerprint(self.me);
         }
     }
 }
