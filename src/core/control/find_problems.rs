@@ -18,9 +18,9 @@ use crate::ring::{Member, MemberNumber};
 use crate::wire::datagram::FounderInfo;
 
 /// A disk that will be full earlier than this is a problem.
-const SOON: Duration = Duration::from_secs(24 * 3600);
+const DISK_FULL_WARNING: Duration = Duration::from_secs(24 * 3600);
 /// The time that members have to answer after this node's start, before their addresses are doubted.
-const FIRST_ANSWER: Duration = Duration::from_secs(2);
+const FIRST_ANSWER_TIME: Duration = Duration::from_secs(2);
 
 impl Control {
     /// Every problem, the gravest first.
@@ -132,7 +132,7 @@ impl Control {
         let recovering = self.core.recovering.iter().filter(|(_, it)| it.slots > 0);
         found.extend(recovering.map(|(number, it)| {
             let missed: Vec<MemberNumber> = it.missed.iter().copied().collect();
-            let (name, back) = (diagnosis.name(*number), diagnosis.comeback(&missed, true));
+            let (name, back) = (diagnosis.name(*number), diagnosis.recovery_advice(&missed, true));
             let (slots, names) = (it.slots, diagnosis.names(&missed));
             let about = [*number].into_iter().chain(missed).collect();
             Problem::CatchingUp { name, slots, missed: names, back }.of(Subject::Members(about))
@@ -147,12 +147,13 @@ impl Control {
         }));
         // A full disk is told above.
         let takes_writes = members.takes_writes(members.me);
-        let soon = self.core.disk_full_in.filter(|after| *after < SOON && takes_writes);
+        let soon =
+            self.core.disk_full_in.filter(|after| *after < DISK_FULL_WARNING && takes_writes);
         found.extend(soon.map(|after| {
             Problem::FillsUp { name: diagnosis.name(members.me), after }.of_member(members.me)
         }));
         let leaving = ring.members.iter().filter(|member| member.leaving);
-        found.extend(leaving.filter_map(|member| diagnosis.delivers(member.number)));
+        found.extend(leaving.filter_map(|member| diagnosis.leaving_without_data(member.number)));
         found.extend(ring.away.iter().map(|away| diagnosis.left_away(away)));
         found.extend(
             diagnosis.retired(
@@ -210,7 +211,7 @@ impl Control {
         let unheard = members.others.iter().filter(|(_, known)| {
             !known.up
                 && known.last_heard.is_none()
-                && self.core.me.now >= known.since + FIRST_ANSWER
+                && self.core.me.now >= known.since + FIRST_ANSWER_TIME
         });
         let unheard = Vec::from_iter(unheard.map(|(number, _)| *number));
         let is_lost = from != to && !unheard.is_empty() && !self.core.has_quorum();

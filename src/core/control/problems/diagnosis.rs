@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::comeback::Comeback;
 use super::kinds::{Problem, Rejoin};
+use super::recovery_advice::RecoveryAdvice;
 use super::{Found, Subject};
 use crate::control::member_names;
 use crate::control::membership::{Membership, RemoteMember};
@@ -51,8 +51,8 @@ impl Diagnosis<'_> {
         names.into_iter().collect()
     }
 
-    pub fn comeback(&self, down: &[MemberNumber], lost: bool) -> Comeback {
-        Comeback::of(self.ring, down, lost, self.decides)
+    pub fn recovery_advice(&self, down: &[MemberNumber], lost: bool) -> RecoveryAdvice {
+        RecoveryAdvice::of(self.ring, down, lost, self.decides)
     }
 
     /// The later member that probably stands in for one that is down: it was restored from that member's backup, or has
@@ -71,11 +71,11 @@ impl Diagnosis<'_> {
     }
 
     /// The advice to replace a member that is down, if it has an heir and the ring can be changed.
-    fn replacement(&self, old: &Member) -> Option<Comeback> {
+    fn replacement(&self, old: &Member) -> Option<RecoveryAdvice> {
         let new = self.heir(old).filter(|_| self.decides)?;
         let addr =
             self.members.others.get(&new.number).map_or(self.members.local.addr, |it| it.addr);
-        Some(Comeback::replace(old.id, new.id, addr))
+        Some(RecoveryAdvice::replace(old.id, new.id, addr))
     }
 
     /// Members with the same name. A leaving one does not count: it may be what another was before it lost its disk.
@@ -111,7 +111,7 @@ impl Diagnosis<'_> {
         let leaves = member.is_some_and(|member| member.leaving);
         let is_reborn = member.is_some_and(|member| self.ring.is_reborn(member));
         let replacement = member.and_then(|member| self.replacement(member));
-        let back = replacement.unwrap_or_else(|| self.comeback(&[number], false));
+        let back = replacement.unwrap_or_else(|| self.recovery_advice(&[number], false));
         let problem = match known.state() {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if self.locked_out.contains(&addr) => Problem::OtherSecret { name, addr },

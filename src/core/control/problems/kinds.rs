@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::comeback::Comeback;
+use super::recovery_advice::RecoveryAdvice;
 use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
 use crate::ring::{Epoch, Feature};
@@ -78,9 +78,9 @@ pub(in crate::control) enum Problem {
     /// A member is silent because it does not have this node's secret.
     OtherSecret { name: String, addr: SocketAddr },
     /// A member does not answer.
-    Down { name: String, addr: SocketAddr, back: Comeback },
+    Down { name: String, addr: SocketAddr, back: RecoveryAdvice },
     /// A member was shut down cleanly.
-    Stopped { name: String, addr: SocketAddr, back: Comeback },
+    Stopped { name: String, addr: SocketAddr, back: RecoveryAdvice },
     /// A member answers others, but not this node.
     LinkDown { name: String, addr: SocketAddr },
     /// The data connections of a member are not open, and it is too early to say why.
@@ -104,7 +104,7 @@ pub(in crate::control) enum Problem {
     /// This node's disk will be full in less than a day at the present rate.
     FillsUp { name: String, after: Duration },
     /// A member lost synced data and is catching up in this many slots; it still needs these members, which are down.
-    CatchingUp { name: String, slots: u64, missed: Vec<String>, back: Comeback },
+    CatchingUp { name: String, slots: u64, missed: Vec<String>, back: RecoveryAdvice },
     /// It missed writes while it was away, and pulls them.
     MissedWrites { name: String, slots: u64 },
     /// Several members have one name.
@@ -115,13 +115,13 @@ pub(in crate::control) enum Problem {
     LittleData { name: String },
 
     /// A leaving member must stay: without it too few answer.
-    LeavingNeeded { name: String, back: Comeback },
+    LeavingNeeded { name: String, back: RecoveryAdvice },
     /// A leaving member has hints left, for members that are down.
-    LeavingWithHints { name: String, down: Vec<String>, back: Comeback },
+    LeavingWithHints { name: String, down: Vec<String>, back: RecoveryAdvice },
     /// A member left while it was down, and its data was not given up.
     LeftWhileDown { name: String, id: String },
     /// Retired actor IDs remain; what for.
-    RetiredActors { count: usize, kept: Kept },
+    RetiredActors { count: usize, kept: RetirementBlocker },
 
     /// Partitions have fewer replicas than they should; whether more are coming.
     FewReplicas { count: usize, wanted: usize, coming: bool },
@@ -165,7 +165,7 @@ pub(in crate::control) enum Rejoin {
 
 /// What retired actor IDs are kept for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::control) enum Kept {
+pub(in crate::control) enum RetirementBlocker {
     /// A member that left while it was down.
     Away(String),
     /// Members that are down.
@@ -249,7 +249,10 @@ impl Problem {
             | Problem::Replaced { .. }
             | Problem::LeavingWithHints { .. }
             | Problem::LeftWhileDown { .. }
-            | Problem::RetiredActors { kept: Kept::Away(_) | Kept::Unconfirmed(_), .. }
+            | Problem::RetiredActors {
+                kept: RetirementBlocker::Away(_) | RetirementBlocker::Unconfirmed(_),
+                ..
+            }
             | Problem::FewReplicas { coming: true, .. } => Severity::Waits,
             Problem::CatchingUp { missed, .. } if missed.is_empty() => Severity::Waits,
             Problem::Restored { next, .. } if next.is_empty() => Severity::Waits,
@@ -344,9 +347,14 @@ impl Problem {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Stall {
     /// New replicas are down, so it cannot start, or cannot finish.
-    NewcomerDown { names: Vec<String>, started: bool, back: Comeback },
+    NewcomerDown { names: Vec<String>, started: bool, back: RecoveryAdvice },
     /// Too few replicas answer for the new one to have every acknowledged write.
-    ReplicasDown { newcomer: Option<String>, needed: usize, down: Vec<String>, back: Comeback },
+    ReplicasDown {
+        newcomer: Option<String>,
+        needed: usize,
+        down: Vec<String>,
+        back: RecoveryAdvice,
+    },
     /// Rebalancing is paused.
     Paused,
     /// Extra copies are kept for members that are down.

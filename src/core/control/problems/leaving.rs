@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::diagnosis::Diagnosis;
-use super::kinds::{Kept, Problem};
+use super::kinds::{Problem, RetirementBlocker};
 use super::{Found, Subject};
 use crate::control::register::quorum;
 use crate::ring::{Away, MemberNumber, Partition};
@@ -15,7 +15,7 @@ const RETIRED_WARN: usize = 16;
 
 impl Diagnosis<'_> {
     /// A leaving member that answers, and has nothing left but hints for others.
-    pub(in crate::control) fn delivers(&self, number: MemberNumber) -> Option<Found> {
+    pub(in crate::control) fn leaving_without_data(&self, number: MemberNumber) -> Option<Found> {
         let has_part = |at: &Partition| {
             at.is_party(number) || at.goal.iter().flatten().any(|replica| *replica == number)
         };
@@ -23,7 +23,7 @@ impl Diagnosis<'_> {
             return None;
         }
         let down = self.all_down();
-        let (name, back) = (self.name(number), self.comeback(&down, false));
+        let (name, back) = (self.name(number), self.recovery_advice(&down, false));
         if !self.decides_without(number) {
             return Some(Problem::LeavingNeeded { name, back }.of(Subject::Members(down)));
         }
@@ -50,12 +50,12 @@ impl Diagnosis<'_> {
         }
         let down = self.all_down();
         let (kept, members) = if let Some(Away { name, number, .. }) = self.ring.away.first() {
-            (Kept::Away(name.clone()), vec![*number])
+            (RetirementBlocker::Away(name.clone()), vec![*number])
         } else if down.is_empty() {
             let unconfirmed: Vec<MemberNumber> = unconfirmed.iter().copied().collect();
-            (Kept::Unconfirmed(self.names(&unconfirmed)), unconfirmed)
+            (RetirementBlocker::Unconfirmed(self.names(&unconfirmed)), unconfirmed)
         } else {
-            (Kept::Down(self.names(&down)), down)
+            (RetirementBlocker::Down(self.names(&down)), down)
         };
         Some(Problem::RetiredActors { count, kept }.of(Subject::Members(members)))
     }

@@ -7,19 +7,19 @@
 //!
 //! Invariant: finding problems changes nothing and asks no other node.
 
-mod comeback;
 mod diagnosis;
 mod kinds;
 mod leaving;
-mod member_words;
+mod member_messages;
+mod messages;
 mod partitions;
+mod recovery_advice;
 #[cfg(test)]
 mod tests;
-mod words;
 
 pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem};
-pub use words::SECURE;
+pub use messages::SECURE;
 
 use super::event::Now;
 use super::member_names::name;
@@ -100,12 +100,12 @@ impl Found {
 }
 
 /// How many problems `status` shows.
-const SHOWN: usize = 5;
+const MAX_PROBLEMS_SHOWN: usize = 5;
 
 /// The gravest problems, each in a few sentences, and how many more there are.
 pub(super) fn gravest(problems: &[Found]) -> Vec<String> {
     let shown = problems.iter().filter(|found| !found.problem.is_in_figures());
-    let more = shown.clone().count().saturating_sub(SHOWN);
+    let more = shown.clone().count().saturating_sub(MAX_PROBLEMS_SHOWN);
     let more = (more > 0).then(|| format!("`ringdove doctor` shows {more} more."));
-    shown.take(SHOWN).map(Found::sentence).chain(more).collect()
+    shown.take(MAX_PROBLEMS_SHOWN).map(Found::sentence).chain(more).collect()
 }

@@ -58,16 +58,16 @@ impl Diagnosis<'_> {
         let (stall, members) = match wait {
             Wait::NewcomerDown(newcomer) => {
                 let set = vec![*newcomer];
-                let back = self.comeback(&set, false);
+                let back = self.recovery_advice(&set, false);
                 (Stall::NewcomerDown { names: names(&set), started: true, back }, set)
             }
             Wait::AllNewDown(coming) => {
-                let back = self.comeback(coming, false);
+                let back = self.recovery_advice(coming, false);
                 (Stall::NewcomerDown { names: names(coming), started: false, back }, coming.clone())
             }
             Wait::ReplicasDown { newcomer, needed, down } => {
                 let newcomer = newcomer.map(|number| self.name(number));
-                let (needed, back) = (*needed, self.comeback(down, true));
+                let (needed, back) = (*needed, self.recovery_advice(down, true));
                 (Stall::ReplicasDown { newcomer, needed, down: names(down), back }, down.clone())
             }
             Wait::Paused => (Stall::Paused, Vec::new()),

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::comeback::Comeback;
-use super::kinds::{Holdback, Kept, Problem, Rejoin, Stall};
+use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
+use super::recovery_advice::RecoveryAdvice;
 use crate::control::notice::Severity;
 use crate::ring::{Epoch, Feature, NodeId};
 use crate::wire::gossip::Disks;
@@ -16,7 +16,7 @@ const WORDS: usize = 20;
 fn samples() -> Vec<Problem> {
     let (name, addr): (String, SocketAddr) = ("n3".to_owned(), ([10, 0, 0, 3], 7400).into());
     let (some, none) = (vec![name.clone()], Vec::new());
-    let back = |lost| Comeback::sample("n3", lost);
+    let back = |lost| RecoveryAdvice::sample("n3", lost);
     let stalls = [
         Stall::NewcomerDown { names: some.clone(), started: true, back: back(false) },
         Stall::NewcomerDown { names: some.clone(), started: false, back: back(false) },
@@ -37,8 +37,11 @@ fn samples() -> Vec<Problem> {
         Stall::Deletes { names: some.clone(), down: true },
     ];
     let ways = [Rejoin::Restart, Rejoin::KeepId, Rejoin::Force(some.clone())];
-    let kept =
-        [Kept::Away(name.clone()), Kept::Down(some.clone()), Kept::Unconfirmed(some.clone())];
+    let kept = [
+        RetirementBlocker::Away(name.clone()),
+        RetirementBlocker::Down(some.clone()),
+        RetirementBlocker::Unconfirmed(some.clone()),
+    ];
     let mut samples = vec![
         Problem::NoCluster("waiting for 10.0.0.2:7400 (no answer yet)".to_owned()),
         Problem::LockedOut(
@@ -59,7 +62,7 @@ fn samples() -> Vec<Problem> {
         Problem::Down {
             name: name.clone(),
             addr,
-            back: Comeback::replace(NodeId(1), NodeId(2), addr),
+            back: RecoveryAdvice::replace(NodeId(1), NodeId(2), addr),
         },
         Problem::NoLeaderYet,
         Problem::Paused,

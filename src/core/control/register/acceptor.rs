@@ -13,7 +13,7 @@ use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
 impl Register {
     /// Whether this node votes in the instance after that ring now. If not, `from` is told what it lacks, or asked for
     /// what this node lacks.
-    fn votes_after(&mut self, from: NodeId, after: Mark, out: &mut Vec<Output>) -> bool {
+    fn may_vote_after(&mut self, from: NodeId, after: Mark, out: &mut Vec<Output>) -> bool {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == after.cluster) else {
             return false;
         };
@@ -40,7 +40,13 @@ impl Register {
     }
 
     /// Whether a promise given before forbids this ballot. If so `from` is told.
-    fn forbidden(&self, from: NodeId, after: Mark, ballot: Ballot, out: &mut Vec<Output>) -> bool {
+    fn refuse_if_promised_higher(
+        &self,
+        from: NodeId,
+        after: Mark,
+        ballot: Ballot,
+        out: &mut Vec<Output>,
+    ) -> bool {
         match self.kept.votes.promised {
             Some(promised) if ballot < promised => {
                 let refused = ControlMessage::Refused { after, ballot, promised };
@@ -58,13 +64,18 @@ impl Register {
         ballot: Ballot,
         out: &mut Vec<Output>,
     ) {
-        if !self.votes_after(from, after, out) || self.forbidden(from, after, ballot, out) {
+        if !self.may_vote_after(from, after, out)
+            || self.refuse_if_promised_higher(from, after, ballot, out)
+        {
             return;
         }
         self.kept.votes.promised = Some(ballot);
         self.version += 1;
         let accepted = self.kept.votes.accepted.clone();
-        self.vote(Output::Tell(from, ControlMessage::Promise { after, ballot, accepted }), out);
+        self.send_vote(
+            Output::Tell(from, ControlMessage::Promise { after, ballot, accepted }),
+            out,
+        );
     }
 
     pub(super) fn on_accept(
@@ -75,7 +86,9 @@ impl Register {
         out: &mut Vec<Output>,
     ) {
         let ballot = vote.ballot;
-        if !self.votes_after(from, after, out) || self.forbidden(from, after, ballot, out) {
+        if !self.may_vote_after(from, after, out)
+            || self.refuse_if_promised_higher(from, after, ballot, out)
+        {
             return;
         }
         let mine = self.kept.ring.as_ref().expect("who votes has a ring");
@@ -89,13 +102,13 @@ impl Register {
         let ring = vote.ring.hash();
         (self.kept.votes.promised, self.kept.votes.accepted) = (Some(ballot), Some(vote));
         self.version += 1;
-        self.vote(Output::Tell(from, ControlMessage::Accepted { after, ballot, ring }), out);
+        self.send_vote(Output::Tell(from, ControlMessage::Accepted { after, ballot, ring }), out);
     }
 
     /// Tells a vote, once it is on the disk.
-    fn vote(&mut self, told: Output, out: &mut Vec<Output>) {
+    fn send_vote(&mut self, told: Output, out: &mut Vec<Output>) {
         if holds(Rule::SyncVotes) {
-            self.after_sync(told);
+            self.after_fsync(told);
         } else {
             out.push(told);
         }

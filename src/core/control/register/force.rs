@@ -18,7 +18,7 @@ use crate::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::control::ControlMessage;
 
 /// How far a forced epoch goes ahead: further than the side that was given up ever gets.
-pub(super) const AHEAD: u32 = 1_000_000;
+pub(super) const FORCED_EPOCH_JUMP: u32 = 1_000_000;
 
 /// Why nothing was forced. Nothing happened.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -46,9 +46,9 @@ impl Register {
         if !known || !left.contains(&self.me) || ring.member_by_id(self.me).is_none() {
             return Err(ForceError::NotLeft);
         }
-        let epoch = ring.epoch.0.checked_add(AHEAD).ok_or(ForceError::TooOften)?;
+        let epoch = ring.epoch.0.checked_add(FORCED_EPOCH_JUMP).ok_or(ForceError::TooOften)?;
         let lineage = ring.lineage.checked_add(1).ok_or(ForceError::TooOften)?;
-        let mut next = among(&ring, left, Epoch(epoch), lineage);
+        let mut next = restricted_to(&ring, left, Epoch(epoch), lineage);
         // Every member left gets partitions, whether it answers just now or not.
         set_goals(&mut next, |_| true);
         let sentence = format!(
@@ -68,7 +68,12 @@ impl Register {
 
 /// The ring of the members left. A partition keeps its replicas among them; one without any is given to `copies`
 /// members.
-pub(super) fn among(ring: &Ring, left: &BTreeSet<NodeId>, epoch: Epoch, lineage: u16) -> Ring {
+pub(super) fn restricted_to(
+    ring: &Ring,
+    left: &BTreeSet<NodeId>,
+    epoch: Epoch,
+    lineage: u16,
+) -> Ring {
     let members: Vec<_> =
         ring.members.iter().filter(|member| left.contains(&member.id)).cloned().collect();
     let here = |number: &MemberNumber| members.iter().any(|member| member.number == *number);

@@ -63,7 +63,7 @@ impl Register {
                 out.push(Output::Say(log::Level::Error, sentence));
                 return false;
             }
-            Some(mine) if new.lineage > mine.lineage && !self.knows_dead(&ring) => {
+            Some(mine) if new.lineage > mine.lineage && !self.lists_our_retired_actors(&ring) => {
                 let sentence = format!(
                     "ALARM: an operator forced ring {}, which is too old for this node's data; this node \
                      keeps {}; stop it, and start it with an empty directory",
@@ -95,14 +95,14 @@ impl Register {
         self.version += 1;
         (self.attempt, self.spreading) = (None, None);
         self.have.retain(|_, have| (have.lineage, have.epoch) >= (new.lineage, new.epoch));
-        self.tell_of_ring(Output::Learnt(ring), out);
+        self.announce_ring(Output::Learnt(ring), out);
         true
     }
 
     /// Says that this node has a ring, once that is on the disk.
-    fn tell_of_ring(&mut self, told: Output, out: &mut Vec<Output>) {
+    fn announce_ring(&mut self, told: Output, out: &mut Vec<Output>) {
         if holds(Rule::SyncRing) {
-            self.after_sync(told);
+            self.after_fsync(told);
         } else {
             out.push(told);
             if let Some(mark) = self.mark {
@@ -112,7 +112,7 @@ impl Register {
     }
 
     /// Whether a ring lists all retired actor IDs that this node's ring lists: folded ones stay folded.
-    fn knows_dead(&self, ring: &Ring) -> bool {
+    fn lists_our_retired_actors(&self, ring: &Ring) -> bool {
         let mine = self.kept.ring.as_ref().map_or(&[][..], |mine| mine.dead.actors());
         ring.dead.actors().starts_with(mine)
     }
@@ -138,13 +138,13 @@ impl Register {
     }
 
     pub(super) fn on_ring(&mut self, from: NodeId, ring: Ring, out: &mut Vec<Output>) {
-        let (mark, knows_dead) = (Mark::of(&ring), self.knows_dead(&ring));
+        let (mark, knows_dead) = (Mark::of(&ring), self.lists_our_retired_actors(&ring));
         if self.contradicts(mark) || self.follows_another(&ring) {
             return self.alarm(from, mark, out);
         }
         if self.mark == Some(mark) || self.learn(ring, out) {
             if from != self.me {
-                self.tell_of_ring(Output::Tell(from, ControlMessage::Have(mark)), out);
+                self.announce_ring(Output::Tell(from, ControlMessage::Have(mark)), out);
                 self.flush(out);
             }
         } else if let Some(mine) = self.mark
@@ -202,7 +202,7 @@ impl Register {
         match theirs {
             Some(theirs) if theirs == mine => {
                 self.on_have(from, theirs, out);
-                self.tell_of_ring(Output::Tell(from, ControlMessage::Have(mine)), out);
+                self.announce_ring(Output::Tell(from, ControlMessage::Have(mine)), out);
                 self.flush(out);
             }
             Some(theirs) if self.contradicts(theirs) => self.alarm(from, theirs, out),

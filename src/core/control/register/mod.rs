@@ -143,11 +143,11 @@ pub struct Register {
     /// Counts the changes of what is kept.
     version: u64,
     /// The numbers handed out to be written and not on the disk yet, each with its version.
-    handed: VecDeque<(u64, u64)>,
+    in_flight: VecDeque<(u64, u64)>,
     /// The last version that is on the disk.
     durable: u64,
     /// Outputs that wait for a version to be on the disk.
-    held: VecDeque<(u64, Output)>,
+    awaiting_fsync: VecDeque<(u64, Output)>,
     /// The attempt to decide that this node drives.
     attempt: Option<Attempt>,
     /// The highest round seen, in whatever ballot.
@@ -170,9 +170,9 @@ impl Register {
             run_id: if nonce { run_id } else { 0 },
             mark,
             version: 0,
-            handed: VecDeque::new(),
+            in_flight: VecDeque::new(),
             durable: 0,
-            held: VecDeque::new(),
+            awaiting_fsync: VecDeque::new(),
             attempt: None,
             round: if nonce { promised } else { 0 },
             have: mark.map(|mark| (me, mark)).into_iter().collect(),
@@ -204,20 +204,20 @@ impl Register {
 
     /// Whether what is kept differs from what was handed out last.
     pub fn unwritten(&self) -> bool {
-        self.handed.back().map_or(self.durable, |(_, version)| *version) < self.version
+        self.in_flight.back().map_or(self.durable, |(_, version)| *version) < self.version
     }
 
     /// The kept state is being written under this number. Numbers ascend.
     pub fn handed_out(&mut self, number: u64) {
-        self.handed.push_back((number, self.version));
+        self.in_flight.push_back((number, self.version));
     }
 
     /// All that was handed out under this number or an earlier one is on the synced disk.
     pub fn persisted(&mut self, number: u64, out: &mut Vec<Output>) {
-        while let Some((first, version)) = self.handed.front().copied()
+        while let Some((first, version)) = self.in_flight.front().copied()
             && first <= number
         {
-            self.handed.pop_front();
+            self.in_flight.pop_front();
             self.durable = version;
         }
         self.flush(out);
@@ -225,13 +225,13 @@ impl Register {
 
     /// What was handed out under this number could not be written: it is [`Register::unwritten`] again.
     pub fn refused(&mut self, number: u64) {
-        self.handed.retain(|(handed, _)| *handed != number);
+        self.in_flight.retain(|(handed, _)| *handed != number);
     }
 
     /// Releases outputs that need not wait any more.
     fn flush(&mut self, out: &mut Vec<Output>) {
-        while self.held.front().is_some_and(|(at, _)| *at <= self.durable) {
-            let (_, output) = self.held.pop_front().expect("just looked at");
+        while self.awaiting_fsync.front().is_some_and(|(at, _)| *at <= self.durable) {
+            let (_, output) = self.awaiting_fsync.pop_front().expect("just looked at");
             let latest = matches!((&output, &self.kept.ring), (Output::Learnt(ring), Some(mine)) if Arc::ptr_eq(ring, mine));
             out.push(output);
             if let Some(mark) = self.mark.filter(|_| latest) {
@@ -253,7 +253,7 @@ impl Register {
             use ControlMessage::{Accepted, Promise};
             matches!(output, Output::Tell(_, Promise { .. } | Accepted { .. }))
         };
-        self.held.retain(|(_, output)| !vote(output));
+        self.awaiting_fsync.retain(|(_, output)| !vote(output));
         true
     }
 
@@ -291,9 +291,9 @@ impl Register {
     /// The kept state has changed, and `output` depends on it. A disk may refuse for long, so only the last waiting
     /// output of each kind stays: a later message to a node replaces earlier ones, and a ring replaces the one before.
     /// But the first ring may be the one that makes this node a member, and stays first.
-    fn after_sync(&mut self, output: Output) {
+    fn after_fsync(&mut self, output: Output) {
         let mut rings = 0;
-        self.held.retain(|(_, held)| match (held, &output) {
+        self.awaiting_fsync.retain(|(_, held)| match (held, &output) {
             (Output::Learnt(_), Output::Learnt(_)) => {
                 rings += 1;
                 rings == 1
@@ -303,7 +303,7 @@ impl Register {
             }
             (Output::Tell(..) | Output::Learnt(_) | Output::Done(_) | Output::Say(..), _) => true,
         });
-        self.held.push_back((self.version, output));
+        self.awaiting_fsync.push_back((self.version, output));
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) struct Attempt {
     proposed: Option<(Box<Ring>, u64)>,
     accepted: BTreeSet<NodeId>,
     /// Whether a node promised a higher ballot.
-    beaten: bool,
+    preempted: bool,
 }
 
 /// Why a ring was not proposed. Nothing happened.
@@ -98,7 +98,7 @@ impl Register {
             promises: BTreeMap::new(),
             proposed: None,
             accepted: BTreeSet::new(),
-            beaten: false,
+            preempted: false,
         });
         Ok(())
     }
@@ -178,9 +178,9 @@ impl Register {
         if let Some(attempt) = &mut self.attempt
             && (attempt.after, attempt.ballot) == (after, ballot)
             && attempt.proposed.is_none()
-            && !attempt.beaten
+            && !attempt.preempted
         {
-            attempt.beaten = true;
+            attempt.preempted = true;
             let sentence = format!(
                 "another attempt to decide the ring after {} takes precedence, says {from:?}",
                 shown(after)

@@ -15,7 +15,7 @@ use std::hash::Hasher;
 
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-use super::force::{AHEAD, among};
+use super::force::{FORCED_EPOCH_JUMP, restricted_to};
 use super::{ForceError, highest};
 use crate::causality::{RetiredActors, Secret};
 use crate::ring::steps::set_goals;
@@ -41,14 +41,14 @@ pub fn refound(base: &Ring, founders: &Founders) -> Result<Ring, ForceError> {
     }
     let mut hasher = SipHasher24::new();
     places.values().for_each(|card| hasher.write(&card.id.0.to_le_bytes()));
-    let ahead = AHEAD + (hasher.finish128().h1 % u64::from(AHEAD)) as u32;
+    let ahead = FORCED_EPOCH_JUMP + (hasher.finish128().h1 % u64::from(FORCED_EPOCH_JUMP)) as u32;
     let epoch = Epoch(base.epoch.0.checked_add(ahead).ok_or(ForceError::TooOften)?);
     let lineage = base.lineage.checked_add(1).ok_or(ForceError::TooOften)?;
     let mut next = if places.len() == base.members.len() {
         Ring { epoch, highest: highest(base), lineage, ..base.clone() }
     } else {
         let inherited = inherited(base, &founders.earlier);
-        let mut left = among(&inherited, &places.keys().copied().collect(), epoch, lineage);
+        let mut left = restricted_to(&inherited, &places.keys().copied().collect(), epoch, lineage);
         set_goals(&mut left, |_| true);
         left
     };
@@ -59,7 +59,7 @@ pub fn refound(base: &Ring, founders: &Founders) -> Result<Ring, ForceError> {
         member.name.clone_from(&card.name);
         member.addr = card.addr;
     }
-    list_known(&mut next, founders.retired);
+    keep_known_retired_actors(&mut next, founders.retired);
     next.check().map_err(|_| ForceError::NotLeft)?;
     Ok(next)
 }
@@ -90,7 +90,7 @@ fn inherited(base: &Ring, earlier: &BTreeMap<NodeId, NodeId>) -> Ring {
 }
 
 /// Leaves out retired actor IDs that no founder knows of. Tokens from before would count them, and are not valid any more.
-fn list_known(next: &mut Ring, known: u32) {
+fn keep_known_retired_actors(next: &mut Ring, known: u32) {
     let listed = next.dead.actors();
     let Some(first) = listed.get(..known as usize).filter(|first| first.len() < listed.len())
     else {

@@ -10,7 +10,7 @@ use crate::ring::{MemberNumber, NodeId, Ring};
 
 /// What can be done about members that are down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::control) struct Comeback {
+pub(in crate::control) struct RecoveryAdvice {
     /// Those to start again, by name. One that rejoined with a new node ID will not be that member again.
     start: Vec<String>,
     /// Those that can be removed instead, as commands name them.
@@ -21,7 +21,7 @@ pub(in crate::control) struct Comeback {
     heir: Option<Box<(SocketAddr, NodeId, NodeId)>>,
 }
 
-impl Comeback {
+impl RecoveryAdvice {
     /// What to do about these members; `lost` if data that only they have is waited for, `decides` if the ring can be
     /// changed.
     pub fn of(ring: &Ring, down: &[MemberNumber], lost: bool, decides: bool) -> Self {
@@ -29,9 +29,9 @@ impl Comeback {
             ring.member(*number).is_some_and(|member| ring.is_reborn(member))
         };
         if !decides {
-            return Comeback {
+            return RecoveryAdvice {
                 start: sorted(down.iter().map(|it| name(ring, *it))),
-                ..Comeback::default()
+                ..RecoveryAdvice::default()
             };
         }
         let done = |number: &MemberNumber| {
@@ -40,7 +40,7 @@ impl Comeback {
         };
         let back = down.iter().filter(|number| !is_reborn(number));
         let others = down.iter().filter(|number| !done(number));
-        Comeback {
+        RecoveryAdvice {
             start: sorted(back.map(|number| name(ring, *number))),
             remove: sorted(others.map(|number| command_name(ring, *number))),
             lost,
@@ -50,7 +50,7 @@ impl Comeback {
 
     /// For a member whose data has joined again as another member, which runs at `addr`.
     pub fn replace(old: NodeId, new: NodeId, addr: SocketAddr) -> Self {
-        Comeback { heir: Some(Box::new((addr, old, new))), ..Comeback::default() }
+        RecoveryAdvice { heir: Some(Box::new((addr, old, new))), ..RecoveryAdvice::default() }
     }
 
     /// As sentences.
@@ -89,10 +89,10 @@ fn sorted(names: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 #[cfg(test)]
-impl Comeback {
+impl RecoveryAdvice {
     /// One member that can be started, or removed.
     pub fn sample(name: &str, lost: bool) -> Self {
         let names = vec![name.to_owned()];
-        Comeback { start: names.clone(), remove: names, lost, heir: None }
+        RecoveryAdvice { start: names.clone(), remove: names, lost, heir: None }
     }
 }

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::kinds::{Kept, Problem, Rejoin, Stall};
+use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
 use crate::control::membership::two_rings;
 use crate::wire::gossip::Disks;
 
@@ -131,7 +131,7 @@ impl Problem {
             Problem::Paused => {
                 Words::fact("Rebalancing is paused.").remedy("To continue: `ringdove resume`.")
             }
-            _ => match super::member_words::words(self) {
+            _ => match super::member_messages::words(self) {
                 Some([fact, effect, remedy]) => Words { fact, effect, remedy },
                 None => self.words_on_nodes(),
             },
@@ -313,15 +313,15 @@ impl Problem {
                 let words = Words::fact(format!("{count} retired actor IDs remain."))
                     .effect("Each makes clocks and tokens a little longer.");
                 match kept {
-                    Kept::Away(name) => {
+                    RetirementBlocker::Away(name) => {
                         words.remedy(format!("They are kept for {name}, which was removed while it was down."))
                     }
-                    Kept::Down(down) => words.remedy(format!(
+                    RetirementBlocker::Down(down) => words.remedy(format!(
                         "Start {}, or remove members that are gone for good.",
                         down.join(", ")
                     )),
-                    Kept::Unconfirmed(members) if members.is_empty() => words,
-                    Kept::Unconfirmed(members) => words.remedy(format!(
+                    RetirementBlocker::Unconfirmed(members) if members.is_empty() => words,
+                    RetirementBlocker::Unconfirmed(members) => words.remedy(format!(
                         "If this lasts, check {}: a read-only member, or one with undelivered hints, keeps them.",
                         members.join(", ")
                     )),
