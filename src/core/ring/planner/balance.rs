@@ -6,33 +6,33 @@
 use std::cmp::Reverse;
 
 use super::draft::Draft;
-use super::pairs::Place;
+use super::pairs::MemberIndex;
 
 /// The most parts per member after cuts for balance.
-pub(super) const MOST_PER_MEMBER: usize = 24;
+pub(super) const MAX_PARTS_PER_MEMBER: usize = 24;
 /// How many more per member if there are that many already.
-pub(super) const MORE_PER_MEMBER: usize = 4;
+pub(super) const EXTRA_PARTS_PER_MEMBER: usize = 4;
 
 /// How far from its quota a member may stay: one part in a hundred, or half a slot.
 const TOLERANCE: f64 = 0.01;
 
 /// How many others are tried for a detour through a third member.
-const DETOURS: usize = 4;
+const MAX_DETOURS: usize = 4;
 
 /// A part, and the seat in it that moves.
-type Seat = (usize, usize);
+type Position = (usize, usize);
 
 impl Draft<'_> {
     /// Evens out until all members are near their quota, or nothing helps; cuts parts up to `most`.
     pub(super) fn even_out(&mut self, most: usize) {
         let mut stuck = vec![false; self.load.len()];
         while let Some(member) = self.furthest(&stuck) {
-            stuck[member] = !self.help(member, most);
+            stuck[member] = !self.rebalance_member(member, most);
         }
     }
 
     /// Brings a member nearer to its quota, with the furthest one on the other side that can.
-    fn help(&mut self, member: Place, most: usize) -> bool {
+    fn rebalance_member(&mut self, member: MemberIndex, most: usize) -> bool {
         let over = self.excess(member) > 0.0;
         let mut tried = vec![false; self.load.len()];
         let mut pairs = Vec::new();
@@ -43,34 +43,34 @@ impl Draft<'_> {
             if self.excess(from) - self.excess(to) <= 1.0 {
                 break;
             }
-            if self.hand_over(from, to, most) {
+            if self.transfer(from, to, most) {
                 return true;
             }
             pairs.push((from, to));
         }
-        pairs.into_iter().take(DETOURS).any(|(from, to)| self.hand_on(from, to))
+        pairs.into_iter().take(MAX_DETOURS).any(|(from, to)| self.transfer_via_third(from, to))
     }
 
     /// The member furthest from its quota, beyond tolerance.
-    fn furthest(&self, stuck: &[bool]) -> Option<Place> {
-        let away = |member: &Place| self.excess(*member).abs();
-        let beyond = |member: &Place| {
+    fn furthest(&self, stuck: &[bool]) -> Option<MemberIndex> {
+        let away = |member: &MemberIndex| self.excess(*member).abs();
+        let beyond = |member: &MemberIndex| {
             !stuck[*member] && away(member) > (TOLERANCE * self.quota.slots[*member]).max(0.5)
         };
-        let rate = |member: &Place| self.excess_rate(*member).abs();
+        let rate = |member: &MemberIndex| self.excess_rate(*member).abs();
         let members = (0..self.load.len()).filter(|member| self.quota.slots[*member] > 0.0);
         members.filter(beyond).max_by(|a, b| rate(a).total_cmp(&rate(b)).then(b.cmp(a)))
     }
 
     /// The furthest on the other side, in slots.
-    fn other_side(&self, over: bool, tried: &[bool]) -> Option<Place> {
-        let away = |member: &Place| self.excess(*member) * if over { -1.0 } else { 1.0 };
+    fn other_side(&self, over: bool, tried: &[bool]) -> Option<MemberIndex> {
+        let away = |member: &MemberIndex| self.excess(*member) * if over { -1.0 } else { 1.0 };
         let members = (0..self.load.len()).filter(|m| !tried[*m] && self.quota.slots[*m] > 0.0);
         members.max_by(|a, b| away(a).total_cmp(&away(b)).then(b.cmp(a)))
     }
 
     /// Gives one seat of `from` to `to`, if that helps: a part that fits, or a piece cut off one.
-    fn hand_over(&mut self, from: Place, to: Place, most: usize) -> bool {
+    fn transfer(&mut self, from: MemberIndex, to: MemberIndex, most: usize) -> bool {
         let apart = self.excess(from) - self.excess(to);
         let (spare, lack) = (self.excess(from).max(0.0), (-self.excess(to)).max(0.0));
         let wanted = if spare.min(lack) >= 1.0 { spare.min(lack) } else { apart / 2.0 };
@@ -89,7 +89,7 @@ impl Draft<'_> {
         let fitting: Vec<usize> = held.filter(fitting).collect();
         let best =
             fitting.iter().copied().filter(|at| size(*at) <= wanted).max_by_key(|at| rank(*at));
-        let whole = |at: &usize| self.parts[*at].whole && self.parts.len() < most;
+        let whole = |at: &usize| self.parts[*at].splittable && self.parts.len() < most;
         let cut = fitting.iter().copied().filter(|at| size(*at) > wanted).filter(whole);
         let cut =
             cut.min_by_key(|at| (!free(*at), alike(*at), self.parts[*at].slots, spread(*at, to)));
@@ -104,13 +104,13 @@ impl Draft<'_> {
             (None, None, Some(at)) => at,
             (None, None, None) => return false,
         };
-        let seat = self.seat_of(at, from);
-        self.seat(at, seat, to);
+        let seat = self.position_of(at, from);
+        self.assign(at, seat, to);
         true
     }
 
     /// Gives a seat of `from` to a third member, which gives one just as large to `to`: where zones leave no other way.
-    fn hand_on(&mut self, from: Place, to: Place) -> bool {
+    fn transfer_via_third(&mut self, from: MemberIndex, to: MemberIndex) -> bool {
         let apart = self.excess(from) - self.excess(to);
         let fits = |at: usize, giver, taker| self.fits(&self.parts[at], taker, Some(giver));
         let found = (0..self.load.len()).find_map(|middle| {
@@ -127,21 +127,21 @@ impl Draft<'_> {
         let Some((middle, (first, second))) = found else {
             return false;
         };
-        let seats: [Seat; 2] =
-            [(first, self.seat_of(first, from)), (second, self.seat_of(second, middle))];
-        self.seat(seats[0].0, seats[0].1, middle);
-        self.seat(seats[1].0, seats[1].1, to);
+        let seats: [Position; 2] =
+            [(first, self.position_of(first, from)), (second, self.position_of(second, middle))];
+        self.assign(seats[0].0, seats[0].1, middle);
+        self.assign(seats[1].0, seats[1].1, to);
         true
     }
 
-    pub(super) fn seat_of(&self, at: usize, member: Place) -> usize {
+    pub(super) fn position_of(&self, at: usize, member: MemberIndex) -> usize {
         let seat = self.parts[at].replica_set.iter().position(|replica| *replica == Some(member));
         seat.expect("who holds a part has a seat in it")
     }
 }
 
 /// Hashes a part and a member, so that a member shares parts with many others, not with one.
-fn spread(at: usize, member: Place) -> u64 {
+fn spread(at: usize, member: MemberIndex) -> u64 {
     let mut x = (at as u64) << 20 ^ member as u64;
     // The finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

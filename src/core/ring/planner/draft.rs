@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
 use super::Planned;
-use super::pairs::{Pairs, Place};
+use super::pairs::{MemberIndex, Pairs};
 use super::quota::Quota;
 use crate::ring::{Partition, Ring, SLOTS, Slot};
 
@@ -16,18 +16,18 @@ pub(super) struct Part {
     pub first: u16,
     pub slots: u16,
     /// Whether it may be cut: no change is under way or was just undone.
-    pub whole: bool,
+    pub splittable: bool,
     /// Its present or next replica set.
-    pub base: Vec<Place>,
+    pub base: Vec<MemberIndex>,
     /// The planned replica set. A seat that is not filled yet is `None`.
-    pub replica_set: Vec<Option<Place>>,
+    pub replica_set: Vec<Option<MemberIndex>>,
 }
 
 impl Part {
-    pub fn replicas(&self) -> impl Iterator<Item = Place> {
+    pub fn replicas(&self) -> impl Iterator<Item = MemberIndex> {
         self.replica_set.iter().copied().flatten()
     }
-    pub fn has(&self, member: Place) -> bool {
+    pub fn has(&self, member: MemberIndex) -> bool {
         self.replica_set.contains(&Some(member))
     }
 }
@@ -51,12 +51,12 @@ impl<'a> Draft<'a> {
         let part = |(at, partition): (usize, &Partition)| {
             let end = ring.partitions.get(at + 1).map_or(SLOTS, |next| next.first.number());
             let first = partition.first.number();
-            let base: Vec<Place> = partition.heading().into_iter().map(place).collect();
+            let base: Vec<MemberIndex> = partition.heading().into_iter().map(place).collect();
             let replica_set = base.iter().copied().map(Some).collect();
             // A partition whose change was undone in this epoch has had its step.
             let undone = partition.since == ring.epoch && !partition.former.is_empty();
             let whole = partition.change.is_none() && !undone;
-            Part { first, slots: end - first, whole, base, replica_set }
+            Part { first, slots: end - first, splittable: whole, base, replica_set }
         };
         let parts: Vec<Part> = ring.partitions.iter().enumerate().map(part).collect();
         let mut draft = Draft {
@@ -82,7 +82,7 @@ impl<'a> Draft<'a> {
         let size = |(at, part): (usize, &Part)| (part.slots, Reverse(part.first), at);
         let parts = self.parts.iter().enumerate();
         let mut largest: BinaryHeap<_> =
-            parts.filter(|(_, part)| part.whole && part.slots > 1).map(size).collect();
+            parts.filter(|(_, part)| part.splittable && part.slots > 1).map(size).collect();
         while self.parts.len() < wanted {
             let Some((slots, _, at)) = largest.pop() else {
                 return;
@@ -99,7 +99,7 @@ impl<'a> Draft<'a> {
     /// Cuts a partition after its first `slots`; the place of the rest.
     pub(super) fn cut_off(&mut self, at: usize, slots: u16) -> usize {
         let part = &mut self.parts[at];
-        assert!(part.whole && 0 < slots && slots < part.slots, "a cut leaves two parts");
+        assert!(part.splittable && 0 < slots && slots < part.slots, "a cut leaves two parts");
         let mut rest = part.clone();
         (rest.first, rest.slots) = (part.first + slots, part.slots - slots);
         part.slots = slots;
@@ -112,12 +112,12 @@ impl<'a> Draft<'a> {
     }
 
     /// How far a member is above its quota, in slots.
-    pub(super) fn excess(&self, member: Place) -> f64 {
+    pub(super) fn excess(&self, member: MemberIndex) -> f64 {
         self.load[member] - self.quota.slots[member]
     }
 
     /// The same relative to the quota: infinite for a member that should hold nothing.
-    pub(super) fn excess_rate(&self, member: Place) -> f64 {
+    pub(super) fn excess_rate(&self, member: MemberIndex) -> f64 {
         let quota = self.quota.slots[member];
         if quota > 0.0 { self.excess(member) / quota } else { self.load[member] * f64::INFINITY }
     }
@@ -128,7 +128,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Takes seats from leaving members, from zones that repeat too often, and from sets that are too large.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn remove_excess_replicas(&mut self) {
         for at in 0..self.parts.len() {
             while let Some(seat) = self.one_too_many(at) {
                 let part = &mut self.parts[at];
@@ -153,13 +153,13 @@ impl<'a> Draft<'a> {
     fn one_too_many(&self, at: usize) -> Option<usize> {
         let part = &self.parts[at];
         let too_long = part.replicas().count() > self.quota.copies;
-        let goes = |replica: Place| {
+        let goes = |replica: MemberIndex| {
             let repeats = self.in_zone(part, self.quota.zones[replica]);
             self.quota.slots[replica] <= 0.0 || repeats > self.quota.zone_repeats
         };
         let seats =
             || (0..part.replica_set.len()).filter_map(|seat| Some((seat, part.replica_set[seat]?)));
-        let worst = |a: &(usize, Place), b: &(usize, Place)| {
+        let worst = |a: &(usize, MemberIndex), b: &(usize, MemberIndex)| {
             self.excess_rate(a.1).total_cmp(&self.excess_rate(b.1)).then(b.cmp(a))
         };
         let must = seats().filter(|(_, replica)| goes(*replica)).max_by(worst);
@@ -178,21 +178,30 @@ impl<'a> Draft<'a> {
                 let best = best.or_else(|| self.stand_in(part, lacking.most()));
                 let member = best.expect("zones repeat as often as it takes to fill a row");
                 lacking.gets(self, member, part.slots);
-                self.seat(at, seat, member);
+                self.assign(at, seat, member);
             }
         }
     }
 
     /// The member for a seat that only down members could have if zones were kept apart, preferably one that has the
     /// part already. A ring that can change now is better than one that waits; it is soon planned again.
-    fn stand_in(&self, part: &Part, members: impl Iterator<Item = Place>) -> Option<Place> {
+    fn stand_in(
+        &self,
+        part: &Part,
+        members: impl Iterator<Item = MemberIndex>,
+    ) -> Option<MemberIndex> {
         let free = members.filter(|member| !self.quota.absent[*member] && !part.has(*member));
-        let repeats = |member: Place| self.in_zone(part, self.quota.zones[member]);
+        let repeats = |member: MemberIndex| self.in_zone(part, self.quota.zones[member]);
         free.min_by_key(|member| (repeats(*member), !part.base.contains(member)))
     }
 
     /// Whether a member may take a seat in a part from `instead`.
-    pub(super) fn fits(&self, part: &Part, member: Place, instead: Option<Place>) -> bool {
+    pub(super) fn fits(
+        &self,
+        part: &Part,
+        member: MemberIndex,
+        instead: Option<MemberIndex>,
+    ) -> bool {
         let zone = self.quota.zones[member];
         let given = instead.is_some_and(|instead| self.quota.zones[instead] == zone);
         self.quota.slots[member] > 0.0
@@ -202,29 +211,29 @@ impl<'a> Draft<'a> {
     }
 
     /// How many slots a member already shares with the part's other replicas.
-    pub(super) fn in_common(&self, at: usize, member: Place, instead: Place) -> u32 {
+    pub(super) fn in_common(&self, at: usize, member: MemberIndex, instead: MemberIndex) -> u32 {
         let others = self.parts[at].replicas().filter(|replica| *replica != instead);
         self.pairs.with(member, others)
     }
 
     /// Gives a seat to a member.
-    pub(super) fn seat(&mut self, at: usize, seat: usize, member: Place) {
+    pub(super) fn assign(&mut self, at: usize, assign: usize, member: MemberIndex) {
         let part = &mut self.parts[at];
         let slots = f64::from(part.slots);
-        if let Some(old) = part.replica_set[seat].take() {
+        if let Some(old) = part.replica_set[assign].take() {
             self.pairs.count(old, part.replicas(), -i32::from(part.slots));
             self.load[old] -= slots;
             self.held[old].remove(&at);
         }
         self.pairs.count(member, part.replicas(), part.slots.into());
-        part.replica_set[seat] = Some(member);
+        part.replica_set[assign] = Some(member);
         self.load[member] += slots;
         self.held[member].insert(at);
     }
 
     /// The finished table.
     pub(super) fn planned(&self, ring: &Ring) -> Vec<Planned> {
-        let number = |place: Place| ring.members[place].number;
+        let number = |place: MemberIndex| ring.members[place].number;
         let planned = |part: &Part| Planned {
             first: Slot::new(part.first).expect("parts begin at slots"),
             slots: part.slots,
@@ -241,11 +250,11 @@ struct Lacking {
     zones: BTreeSet<(i64, usize)>,
     /// By zone.
     lacks: Vec<i64>,
-    members: Vec<BTreeSet<(i64, Place)>>,
+    members: Vec<BTreeSet<(i64, MemberIndex)>>,
 }
 
 /// Slots as a whole number, fine enough to sort by.
-fn fine(slots: f64) -> i64 {
+fn sort_key(slots: f64) -> i64 {
     (slots * 1024.0).round() as i64
 }
 
@@ -258,7 +267,7 @@ impl Lacking {
             members: vec![BTreeSet::new(); zones],
         };
         for member in (0..zones).filter(|member| draft.quota.slots[*member] > 0.0) {
-            let (zone, excess) = (draft.quota.zones[member], fine(draft.excess(member)));
+            let (zone, excess) = (draft.quota.zones[member], sort_key(draft.excess(member)));
             lacking.lacks[zone] += excess;
             lacking.members[zone].insert((excess, member));
         }
@@ -267,19 +276,19 @@ impl Lacking {
         lacking
     }
 
-    fn most(&self) -> impl Iterator<Item = Place> {
+    fn most(&self) -> impl Iterator<Item = MemberIndex> {
         let zones = self.zones.iter().map(|(_, zone)| *zone);
         zones.flat_map(|zone| self.members[zone].iter().map(|(_, member)| *member))
     }
 
     /// Counts slots that a member is about to get.
-    fn gets(&mut self, draft: &Draft<'_>, member: Place, slots: u16) {
-        let (zone, more) = (draft.quota.zones[member], fine(f64::from(slots)));
+    fn gets(&mut self, draft: &Draft<'_>, member: MemberIndex, slots: u16) {
+        let (zone, more) = (draft.quota.zones[member], sort_key(f64::from(slots)));
         self.zones.remove(&(self.lacks[zone], zone));
         self.lacks[zone] += more;
         self.zones.insert((self.lacks[zone], zone));
         let excess = draft.excess(member);
-        self.members[zone].remove(&(fine(excess), member));
-        self.members[zone].insert((fine(excess + f64::from(slots)), member));
+        self.members[zone].remove(&(sort_key(excess), member));
+        self.members[zone].insert((sort_key(excess + f64::from(slots)), member));
     }
 }

@@ -14,10 +14,10 @@
 //! new partitions, unless the others are too few, because these could not go on. Not here: the steps on the way
 //! (`steps`).
 
+mod augment;
 mod balance;
 mod draft;
 mod pairs;
-mod pass;
 mod quota;
 #[cfg(test)]
 mod tests;
@@ -60,11 +60,11 @@ pub fn plan(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Target>
     let staying = quota.slots.iter().filter(|slots| **slots > 0.0).count();
     let mut draft = Draft::of(ring, &quota);
     draft.cut(staying.saturating_mul(PARTITIONS_PER_MEMBER).min(usize::from(SLOTS)));
-    draft.give_up();
+    draft.remove_excess_replicas();
     draft.fill();
     // Partitions are not joined again. A ring that shrinks has many, and may still cut a few.
-    let many = draft.parts.len() + balance::MORE_PER_MEMBER * staying;
-    let most = many.max(balance::MOST_PER_MEMBER * staying).min(usize::from(SLOTS));
+    let many = draft.parts.len() + balance::EXTRA_PARTS_PER_MEMBER * staying;
+    let most = many.max(balance::MAX_PARTS_PER_MEMBER * staying).min(usize::from(SLOTS));
     draft.pass_on(most);
     draft.even_out(most);
     let partitions = draft.planned(ring);

@@ -10,7 +10,7 @@
 const MEMBERS_MAX: usize = 2048;
 
 /// A place in the ring's list of members.
-pub(super) type Place = usize;
+pub(super) type MemberIndex = usize;
 
 /// Slots by pair of members.
 #[derive(Debug)]
@@ -27,7 +27,12 @@ impl Pairs {
     }
 
     /// Adds `slots`, maybe negative, to a member's pair with each of `others`.
-    pub fn count(&mut self, member: Place, others: impl Iterator<Item = Place>, slots: i32) {
+    pub fn count(
+        &mut self,
+        member: MemberIndex,
+        others: impl Iterator<Item = MemberIndex>,
+        slots: i32,
+    ) {
         if self.members == 0 {
             return;
         }
@@ -39,7 +44,7 @@ impl Pairs {
     }
 
     /// The sum of the slots that a member shares with each of these.
-    pub fn with(&self, member: Place, others: impl Iterator<Item = Place>) -> u32 {
+    pub fn with(&self, member: MemberIndex, others: impl Iterator<Item = MemberIndex>) -> u32 {
         if self.members == 0 {
             return 0;
         }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ring::{Change, Epoch, Member, MemberNumber, Partition, Ring};
 
 use super::change::{successor, undo};
-use super::{Progress, Stage, same};
+use super::{Progress, Stage, same_members};
 
 /// How much may be under way at once.
 #[derive(Debug, Clone, Copy)]
@@ -33,13 +33,13 @@ impl Default for Limits {
 }
 
 /// The facts that decide on steps.
-struct Known<'a, F> {
+struct StepContext<'a, F> {
     ring: &'a Ring,
     epoch: Epoch,
     paused: bool,
     leaving: Vec<MemberNumber>,
     progress: &'a Progress,
-    lives: F,
+    is_up: F,
     limits: Limits,
     copying: BTreeMap<MemberNumber, usize>,
 }
@@ -53,13 +53,13 @@ pub fn advance(
 ) -> Option<Ring> {
     let mut next = successor(ring);
     let leaving = ring.members.iter().filter(|member| member.leaving).map(|member| member.number);
-    let mut known = Known {
+    let mut known = StepContext {
         ring,
         epoch: next.epoch,
         paused: ring.paused,
         leaving: leaving.collect(),
         progress,
-        lives: is_up,
+        is_up,
         limits,
         copying: BTreeMap::new(),
     };
@@ -69,7 +69,7 @@ pub fn advance(
         incoming.into_iter().for_each(|it| *known.copying.entry(it).or_default() += 1);
     }
     next.partitions.iter_mut().for_each(|partition| known.step(partition));
-    known.retire(&mut next);
+    known.remove_departed(&mut next);
     let changed = next.partitions != ring.partitions || next.members != ring.members;
     changed.then(|| {
         next.check().expect("a ring's rows step to a ring");
@@ -77,7 +77,7 @@ pub fn advance(
     })
 }
 
-impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
+impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
     fn step(&mut self, partition: &mut Partition) {
         let now = partition.clone();
         partition.former.retain(|former| !self.progress.has(&now, *former, Stage::Dropped));
@@ -93,18 +93,18 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
 
     /// Whether enough replicas are up for a new one to settle.
     fn can_settle(&self, replica_set: &[MemberNumber]) -> bool {
-        self.living(replica_set) >= self.ring.needed(replica_set)
+        self.count_up(replica_set) >= self.ring.needed(replica_set)
     }
 
-    fn living(&self, replica_set: &[MemberNumber]) -> usize {
-        replica_set.iter().filter(|replica| (self.lives)(**replica)).count()
+    fn count_up(&self, replica_set: &[MemberNumber]) -> usize {
+        replica_set.iter().filter(|replica| (self.is_up)(**replica)).count()
     }
 
     /// Whether a member could settle after these replica sets.
     fn could_settle(&self, incoming: MemberNumber, sets: &[Vec<MemberNumber>]) -> bool {
         sets.iter().all(|set| {
             let others =
-                set.iter().filter(|replica| **replica != incoming && (self.lives)(**replica));
+                set.iter().filter(|replica| **replica != incoming && (self.is_up)(**replica));
             others.count() >= self.ring.needed_by(incoming, set)
         })
     }
@@ -114,7 +114,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         let mut goal = partition.goal.iter().flatten().copied();
         goal.find(|member| {
             !partition.row.contains(member)
-                && (self.lives)(*member)
+                && (self.is_up)(*member)
                 && !self.leaving.contains(member)
                 && self.has_room(*member)
                 && self.could_settle(*member, sets)
@@ -137,9 +137,9 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
 
     /// The member with the fewest partitions that could take this one and settle after these sets. Members that wait
     /// for an operator to get data come last.
-    fn outsider(&self, partition: &Partition, sets: &[Vec<MemberNumber>]) -> Option<MemberNumber> {
+    fn stand_in(&self, partition: &Partition, sets: &[Vec<MemberNumber>]) -> Option<MemberNumber> {
         let could = |number: &MemberNumber| {
-            (self.lives)(*number)
+            (self.is_up)(*number)
                 && !partition.row.contains(number)
                 && !self.leaving.contains(number)
                 && self.could_settle(*number, sets)
@@ -160,7 +160,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         let Some(goal) = partition.goal.clone() else {
             return;
         };
-        if same(&goal, &partition.row) {
+        if same_members(&goal, &partition.row) {
             partition.goal = None;
             return;
         }
@@ -171,13 +171,13 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         let lacks = goal.iter().any(|member| !replica_set.contains(member));
         let stuck = lacks && self.is_stuck(partition);
         let incoming =
-            if stuck { self.outsider(partition, &[]) } else { self.newcomer(partition, &[]) };
+            if stuck { self.stand_in(partition, &[]) } else { self.newcomer(partition, &[]) };
         let goes = |replica: &MemberNumber| {
             !goal.contains(replica) && (!stuck || self.leaving.contains(replica))
         };
         // Down replicas go first: the set already counts them as failures.
         let outgoing =
-            replica_set.iter().copied().filter(goes).min_by_key(|replica| (self.lives)(*replica));
+            replica_set.iter().copied().filter(goes).min_by_key(|replica| (self.is_up)(*replica));
         if lacks && (!stuck || incoming.is_some()) {
             let incoming =
                 incoming.filter(|it| self.has_room(*it) && self.can_settle(&replica_set));
@@ -195,7 +195,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
                 replica_set.iter().copied().filter(|replica| *replica != lost).collect();
             // A copy that no other member can take is not given up if too few would be left.
             let few = stuck && rest.len() < self.ring.wanted() / 2 + 1;
-            if self.living(&rest) < rest.len() / 2 + 1 || few && !self.ring.lost.contains(&lost) {
+            if self.count_up(&rest) < rest.len() / 2 + 1 || few && !self.ring.lost.contains(&lost) {
                 return;
             }
             partition.row = rest;
@@ -219,7 +219,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         }
         let copied = self.progress.has(partition, incoming, Stage::Copied);
         let settles = self.can_settle(&partition.row);
-        if self.paused || !copied || !settles || !(self.lives)(incoming) {
+        if self.paused || !copied || !settles || !(self.is_up)(incoming) {
             return;
         }
         let before = vec![partition.row.clone()];
@@ -249,7 +249,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         let parties = partition.parties();
         let in_the_way =
             || self.progress.misses(incoming) && parties.iter().any(|it| self.leaving.contains(it));
-        let gone = !(self.lives)(incoming) && (self.leaving.contains(&incoming) || in_the_way());
+        let gone = !(self.is_up)(incoming) && (self.leaving.contains(&incoming) || in_the_way());
         if !gone {
             return;
         }
@@ -257,9 +257,9 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         before.push(partition.row.clone());
         // The former replica has a copy: it takes over again until the next plan.
         let mut had = partition.former.iter().copied();
-        let had = had.find(|it| (self.lives)(*it) && self.could_settle(*it, &before));
+        let had = had.find(|it| (self.is_up)(*it) && self.could_settle(*it, &before));
         let other = self.newcomer(partition, &before).or(had);
-        if let Some(other) = other.or_else(|| self.outsider(partition, &before)) {
+        if let Some(other) = other.or_else(|| self.stand_in(partition, &before)) {
             replace(&mut partition.row, incoming, other);
             partition.former.retain(|former| *former != other);
             partition.former.push(incoming);
@@ -278,7 +278,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
         }
         // A replica is gone, and too few are left to cover: a new one is added in its place.
         let gone = |it: MemberNumber| self.leaving.contains(&it) || self.progress.misses(it);
-        let stays = |replica: &&MemberNumber| (self.lives)(**replica) || !gone(**replica);
+        let stays = |replica: &&MemberNumber| (self.is_up)(**replica) || !gone(**replica);
         let few = partition.row.iter().filter(stays).count() < majority;
         let before = vec![before.to_vec(), partition.row.clone()];
         if let Some(incoming) = self.newcomer(partition, &before).filter(|_| few) {
@@ -294,11 +294,11 @@ fn replace(replica_set: &mut [MemberNumber], old: MemberNumber, new: MemberNumbe
     replica_set.iter_mut().filter(|replica| **replica == old).for_each(|replica| *replica = new);
 }
 
-impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
+impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
     /// Removes leaving members that hold no partitions and no hints. A lost or missing one need not drop its copies
     /// first, because partitions are complete without it, nor deliver its hints. A merely missing one may bring them
     /// back one day.
-    fn retire(&self, next: &mut Ring) {
+    fn remove_departed(&self, next: &mut Ring) {
         let nobody_waits =
             |number: MemberNumber| self.ring.lost.contains(&number) || self.progress.misses(number);
         let mut busy: Vec<MemberNumber> = Vec::new();
@@ -326,7 +326,7 @@ impl<F: Fn(MemberNumber) -> bool> Known<'_, F> {
             !next.lost.contains(&member.number) && former.any(stays)
         };
         let ready = ready.iter().filter(|member| !outlives(member)).map(|member| member.number);
-        let (answer, mut gone): (Vec<_>, Vec<_>) = ready.partition(|number| (self.lives)(*number));
+        let (answer, mut gone): (Vec<_>, Vec<_>) = ready.partition(|number| (self.is_up)(*number));
         // The oldest goes last: half of the members can decide if it is among them.
         gone.extend(answer.into_iter().rev().take(self.limits.departures));
         let copies = next.partitions.iter().flat_map(|at| at.former.iter().copied());

@@ -12,7 +12,7 @@ use crate::ring::{
     Change, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Partition, REVOKED_MAX, Ring, is_name,
 };
 
-use super::same;
+use super::same_members;
 
 /// A node that will become a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub fn apply_changes(
     let asked =
         |ring_change: &RingChange| matches!(ring_change, RingChange::Rebalance | RingChange::Abort);
     let anew = !same || ring_changes.iter().any(asked);
-    if anew && ring_changes.iter().any(|ring_change| plans(ring_change, &next)) {
+    if anew && ring_changes.iter().any(|ring_change| needs_new_plan(ring_change, &next)) {
         // A joining node has said that it is ready.
         let may_own = |number| ring.member(number).is_none() || is_up(number);
         set_goals(&mut next, may_own);
@@ -123,7 +123,7 @@ pub fn apply_changes(
 }
 
 /// Whether a change needs a new plan.
-fn plans(ring_change: &RingChange, next: &Ring) -> bool {
+fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
     match ring_change {
         // These change no goal.
         RingChange::Pause | RingChange::Resume | RingChange::Revoke { .. } => false,
@@ -197,7 +197,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             member(next, *number)?.weight = *weight;
             Ok(())
         }
-        RingChange::Zone(_, zone) if !is_name(zone) => unfit(zone),
+        RingChange::Zone(_, zone) if !is_name(zone) => invalid_name(zone),
         RingChange::Zone(number, zone) => {
             member(next, *number)?.zone.clone_from(zone);
             Ok(())
@@ -244,7 +244,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
 }
 
 /// Names are shown to people, and sent with every ring.
-fn unfit(name: &str) -> Result<(), Refused> {
+fn invalid_name(name: &str) -> Result<(), Refused> {
     let shown: String = name.chars().take(MAX_NAME).collect();
     let next = format!("names and zones have at most {MAX_NAME} bytes, without control characters");
     refused(format!("invalid name {shown:?}"), next)
@@ -282,7 +282,7 @@ fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
         return refused(what, "there is nothing to do");
     }
     if let Some(name) = [&newcomer.name, &newcomer.zone].into_iter().find(|name| !is_name(name)) {
-        return unfit(name);
+        return invalid_name(name);
     }
     let Some(number) = next.highest.checked_add(1) else {
         return refused("all 65535 member numbers have been given", "found a new cluster");
@@ -378,7 +378,7 @@ pub fn set_goals(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
     let planned = target.partitions.into_iter().map(|planned| {
         let now = next.partition(planned.first);
         // A partition in a change may have to turn back, and then needs its goal.
-        let is_there = now.change.is_none() && same(&now.row, &planned.replica_set);
+        let is_there = now.change.is_none() && same_members(&now.row, &planned.replica_set);
         let goal = if is_there { None } else { Some(planned.replica_set) };
         Partition { first: planned.first, goal, ..now.clone() }
     });

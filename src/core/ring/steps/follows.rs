@@ -5,7 +5,7 @@
 
 use crate::ring::{Change, Partition, Ring, RingError};
 
-use super::same;
+use super::same_members;
 
 /// Whether `next` has replica sets that may follow `ring`'s.
 pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
@@ -33,7 +33,7 @@ pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
         } else if !is_step(old, new) {
             return refuse("its replicas skipped a step", new);
         }
-        if lingers_unsaid(next, old, new) {
+        if has_unlisted_former_replica(next, old, new) {
             return refuse("a former replica is not listed any more", new);
         }
     }
@@ -49,7 +49,7 @@ fn is_step(old: &Partition, new: &Partition) -> bool {
         (None | Some(Change::Prepare { .. }), None | Some(Change::Prepare { .. }))
         | (Some(Change::Settle { .. } | Change::Cover { .. }), None) => old.row == new.row,
         (None, Some(Change::Cover { lost, before })) => {
-            *before == old.row && same(&without(*lost), &new.row)
+            *before == old.row && same_members(&without(*lost), &new.row)
         }
         (
             Some(Change::Prepare { incoming, outgoing }),
@@ -58,7 +58,7 @@ fn is_step(old: &Partition, new: &Partition) -> bool {
             let rest = outgoing.map_or_else(|| old.row.clone(), without);
             incoming == settles
                 && *before == [old.row.clone()]
-                && same(&with(rest, *incoming), &new.row)
+                && same_members(&with(rest, *incoming), &new.row)
         }
         (
             Some(Change::Settle { incoming, before: earlier }),
@@ -67,14 +67,14 @@ fn is_step(old: &Partition, new: &Partition) -> bool {
             let sets = earlier.iter().chain([&old.row]);
             !old.row.contains(settles)
                 && before.iter().eq(sets)
-                && same(&with(without(*incoming), *settles), &new.row)
+                && same_members(&with(without(*incoming), *settles), &new.row)
         }
         (
             Some(Change::Cover { before: longer, .. }),
             Some(Change::Settle { incoming: settles, before }),
         ) => {
             *before == [longer.clone(), old.row.clone()]
-                && same(&with(old.row.clone(), *settles), &new.row)
+                && same_members(&with(old.row.clone(), *settles), &new.row)
         }
         (None, Some(Change::Settle { .. }))
         | (Some(Change::Settle { .. }), Some(Change::Prepare { .. } | Change::Cover { .. }))
@@ -84,7 +84,7 @@ fn is_step(old: &Partition, new: &Partition) -> bool {
 }
 
 /// Whether a member had a copy, is no replica now, and is not listed in `former`.
-fn lingers_unsaid(next: &Ring, old: &Partition, new: &Partition) -> bool {
+fn has_unlisted_former_replica(next: &Ring, old: &Partition, new: &Partition) -> bool {
     let had = old.row.iter().copied().chain(old.incoming());
     let mut gone = had.filter(|member| next.member(*member).is_some() && !new.is_sent(*member));
     gone.any(|member| !new.former.contains(&member))

@@ -123,6 +123,6 @@ impl Progress {
 }
 
 /// Whether two replica sets are equal, in any order.
-fn same(a: &[MemberNumber], b: &[MemberNumber]) -> bool {
+fn same_members(a: &[MemberNumber], b: &[MemberNumber]) -> bool {
     a.len() == b.len() && a.iter().all(|replica| b.contains(replica))
 }

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 
 use super::draft::Draft;
-use super::pairs::Place;
+use super::pairs::MemberIndex;
 
 /// Paths are sought for at most so many new seats times members; beyond that only direct moves.
 const PAIRS_MAX: usize = 1 << 20;
@@ -20,15 +20,15 @@ const PAIRS_MAX: usize = 1 << 20;
 #[derive(Debug, Clone, Copy)]
 struct Pass {
     at: usize,
-    from: Place,
-    to: Place,
+    from: MemberIndex,
+    to: MemberIndex,
 }
 
 impl Draft<'_> {
     /// Passes new seats on until no path leads from a member with a slot too many to one with one too few; cuts parts
     /// up to `most`.
     pub(super) fn pass_on(&mut self, most: usize) {
-        let new = (0..self.parts.len()).flat_map(|at| self.new_seats(at)).count();
+        let new = (0..self.parts.len()).flat_map(|at| self.new_replicas(at)).count();
         if new.saturating_mul(self.load.len()) > PAIRS_MAX {
             return;
         }
@@ -42,19 +42,19 @@ impl Draft<'_> {
     }
 
     /// A part's new members.
-    fn new_seats(&self, at: usize) -> impl Iterator<Item = Place> {
+    fn new_replicas(&self, at: usize) -> impl Iterator<Item = MemberIndex> {
         let part = &self.parts[at];
         part.replicas().filter(|replica| !part.base.contains(replica))
     }
 
     /// The member most above quota, by 1 or more.
-    fn fullest(&self, stuck: &[bool]) -> Option<Place> {
+    fn fullest(&self, stuck: &[bool]) -> Option<MemberIndex> {
         let members = (0..self.load.len()).filter(|at| !stuck[*at] && self.excess(*at) >= 1.0);
         members.max_by(|a, b| self.excess(*a).total_cmp(&self.excess(*b)).then(b.cmp(a)))
     }
 
     /// The shortest path of new seats from `from` to a member that lacks slots.
-    fn path(&self, from: Place, most: usize) -> Option<Vec<Pass>> {
+    fn path(&self, from: MemberIndex, most: usize) -> Option<Vec<Pass>> {
         let mut came: Vec<Option<Pass>> = vec![None; self.load.len()];
         let mut next = VecDeque::from([from]);
         while let Some(giver) = next.pop_front() {
@@ -67,7 +67,7 @@ impl Draft<'_> {
                 if self.parts.len() + path.len() >= most {
                     return None;
                 }
-                let Some(at) = self.new_seat(giver, to, &path) else { continue };
+                let Some(at) = self.movable_part(giver, to, &path) else { continue };
                 came[to] = Some(Pass { at, from: giver, to });
                 if self.excess(to) <= -1.0 {
                     return Some(trace(&came, from, to));
@@ -79,10 +79,10 @@ impl Draft<'_> {
     }
 
     /// The largest part in which `giver` has a new seat that `to` could take, and that is not on the path yet.
-    fn new_seat(&self, giver: Place, to: Place, path: &[Pass]) -> Option<usize> {
+    fn movable_part(&self, giver: MemberIndex, to: MemberIndex, path: &[Pass]) -> Option<usize> {
         let fits = |at: &usize| {
             let part = &self.parts[*at];
-            part.whole
+            part.splittable
                 && !part.base.contains(&giver)
                 && self.fits(part, to, Some(giver))
                 && path.iter().all(|pass| pass.at != *at)
@@ -101,14 +101,14 @@ impl Draft<'_> {
             if self.parts[*at].slots > slots {
                 self.cut_off(*at, slots);
             }
-            let seat = self.seat_of(*at, *from);
-            self.seat(*at, seat, *to);
+            let seat = self.position_of(*at, *from);
+            self.assign(*at, seat, *to);
         }
     }
 }
 
 /// The path from `from` to `to`.
-fn trace(came: &[Option<Pass>], from: Place, to: Place) -> Vec<Pass> {
+fn trace(came: &[Option<Pass>], from: MemberIndex, to: MemberIndex) -> Vec<Pass> {
     let (mut path, mut at) = (Vec::new(), to);
     while at != from {
         let Some(pass) = came[at] else { break };
