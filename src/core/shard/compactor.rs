@@ -9,7 +9,7 @@ use rand::RngExt;
 
 use super::core::Core;
 use crate::rules::{Rule, holds};
-use crate::storage::{Compacted, Counters, Disk, HintId, VictimSegments};
+use crate::storage::{CompactionProgress, Counters, Disk, HintId, VictimSegments};
 
 /// The pause between two steps, so that requests come in between.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
@@ -58,9 +58,9 @@ impl Compactor {
         let wait = match store
             .compact(|| Counters { actor_nonce: config.actor_nonce, reached: reached() })
         {
-            Ok(Compacted::More) => STEP_PAUSE,
-            Ok(Compacted::NoRoom) => NO_SPACE_RETRY_DELAY,
-            Ok(Compacted::Emptied) => RELEASE_RETRY_DELAY,
+            Ok(CompactionProgress::More) => STEP_PAUSE,
+            Ok(CompactionProgress::NoRoom) => NO_SPACE_RETRY_DELAY,
+            Ok(CompactionProgress::Emptied) => RELEASE_RETRY_DELAY,
             Err(value) if value.corrupt_hint.is_some() => {
                 log::error!(
                     "shard {}: a write of key {} that was kept for another node is damaged on this disk; it is dropped",

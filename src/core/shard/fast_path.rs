@@ -109,7 +109,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.core.store.prefetch(&tokens[..keys]);
-        self.core.store.expect_values(&places);
+        self.core.store.prefetch_values(&places);
         end
     }
 
@@ -231,7 +231,7 @@ impl<D: Disk> Shard<D> {
     fn as_effect(&self, to: To, frame: &[u8]) -> Effect {
         let frame = wire::split(&mut frame.into()).expect("a frame of this shard");
         let mut frame: Frame = frame.expect("all of it");
-        let dead = self.core.store.dead();
+        let dead = self.core.store.retired();
         frame.message.resolve(dead).expect("the list only grows");
         if let Message::GetReply(reply) = &mut frame.message {
             let values = reply.values.iter_mut().map(|(_, value)| value);

@@ -196,7 +196,7 @@ impl<D: Disk> Shard<D> {
             conflicts: self.core.entry_counts.all_conflicts(),
             deletes_logged: self.core.store.delete_count(),
             recovering: self.core.recovery.len(),
-            dead_listed: self.core.store.dead().count().into(),
+            dead_listed: self.core.store.retired().count().into(),
             ..self.core.metrics
         }
     }

@@ -11,7 +11,7 @@ use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
-use crate::storage::{Disk, Found};
+use crate::storage::{Disk, FoundKey};
 use crate::wire::{Decline, PeerMessage, Reason, Store, StoreRef};
 
 fn payload_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
@@ -74,7 +74,7 @@ pub(super) fn store_fast<D: Disk>(
         return false;
     }
     let found = core.store.find(slot, token, key);
-    let replaces = |found: &Found| found.value.is_none_or(|(old, _)| seen.names(old));
+    let replaces = |found: &FoundKey| found.value.is_none_or(|(old, _)| seen.names(old));
     let Some(found) = found.filter(replaces) else { return false };
     core.store.stage_value((slot, token, key), found, dot, value);
     core.staged();

@@ -64,10 +64,10 @@ impl<D: Disk> Shard<D> {
     pub(super) fn update_retired_actors(&mut self, view: &View) {
         if self.core.view.is_none() {
             // The record that they were delivered may be in a part of the log that was lost.
-            let known = self.core.store.dead().actors().to_vec();
+            let known = self.core.store.retired().actors().to_vec();
             self.hints.drop_retired(&mut self.core, &known);
         }
-        let (known, listed) = (self.core.store.dead().actors(), view.ring.dead.actors());
+        let (known, listed) = (self.core.store.retired().actors(), view.ring.dead.actors());
         let Some(more) = listed.strip_prefix(known) else {
             assert!(
                 known.starts_with(listed),
@@ -78,7 +78,7 @@ impl<D: Disk> Shard<D> {
         if !more.is_empty() {
             let more = more.to_vec();
             let again = self.reset_stale_slots(&more);
-            self.core.store.stage_dead(&more);
+            self.core.store.stage_retired(&more);
             self.core.staged();
             self.replay(again);
             // Data that a peer read before it refused these actors may still be on its way.

@@ -95,7 +95,7 @@ impl<D: Disk> Shard<D> {
             self.core.store.stage_recovering(true);
             self.core.staged();
         }
-        let mut written = self.puts.dedup_cache.writes_in(&slots, self.core.store.dead());
+        let mut written = self.puts.dedup_cache.writes_in(&slots, self.core.store.retired());
         // The index does not tell which renewals are new. Old ones do no harm: they are like late deltas.
         written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, listed)));
         // Perhaps no other copy has the data that came since this process began.

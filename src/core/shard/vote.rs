@@ -73,7 +73,7 @@ impl ActorVotes {
             return core.effects.push(Effect::Refused(not_yet.collect()));
         }
         let spared = |actor: Actor| core.actor() == Some(actor) && holds(Rule::OwnLifeSpared);
-        let known = |actor| core.store.refuses(actor) || core.store.dead().contains(actor);
+        let known = |actor| core.store.refuses(actor) || core.store.retired().contains(actor);
         let new = actors.iter().copied().filter(|actor| !known(*actor) && !spared(*actor));
         for actor in new.collect::<Vec<_>>() {
             core.store.stage_refused(actor);
@@ -96,7 +96,7 @@ impl ActorVotes {
             return false;
         }
         self.next = Some(now + core.config.actor_gc_interval);
-        let (Some(own), dead) = (core.actor(), core.store.dead().clone()) else { return false };
+        let (Some(own), dead) = (core.actor(), core.store.retired().clone()) else { return false };
         let from = self.at.take().unwrap_or(leading_slot(0));
         let others = |set: &DotSet| -> Vec<Actor> {
             let actors = set.by_actor().map(|(actor, _)| actor);
@@ -147,7 +147,7 @@ fn verdict<D: Disk>(core: &Core<D>, hints: &Hints, actor: Actor, strays: bool) -
     if own == Some(actor) && holds(Rule::OwnLifeSpared) {
         return Verdict::Mine;
     }
-    let refused = core.store.refuses(actor) || core.store.dead().contains(actor);
+    let refused = core.store.refuses(actor) || core.store.retired().contains(actor);
     let hinted = hints.has_dot_of(actor) && holds(Rule::NoHintsListed);
     let strays = strays && holds(Rule::NoStraysListed);
     let may = own.is_some() && refused && !hinted && !strays;

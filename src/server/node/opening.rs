@@ -230,7 +230,7 @@ fn give_up_id(state: &mut ControlState, prepared: &[Prepared], last: LastState, 
     } else {
         state.succeed_in_place(file, last.whole, random);
     }
-    let retired = prepared.iter().map(|one| one.store.dead().count()).max();
+    let retired = prepared.iter().map(|one| one.store.retired().count()).max();
     state.data_know(retired.unwrap_or(0));
     state.go_on_alone(last.alone);
     log::warn!(
@@ -251,7 +251,7 @@ fn refuse_retired(state: &ControlState, prepared: &mut [Prepared]) -> Result<(),
     let retired = state.ring.as_ref().map_or(&[][..], |ring| ring.dead.actors());
     for (shard, Prepared { store, .. }) in (0..).zip(prepared) {
         for actor in retired {
-            if !store.dead().contains(*actor) && !store.refuses(*actor) {
+            if !store.retired().contains(*actor) && !store.refuses(*actor) {
                 store.stage_refused(*actor);
             }
         }

@@ -116,7 +116,7 @@ fn a_segment_waits_for_older_ones_if_it_is_damaged_or_a_slot_starts_over_in_it()
         if is_damaged {
             set(&mut store, &(slot, key), Vec::new());
         } else {
-            store.stage_start_over(slot);
+            store.stage_slot_reset(slot);
         }
         churn(&mut store, 3..15);
         if is_damaged {

@@ -59,10 +59,10 @@ fn write(store: &mut Store<MemoryDisk>) {
     settle(store);
     store.stage_refused(dot(3, 1).actor);
     store.stage_refused(dot(4, 1).actor);
-    store.stage_dead(&[dot(3, 1).actor, dot(5, 1).actor]);
-    let folded = DotSet::of_retired(2, store.dead());
+    store.stage_retired(&[dot(3, 1).actor, dot(5, 1).actor]);
+    let folded = DotSet::of_retired(2, store.retired());
     store.stage_clock(slot, &folded);
-    store.stage_start_over(Slot::new(9).expect("a slot"));
+    store.stage_slot_reset(Slot::new(9).expect("a slot"));
     settle(store);
 }
 

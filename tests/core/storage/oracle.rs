@@ -88,7 +88,7 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
         let values = values.into_iter().filter_map(|(dot, value)| Some((dot, value?)));
         values.collect::<Vec<_>>()
     };
-    let mut state = State { dead: store.dead().clone(), ..State::default() };
+    let mut state = State { dead: store.retired().clone(), ..State::default() };
     state.refused.extend(doomed().filter(|actor| store.refuses(*actor)));
     let slots: Vec<Slot> = store.slots().collect();
     let (mut keys, mut expiring) = (0, 0);
@@ -317,12 +317,12 @@ impl Writer {
                 self.state.refused.extend(doomed().filter(|actor| *actor == next));
             }
             2 => {
-                store.stage_dead(&next);
+                store.stage_retired(&next);
                 self.state.refused.retain(|actor| !next.contains(actor));
                 self.state.dead = self.state.dead.and(next).expect("each once");
             }
             3 => {
-                store.stage_start_over(slot);
+                store.stage_slot_reset(slot);
                 self.state.entries.retain(|(slot, _, _), _| *slot != number);
                 self.state.deletes.retain(|(slot, _), _| *slot != number);
                 self.state.clocks.remove(&number);

@@ -114,7 +114,7 @@ impl AntiEntropy {
         let same_ring = head.epoch == view.ring.epoch;
         let (mut differ, mut theirs) = (Vec::new(), vec![0; usize::from(SLOTS)]);
         slots.into_iter().for_each(|(slot, hash)| theirs[usize::from(slot.number())] = hash);
-        core.store.expect_fingerprints();
+        core.store.refresh_fingerprints();
         let shared =
             partitions.iter().filter_map(|first| core.shared_partition(from, &view, *first));
         for index in shared.collect::<Vec<_>>() {
@@ -303,7 +303,7 @@ pub(super) fn partition_fingerprints<D: Disk>(
     class: u16,
     classes: u16,
 ) -> BTreeMap<usize, u64> {
-    core.store.expect_fingerprints();
+    core.store.refresh_fingerprints();
     let mut slots = core.store.slots().filter(|slot| slot.shard(classes) == class).peekable();
     let mut fingerprints = BTreeMap::new();
     while let Some(first) = slots.peek() {

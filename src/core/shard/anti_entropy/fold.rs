@@ -93,7 +93,7 @@ impl Folding {
     /// Whether the clock of a slot has yet to close some listed actors.
     fn is_behind<D: Disk>(&mut self, core: &Core<D>, slot: Slot) -> bool {
         self.closed.resize(usize::from(SLOTS), 0);
-        let listed = core.store.dead().count();
+        let listed = core.store.retired().count();
         let closed = &mut self.closed[usize::from(slot.number())];
         if *closed < listed {
             *closed = core.store.clock(slot).closed();
@@ -150,7 +150,7 @@ impl<D: Disk> Shard<D> {
     ) -> bool {
         let (head, kind) = (Head::of(frame), frame.message.kind());
         let newest = self.newest_ring_of(from, frame.slot, frame.epoch);
-        match frame.message.resolve(self.core.store.dead()) {
+        match frame.message.resolve(self.core.store.retired()) {
             Ok(()) if is_outdated(&self.core, frame, newest) => {
                 log::debug!(
                     "a {kind} from member {from} is ignored: its ring is older than before"
@@ -200,7 +200,7 @@ impl AntiEntropy {
         class: u16,
         classes: u16,
     ) {
-        if core.store.dead().is_empty() {
+        if core.store.retired().is_empty() {
             return;
         }
         let upto = self.folding.asked.get(&(peer, class)).map(|(_, upto)| *upto);
@@ -240,7 +240,7 @@ impl AntiEntropy {
             if !core.is_in_shard(slot) || !view.share(slot, from) {
                 continue;
             }
-            let dead = core.store.dead();
+            let dead = core.store.retired();
             let report = core.store.clock(slot).about(|actor| dead.contains(actor));
             let bytes = super::sizes::set_bytes(&report);
             if bytes > room && !reports.is_empty() {
@@ -251,7 +251,7 @@ impl AntiEntropy {
         }
         self.folding.next += 1;
         let id = self.folding.next;
-        let listed = core.store.dead().count();
+        let listed = core.store.retired().count();
         self.folding.waiting.insert(id, (from, head, Reports { listed, reports }));
         core.when_synced(AfterFsync::FoldReport(id));
     }
@@ -281,7 +281,7 @@ impl AntiEntropy {
         let Some(view) = core.view.clone() else { return };
         let asked = self.folding.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
         // The report covers the actors that the peer knew to be listed, and no others.
-        if asked != Some(head.request) || reports.listed < core.store.dead().count() {
+        if asked != Some(head.request) || reports.listed < core.store.retired().count() {
             return;
         }
         for (slot, report) in reports.reports {
@@ -317,7 +317,7 @@ impl AntiEntropy {
         };
         // A peer no longer knows the single dots of actors that it has folded: slot sync brings them.
         let first = reports.values().all(|theirs| theirs.closed() <= own.closed());
-        let (dead, closed) = (core.store.dead(), own.closed());
+        let (dead, closed) = (core.store.retired(), own.closed());
         let open = &dead.actors()[closed as usize..];
         let folded = if !holds(Rule::CloseCovered) {
             open.len()
@@ -335,7 +335,7 @@ impl AntiEntropy {
     /// Folds slots that no other member has, and so none reports.
     pub(in crate::shard) fn fold_unshared_slots<D: Disk>(&mut self, core: &mut Core<D>) {
         let Some(view) = core.view.clone() else { return };
-        let listed = core.store.dead().count();
+        let listed = core.store.retired().count();
         let alone = |slot: &Slot| {
             core.store.clock(*slot).closed() < listed
                 && view.ring.partition(*slot).parties() == [view.me]

@@ -41,7 +41,7 @@ impl AntiEntropy {
     ) {
         self.end_exchanges(core, |other| other == slot);
         gets.abort_reads(core, slot);
-        core.store.stage_start_over(slot);
+        core.store.stage_slot_reset(slot);
         core.staged();
         core.entry_counts.forget(slot);
         core.counters.mark_possible_gap(slot);

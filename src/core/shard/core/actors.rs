@@ -43,7 +43,7 @@ impl<D: Disk> Core<D> {
             Reason::Hint => (false, true),
             Reason::Sync => (false, false),
         };
-        let dead = self.store.dead();
+        let dead = self.store.retired();
         let over =
             |actor: Actor| refused && self.store.refuses(actor) || listed && dead.contains(actor);
         let clock = self.store.clock(slot);
@@ -62,14 +62,14 @@ impl<D: Disk> Core<D> {
 
     /// Whether an actor is refused or listed.
     pub(in crate::shard) fn is_retired(&self, actor: Actor) -> bool {
-        self.store.refuses(actor) || self.store.dead().contains(actor)
+        self.store.refuses(actor) || self.store.retired().contains(actor)
     }
 
     /// Changes to a new actor ID if the current one is refused or listed, or if some of its dots may be lost for good.
     /// A context that names a later dot could then never be stripped while the ID is in use.
     pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
-        let over = self.store.refuses(own) || self.store.dead().contains(own);
+        let over = self.store.refuses(own) || self.store.retired().contains(own);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
         // Where this node is no replica, it normally lacks its own dots because the replicas have them. That is in

@@ -17,7 +17,7 @@ impl<D: Disk> Core<D> {
         key: &Key,
         token: &[u8],
     ) -> Result<DotSet, Failure> {
-        open_context(&view.ring.secret, self.store.dead(), key, token).map_err(|error| {
+        open_context(&view.ring.secret, self.store.retired(), key, token).map_err(|error| {
             let code = match error {
                 ContextError::NotOurs | ContextError::Version(_) => FailureCode::BadContext,
                 ContextError::Ahead => FailureCode::NotReady,

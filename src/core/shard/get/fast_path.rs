@@ -206,7 +206,7 @@ impl Gets {
         let (key, clock) = get.bytes.split_at(get.key_len as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
         let mut clock = DotSet::decode(&mut Reader::new(clock)).expect("it was written as a set");
-        clock.resolve(core.store.dead()).expect("the list of retired actors only grows");
+        clock.resolve(core.store.retired()).expect("the list of retired actors only grows");
         let own = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
         let own = own.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
         let (asked, others) = get.others.up().split_at(1);

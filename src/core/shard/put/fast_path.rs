@@ -21,7 +21,7 @@ use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::decode_store;
 use crate::shard::quorum::Acks;
 use crate::shard::send_buffer::To;
-use crate::storage::{Disk, Found};
+use crate::storage::{Disk, FoundKey};
 use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};
 
 /// Keys and values up to this size are copied; larger ones are shared.
@@ -61,7 +61,7 @@ pub(in crate::shard) struct FastPut {
 struct Plan {
     others: OtherReplicas,
     needed: usize,
-    found: Found,
+    found: FoundKey,
     dot: Dot,
 }
 
@@ -176,7 +176,7 @@ impl Puts {
         put_sealed_context(core.secret(), put.key, &mut bytes, |out| match VersionVectorRef::read(
             &mut Reader::new(seen),
         ) {
-            Some(context) if !overwrites => context.put_with(dot, core.store.dead(), out),
+            Some(context) if !overwrites => context.put_with(dot, core.store.retired(), out),
             _ => core.store.clock(slot).put_without_gaps(out),
         });
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
@@ -276,7 +276,7 @@ impl Puts {
         let Some((put, patience_at)) = self.fast.remove(id) else { return };
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame_len as usize);
-        let (key, delta) = decode_store(frame, core.store.dead());
+        let (key, delta) = decode_store(frame, core.store.retired());
         let mut acks = Acks::new(put.needed.into(), put.strict);
         let seat = |(place, member): (usize, &MemberNumber)| {
             let done = put.acked_mask & (1 << place) != 0;

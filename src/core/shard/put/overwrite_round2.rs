@@ -71,7 +71,7 @@ impl Puts {
         let uncovered = std::mem::take(&mut put.uncovered);
         let dot = if holds(Rule::SecondHasDot) { core.mint(slot) } else { put.dot };
         let delta = second_delta(&put.delta, dot, &uncovered);
-        self.dedup_cache.insert_second((put.operation, put.dot), &delta, core.store.dead());
+        self.dedup_cache.insert_second((put.operation, put.dot), &delta, core.store.retired());
         let live = core.apply(slot, &put.key, delta.clone());
         if holds(Rule::LastContext) {
             put.context = context_after(core, &view, &put.key, put.token, &delta.context, dot);

@@ -76,7 +76,7 @@ impl Puts {
         let found = if put.operation == 0 {
             EarlierAttempt::Nothing
         } else {
-            self.dedup_cache.find(&put, core.store.dead())
+            self.dedup_cache.find(&put, core.store.retired())
         };
         match found {
             EarlierAttempt::Nothing if put.again && put.operation != 0 && put.value.is_some() => {

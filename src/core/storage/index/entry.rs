@@ -8,12 +8,12 @@ use crate::storage::{ValuePointer, VictimSegments};
 
 /// A key's entry in 32 bytes if it has one value, no renewal and no residual, as most have.
 pub(in crate::storage) enum IndexEntry {
-    One(Dot, ValuePointer),
-    Other(Box<Other>),
+    Single(Dot, ValuePointer),
+    Full(Box<FullEntry>),
 }
 
 /// Any other entry.
-pub(in crate::storage) struct Other {
+pub(in crate::storage) struct FullEntry {
     entry: Entry<ValuePointer>,
     /// The segment of its record. (An entry with one value has its record in the value's segment or a later one.)
     recorded: u32,
@@ -24,7 +24,7 @@ const _: () = assert!(size_of::<IndexEntry>() == 32);
 /// The memory of a renewed entry besides its renewals: its box, its list of values, and the allocator's headers.
 const RENEWED_BYTES: u64 = 192;
 
-impl Other {
+impl FullEntry {
     /// Its value, if that and its renewals are all that it has.
     #[cold]
     pub(in crate::storage) fn renewed_value(&self) -> Option<(Dot, ValuePointer)> {
@@ -50,32 +50,34 @@ impl IndexEntry {
         match entry.values() {
             // The copy has no spare capacity, which would be several times the size of one renewal.
             _ if !entry.renewals().is_empty() => {
-                IndexEntry::Other(Box::new(Other { entry: entry.clone(), recorded }))
+                IndexEntry::Full(Box::new(FullEntry { entry: entry.clone(), recorded }))
             }
-            [(dot, place)] if entry.residual().is_empty() => IndexEntry::One(*dot, *place),
-            _ => IndexEntry::Other(Box::new(Other { entry, recorded })),
+            [(dot, place)] if entry.residual().is_empty() => IndexEntry::Single(*dot, *place),
+            _ => IndexEntry::Full(Box::new(FullEntry { entry, recorded })),
         }
     }
 
     pub(in crate::storage) fn entry(&self) -> Entry<ValuePointer> {
         match self {
-            IndexEntry::One(dot, place) => Entry::from_parts(vec![(*dot, *place)], DotSet::EMPTY),
-            IndexEntry::Other(other) => other.entry.clone(),
+            IndexEntry::Single(dot, place) => {
+                Entry::from_parts(vec![(*dot, *place)], DotSet::EMPTY)
+            }
+            IndexEntry::Full(other) => other.entry.clone(),
         }
     }
 
     pub(in crate::storage) fn has_values(&self) -> bool {
         match self {
-            IndexEntry::One(..) => true,
-            IndexEntry::Other(other) => !other.entry.values().is_empty(),
+            IndexEntry::Single(..) => true,
+            IndexEntry::Full(other) => !other.entry.values().is_empty(),
         }
     }
 
     /// Whether its record or a value of it lies in one of these segments.
-    pub(in crate::storage) fn needs(&self, going: &VictimSegments) -> bool {
+    pub(in crate::storage) fn has_data_in(&self, going: &VictimSegments) -> bool {
         match self {
-            IndexEntry::One(_, place) => going.has(place.segment),
-            IndexEntry::Other(other) => {
+            IndexEntry::Single(_, place) => going.has(place.segment),
+            IndexEntry::Full(other) => {
                 let old = |(_, place): &(Dot, ValuePointer)| going.has(place.segment);
                 going.has(other.recorded) || other.entry.values().iter().any(old)
             }
@@ -86,44 +88,44 @@ impl IndexEntry {
     #[inline]
     pub(in crate::storage) fn bytes(&self) -> u64 {
         match self {
-            IndexEntry::One(_, place) => place.len.into(),
-            IndexEntry::Other(other) => bytes_of(other.entry.values()),
+            IndexEntry::Single(_, place) => place.len.into(),
+            IndexEntry::Full(other) => bytes_of(other.entry.values()),
         }
     }
 
     /// The segment of its record, or an earlier one that its value lies in.
-    pub(in crate::storage) fn recorded(&self) -> u32 {
+    pub(in crate::storage) fn record_segment(&self) -> u32 {
         match self {
-            IndexEntry::One(_, place) => place.segment,
-            IndexEntry::Other(other) => other.recorded,
+            IndexEntry::Single(_, place) => place.segment,
+            IndexEntry::Full(other) => other.recorded,
         }
     }
 
     pub(in crate::storage) fn has_dot(&self, dot: Dot) -> bool {
         match self {
-            IndexEntry::One(only, _) => *only == dot,
-            IndexEntry::Other(other) => other.entry.value(dot).is_some(),
+            IndexEntry::Single(only, _) => *only == dot,
+            IndexEntry::Full(other) => other.entry.value(dot).is_some(),
         }
     }
 
     pub(in crate::storage) fn each_dot(&self, visit: impl FnMut(Dot)) {
         match self {
-            IndexEntry::One(dot, _) => std::iter::once(*dot).for_each(visit),
-            IndexEntry::Other(other) => other.entry.dots().for_each(visit),
+            IndexEntry::Single(dot, _) => std::iter::once(*dot).for_each(visit),
+            IndexEntry::Full(other) => other.entry.dots().for_each(visit),
         }
     }
 
-    pub(in crate::storage) fn has(&self, place: ValuePointer) -> bool {
+    pub(in crate::storage) fn has_pointer(&self, place: ValuePointer) -> bool {
         match self {
-            IndexEntry::One(_, only) => *only == place,
-            IndexEntry::Other(other) => other.entry.values().iter().any(|(_, one)| *one == place),
+            IndexEntry::Single(_, only) => *only == place,
+            IndexEntry::Full(other) => other.entry.values().iter().any(|(_, one)| *one == place),
         }
     }
 
-    pub(in crate::storage) fn each(&self, mut visit: impl FnMut(ValuePointer)) {
+    pub(in crate::storage) fn each_pointer(&self, mut visit: impl FnMut(ValuePointer)) {
         match self {
-            IndexEntry::One(_, place) => visit(*place),
-            IndexEntry::Other(other) => {
+            IndexEntry::Single(_, place) => visit(*place),
+            IndexEntry::Full(other) => {
                 other.entry.values().iter().for_each(|(_, place)| visit(*place))
             }
         }
@@ -131,35 +133,38 @@ impl IndexEntry {
 }
 
 /// The entry of a key was replaced.
-pub(in crate::storage) fn weigh(
+pub(in crate::storage) fn account_replacement(
     worth: &mut SpaceUsage,
     key: &[u8],
     before: Option<&IndexEntry>,
     now: Option<&IndexEntry>,
 ) {
-    let short = space::short_head(key);
+    let short = space::short_record_bytes(key);
     // The usual overwrite needs only one search for a segment.
-    if let (Some(IndexEntry::One(_, before)), Some(IndexEntry::One(_, now))) = (before, now)
+    if let (Some(IndexEntry::Single(_, before)), Some(IndexEntry::Single(_, now))) = (before, now)
         && before != now
     {
-        worth.add(short + space::value(*now));
-        return worth.drop(before.segment, short + space::value(*before));
+        worth.add_live(short + space::value_bytes(*now));
+        return worth.mark_garbage(before.segment, short + space::value_bytes(*before));
     }
-    let kept =
-        |other: Option<&IndexEntry>, place: ValuePointer| other.is_some_and(|held| held.has(place));
+    let kept = |other: Option<&IndexEntry>, place: ValuePointer| {
+        other.is_some_and(|held| held.has_pointer(place))
+    };
     let head = |held: &IndexEntry| match held {
-        IndexEntry::One(..) => short,
-        IndexEntry::Other(other) => space::head(key.len()) + other.renewals().bytes(),
+        IndexEntry::Single(..) => short,
+        IndexEntry::Full(other) => space::record_bytes(key.len()) + other.renewals().bytes(),
     };
     if let Some(now) = now {
-        worth.add(head(now));
-        now.each(|place| worth.add(if kept(before, place) { 0 } else { space::value(place) }));
+        worth.add_live(head(now));
+        now.each_pointer(|place| {
+            worth.add_live(if kept(before, place) { 0 } else { space::value_bytes(place) })
+        });
     }
     if let Some(before) = before {
-        worth.drop(before.recorded(), head(before));
-        before.each(|place| {
+        worth.mark_garbage(before.record_segment(), head(before));
+        before.each_pointer(|place| {
             if !kept(now, place) {
-                worth.drop(place.segment, space::value(place));
+                worth.mark_garbage(place.segment, space::value_bytes(place));
             }
         });
     }

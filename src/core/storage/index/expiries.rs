@@ -13,7 +13,7 @@ use crate::ring::Token;
 pub type Expiry = (u64, Token, Dot);
 
 /// The memory of one value here: measured, in two trees whose nodes are a little more than half full.
-const BYTES: u64 = 120;
+const BYTES_PER_VALUE: u64 = 120;
 
 /// The values of a shard that expire.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Expiries {
 
     /// The memory that it takes.
     pub(in crate::storage) fn memory(&self) -> u64 {
-        self.of.len() as u64 * BYTES
+        self.of.len() as u64 * BYTES_PER_VALUE
     }
 
     /// When a value expires.

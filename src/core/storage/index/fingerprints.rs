@@ -32,7 +32,7 @@ impl Fingerprints {
 
     /// A slot's clock has changed, or will before the next question.
     pub(in crate::storage) fn changed(&self, slot: Slot) {
-        let (group, bit) = place(slot);
+        let (group, bit) = stale_bit(slot);
         self.stale[group].set(self.stale[group].get() | bit);
     }
 
@@ -60,7 +60,7 @@ impl Fingerprints {
 
     /// The fingerprint of a slot, which is computed if the clock has changed.
     pub(in crate::storage) fn of(&self, slot: Slot, compute: impl FnOnce() -> u64) -> u64 {
-        let ((group, bit), known) = (place(slot), &self.known[usize::from(slot.number())]);
+        let ((group, bit), known) = (stale_bit(slot), &self.known[usize::from(slot.number())]);
         if self.stale[group].get() & bit != 0 {
             known.set(compute());
             self.stale[group].set(self.stale[group].get() & !bit);
@@ -69,7 +69,7 @@ impl Fingerprints {
     }
 }
 
-fn place(slot: Slot) -> (usize, u64) {
+fn stale_bit(slot: Slot) -> (usize, u64) {
     let number = usize::from(slot.number());
     (number / GROUP, 1 << (number % GROUP))
 }

@@ -34,7 +34,7 @@ struct Cell<V> {
 
 /// The cell of a key, until the table changes.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::storage) enum Spot {
+pub(in crate::storage) enum Lookup {
     /// The key is there.
     Taken(usize),
     /// It is not, and belongs there.
@@ -80,7 +80,7 @@ impl<V> Block<V> {
 
 /// The keys of one slot.
 #[derive(Debug)]
-pub(in crate::storage) struct Ordered<V> {
+pub(in crate::storage) struct OrderedTable<V> {
     /// The first token of the slot.
     first: u64,
     blocks: Vec<Box<Block<V>>>,
@@ -91,10 +91,10 @@ pub(in crate::storage) struct Ordered<V> {
     long_keys: usize,
 }
 
-impl<V> Ordered<V> {
+impl<V> OrderedTable<V> {
     pub(in crate::storage) fn new(slot: Slot) -> Self {
         let first = u64::from(slot.number()) << WITHIN_SLOT;
-        Ordered { first, blocks: Vec::new(), homes: 0, len: 0, long_keys: 0 }
+        OrderedTable { first, blocks: Vec::new(), homes: 0, len: 0, long_keys: 0 }
     }
 
     pub(in crate::storage) fn is_empty(&self) -> bool {
@@ -108,12 +108,12 @@ impl<V> Ordered<V> {
 
     /// The memory that its keys need in a table that grows, where four fifths of the cells are full. Cells that deletes
     /// have freed do not count, because the next keys take them.
-    pub(in crate::storage) fn needs(&self) -> usize {
+    pub(in crate::storage) fn needed_memory(&self) -> usize {
         self.len * (size_of::<Block<V>>() / BLOCK) * 5 / 4 + self.long_keys
     }
 
     /// The number of cells.
-    fn room(&self) -> usize {
+    fn capacity(&self) -> usize {
         self.blocks.len() * BLOCK
     }
 
@@ -166,14 +166,14 @@ impl<V> Ordered<V> {
     }
 
     /// Reads the place of the block that a look-up of this token will need. The result means nothing.
-    pub(in crate::storage) fn touch_place(&self, token: Token) -> u64 {
+    pub(in crate::storage) fn prefetch_block(&self, token: Token) -> u64 {
         self.blocks
             .get(self.home(token) / BLOCK)
             .map_or(0, |block| std::ptr::from_ref(&**block).addr() as u64)
     }
 
     /// Reads the tokens that it will compare.
-    pub(in crate::storage) fn touch_tokens(&self, token: Token) -> u64 {
+    pub(in crate::storage) fn prefetch_tokens(&self, token: Token) -> u64 {
         let home = self.home(token);
         self.token(home).0 ^ self.token(home + NEAR - 1).0
     }
@@ -184,14 +184,14 @@ impl<V> Ordered<V> {
     }
 
     /// The cell of a key.
-    pub(in crate::storage) fn find(&self, token: Token, key: &[u8]) -> Spot {
+    pub(in crate::storage) fn find(&self, token: Token, key: &[u8]) -> Lookup {
         let has = |at| self.token(at) == token && self.cell(at).is_some_and(|it| it.key.is(key));
         let near = self.near(token);
         if has(near) {
-            return Spot::Taken(near);
+            return Lookup::Taken(near);
         }
         let at = self.seek(token, key);
-        if has(at) { Spot::Taken(at) } else { Spot::Free(at) }
+        if has(at) { Lookup::Taken(at) } else { Lookup::Free(at) }
     }
 
     pub(in crate::storage) fn get(&self, token: Token, key: &[u8]) -> Option<&V> {
@@ -199,10 +199,10 @@ impl<V> Ordered<V> {
     }
 
     /// The value in the cell that [`Ordered::find`] found.
-    pub(in crate::storage) fn at(&self, spot: Spot) -> Option<&V> {
+    pub(in crate::storage) fn at(&self, spot: Lookup) -> Option<&V> {
         match spot {
-            Spot::Taken(at) => self.cell(at).map(|cell| &cell.value),
-            Spot::Free(_) => None,
+            Lookup::Taken(at) => self.cell(at).map(|cell| &cell.value),
+            Lookup::Free(_) => None,
         }
     }
 
@@ -215,13 +215,13 @@ impl<V> Ordered<V> {
     /// Adds a key that is not there, at the cell that [`Ordered::find`] found free.
     pub(in crate::storage) fn insert(&mut self, at: usize, token: Token, key: &[u8], value: V) {
         let mut at = at;
-        if self.len >= self.room() / 8 * 7 {
+        if self.len >= self.capacity() / 8 * 7 {
             self.rebuild(self.blocks.len() + (self.blocks.len() / 8).max(1));
             at = self.seek(token, key);
         }
-        let free = (at..self.room()).find(|at| self.cell(*at).is_none()).unwrap_or_else(|| {
+        let free = (at..self.capacity()).find(|at| self.cell(*at).is_none()).unwrap_or_else(|| {
             self.blocks.push(Block::new());
-            self.room() - BLOCK
+            self.capacity() - BLOCK
         });
         let key = PackedKey::new(key);
         self.long_keys += key.heap_bytes();
@@ -238,7 +238,7 @@ impl<V> Ordered<V> {
     pub(in crate::storage) fn remove(&mut self, at: usize) -> V {
         let is_displaced =
             |at: &usize| self.cell(*at).is_some() && self.home(self.token(*at)) < *at;
-        let mut last = at + (at + 1..self.room()).take_while(is_displaced).count();
+        let mut last = at + (at + 1..self.capacity()).take_while(is_displaced).count();
         let mut carried = (FREE, None);
         loop {
             let from = at.max(last / BLOCK * BLOCK);
@@ -251,7 +251,7 @@ impl<V> Ordered<V> {
         let cell: Cell<V> = carried.1.expect("the table did not change since");
         self.len -= 1;
         self.long_keys -= cell.key.heap_bytes();
-        if self.len == 0 || self.len < self.room() / 4 {
+        if self.len == 0 || self.len < self.capacity() / 4 {
             self.rebuild((self.len * 4 / 3).div_ceil(BLOCK));
         }
         cell.value
@@ -266,7 +266,7 @@ impl<V> Ordered<V> {
     }
 
     /// Gives memory back, if there is much more than the keys need.
-    pub(in crate::storage) fn fit(&mut self) {
+    pub(in crate::storage) fn shrink_to_fit(&mut self) {
         let blocks = blocks_for(self.len);
         if self.len == 0 || self.blocks.len() > blocks + (blocks / 8).max(1) {
             self.rebuild(blocks);
@@ -286,11 +286,11 @@ impl<V> Ordered<V> {
         self.blocks.truncate(blocks);
         self.blocks.reserve_exact(blocks - self.blocks.len());
         self.blocks.resize_with(blocks, Block::new);
-        self.homes = self.room() - self.room() / 16;
+        self.homes = self.capacity() - self.capacity() / 16;
         let mut next = 0;
         for (token, cell) in cells {
             let at = self.home(token).max(next);
-            if at == self.room() {
+            if at == self.capacity() {
                 self.blocks.push(Block::new());
             }
             let block = &mut self.blocks[at / BLOCK];
@@ -306,12 +306,12 @@ impl<V> Ordered<V> {
     ) -> impl Iterator<Item = (Token, &'a PackedKey, &'a V)> + use<'a, V> {
         let from = match after {
             Some((token, key)) => match self.find(token, key) {
-                Spot::Taken(at) => at + 1,
-                Spot::Free(at) => at,
+                Lookup::Taken(at) => at + 1,
+                Lookup::Free(at) => at,
             },
             None => 0,
         };
-        let cells = (from..self.room()).filter_map(|at| Some((self.token(at), self.cell(at)?)));
+        let cells = (from..self.capacity()).filter_map(|at| Some((self.token(at), self.cell(at)?)));
         cells.map(|(token, cell)| (token, &cell.key, &cell.value))
     }
 }
@@ -323,17 +323,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    type Table = (Ordered<u32>, BTreeMap<(Token, Vec<u8>), u32>);
+    type Table = (OrderedTable<u32>, BTreeMap<(Token, Vec<u8>), u32>);
 
     fn change((table, model): &mut Table, token: Token, key: &[u8], value: Option<u32>) {
         let before = match (table.find(token, key), value) {
-            (Spot::Taken(at), Some(value)) => Some(std::mem::replace(table.value_mut(at), value)),
-            (Spot::Taken(at), None) => Some(table.remove(at)),
-            (Spot::Free(at), Some(value)) => {
+            (Lookup::Taken(at), Some(value)) => Some(std::mem::replace(table.value_mut(at), value)),
+            (Lookup::Taken(at), None) => Some(table.remove(at)),
+            (Lookup::Free(at), Some(value)) => {
                 table.insert(at, token, key, value);
                 None
             }
-            (Spot::Free(_), None) => None,
+            (Lookup::Free(_), None) => None,
         };
         let place = (token, key.to_vec());
         let expected = match value {
@@ -363,7 +363,7 @@ mod tests {
         ) {
             let slot = Slot::new(5).expect("a slot");
             let token = |near: u64| Token((5 << WITHIN_SLOT) + (near << spread));
-            let mut both = (Ordered::new(slot), BTreeMap::new());
+            let mut both = (OrderedTable::new(slot), BTreeMap::new());
             for (near, key, value) in changes {
                 change(&mut both, token(near), &[key], value);
             }
@@ -375,11 +375,11 @@ mod tests {
     #[test]
     fn it_stays_full_while_it_grows_and_gives_memory_back() {
         let slot = Slot::FIRST;
-        let mut both = (Ordered::new(slot), BTreeMap::new());
+        let mut both = (OrderedTable::new(slot), BTreeMap::new());
         let token = |number: u64| Token(number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 14);
         for number in 0..3000 {
             change(&mut both, token(number), b"key", Some(1));
-            let cells = both.0.room();
+            let cells = both.0.capacity();
             assert!(cells <= (number as usize + 1) * 4 / 3 + 8, "{cells} cells for {number} keys");
         }
         assert_same(&both, None);
@@ -392,23 +392,23 @@ mod tests {
     #[test]
     fn room_for_many_keys_is_made_at_once_and_given_back_if_few_come() {
         for count in [1, 7, 8, 100, 1000] {
-            let mut both = (Ordered::new(Slot::FIRST), BTreeMap::new());
+            let mut both = (OrderedTable::new(Slot::FIRST), BTreeMap::new());
             both.0.reserve(count);
-            let room = both.0.room();
+            let room = both.0.capacity();
             let token = |number: usize| Token(number as u64 * ((1 << WITHIN_SLOT) / count as u64));
             for number in 0..count {
                 change(&mut both, token(number), b"key", Some(1));
-                assert_eq!(both.0.room(), room, "{number} of {count} keys");
+                assert_eq!(both.0.capacity(), room, "{number} of {count} keys");
             }
             assert!(room <= count * 8 / 7 + BLOCK, "{room} cells for {count} keys");
             both.0.reserve(10 * count + 20);
-            both.0.fit();
+            both.0.shrink_to_fit();
             assert_same(&both, None);
-            assert!(both.0.room() <= count * 9 / 7 + 2 * BLOCK);
+            assert!(both.0.capacity() <= count * 9 / 7 + 2 * BLOCK);
         }
-        let mut none: Ordered<u32> = Ordered::new(Slot::FIRST);
+        let mut none: OrderedTable<u32> = OrderedTable::new(Slot::FIRST);
         none.reserve(5);
-        none.fit();
+        none.shrink_to_fit();
         assert_eq!(none.memory(), 0);
     }
 }

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 
-use super::entry::{IndexEntry, weigh};
+use super::entry::{IndexEntry, account_replacement};
 use super::expiries::Expiries;
 use super::fingerprints::Fingerprints;
-use super::ordered::Ordered;
+use super::ordered::OrderedTable;
 use super::packed::PackedKey;
 use super::space::{self, SpaceUsage};
 use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
@@ -24,28 +24,28 @@ use crate::storage::{HintHead, HintId, Position, ValuePointer};
 const END_SHARE: u32 = 8;
 
 /// A delete in the delete log.
-pub(super) struct Logged {
+pub(super) struct LoggedDelete {
     /// The segment of its record.
     pub(super) recorded: u32,
     pub(super) key: PackedKey,
 }
 
-impl Logged {
+impl LoggedDelete {
     pub(super) fn bytes(&self) -> u64 {
-        space::head(self.key.len())
+        space::record_bytes(self.key.len())
     }
 }
 
 /// One slot: its clock and its keys.
 pub(super) struct SlotIndex {
     pub(super) clock: DotSet,
-    pub(super) keys: Ordered<IndexEntry>,
+    pub(super) keys: OrderedTable<IndexEntry>,
     /// How many of them have a value.
     pub(super) key_count: u64,
     /// The size of all values as stored.
     pub(super) bytes: u64,
     /// The delete log: deletes of which peers that lack the dot must be told.
-    pub(super) deletes: BTreeMap<Dot, Logged>,
+    pub(super) deletes: BTreeMap<Dot, LoggedDelete>,
     /// Dots whose deletes may be missing from the delete log.
     pub(super) mark: DotSet,
 }
@@ -54,7 +54,7 @@ impl SlotIndex {
     fn new(slot: Slot) -> Box<Self> {
         Box::new(SlotIndex {
             clock: DotSet::EMPTY,
-            keys: Ordered::new(slot),
+            keys: OrderedTable::new(slot),
             key_count: 0,
             bytes: 0,
             deletes: BTreeMap::new(),
@@ -79,7 +79,7 @@ pub(in crate::storage) struct Index {
     pub(super) memory: u64,
     /// The segment of the record that is applied next.
     pub(super) recording: u32,
-    pub(super) worth: SpaceUsage,
+    pub(super) space: SpaceUsage,
     /// Slots with a delete log, ...
     pub(super) with_deletes: BTreeSet<Slot>,
     /// ... and the length of all these logs.
@@ -87,7 +87,7 @@ pub(in crate::storage) struct Index {
     /// Whether synced data went missing, and the copy has not caught up since.
     pub(super) recovering: bool,
     /// The ring's list of retired actors, as far as this store knows it.
-    pub(super) dead: RetiredActors,
+    pub(super) retired: RetiredActors,
     /// Actors that are not listed yet, but whose dots are refused from now on.
     pub(super) refused: BTreeSet<Actor>,
     pub(super) expiries: Expiries,
@@ -108,18 +108,18 @@ impl Index {
             key_count: 0,
             memory: 0,
             recording: 1,
-            worth: SpaceUsage::default(),
+            space: SpaceUsage::default(),
             with_deletes: BTreeSet::new(),
             delete_count: 0,
             recovering: false,
-            dead: RetiredActors::NONE,
+            retired: RetiredActors::NONE,
             refused: BTreeSet::new(),
             expiries: Expiries::default(),
         }
     }
 
-    pub(in crate::storage) fn dead(&self) -> &RetiredActors {
-        &self.dead
+    pub(in crate::storage) fn retired(&self) -> &RetiredActors {
+        &self.retired
     }
 
     pub(in crate::storage) fn refuses(&self, actor: Actor) -> bool {
@@ -127,14 +127,14 @@ impl Index {
     }
 
     /// Replaces the ring's list of retired actors.
-    pub(in crate::storage) fn list_dead(&mut self, dead: RetiredActors) {
+    pub(in crate::storage) fn set_retired(&mut self, dead: RetiredActors) {
         self.refused.retain(|actor| !dead.contains(*actor));
-        self.dead = dead;
+        self.retired = dead;
     }
 
     /// Refuses all dots of this actor from now on.
     pub(in crate::storage) fn refuse(&mut self, actor: Actor) {
-        if !self.dead.contains(actor) {
+        if !self.retired.contains(actor) {
             self.refused.insert(actor);
         }
     }
@@ -150,41 +150,41 @@ impl Index {
     }
 
     /// How many bytes of the log count.
-    pub(in crate::storage) fn worth(&self) -> &SpaceUsage {
-        &self.worth
+    pub(in crate::storage) fn space(&self) -> &SpaceUsage {
+        &self.space
     }
 
     /// A segment got batches. Moved data share headers, so these do not count.
     pub(in crate::storage) fn add_batches(&mut self, segment: u32, count: u64) {
-        self.worth.waste(segment, count * HEADER_BYTES as u64);
+        self.space.add_garbage(segment, count * HEADER_BYTES as u64);
     }
 
     /// Nothing more will be written to a segment of `len` bytes although so many are free. Large values leave long ends wherever
     /// they are moved, so these count only in part: otherwise a compaction would never end.
-    pub(in crate::storage) fn leave(&mut self, segment: u32, free: u32, len: u32) {
-        self.worth.waste(segment, free.min(len / END_SHARE).into());
+    pub(in crate::storage) fn seal_segment(&mut self, segment: u32, free: u32, len: u32) {
+        self.space.add_garbage(segment, free.min(len / END_SHARE).into());
     }
 
     /// These segments are gone.
-    pub(in crate::storage) fn removed(&mut self, removed: &Removed) {
-        self.worth.removed(removed);
+    pub(in crate::storage) fn on_segments_removed(&mut self, on_segments_removed: &Removed) {
+        self.space.on_segments_removed(on_segments_removed);
     }
 
     /// Empties the slot.
-    pub(in crate::storage) fn start_over(&mut self, slot: Slot) {
+    pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
         let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
         for (token, key, held) in before.keys.walk(None) {
-            weigh(&mut self.worth, &key.to_bytes(), Some(held), None);
+            account_replacement(&mut self.space, &key.to_bytes(), Some(held), None);
             held.each_dot(|dot| self.expiries.remove(token, dot));
-            if let IndexEntry::Other(other) = held {
+            if let IndexEntry::Full(other) = held {
                 self.memory -= other.renewal_memory();
             }
         }
-        before.deletes.values().for_each(|one| self.worth.drop(one.recorded, one.bytes()));
+        before.deletes.values().for_each(|one| self.space.mark_garbage(one.recorded, one.bytes()));
         self.touched.remove(&slot);
         self.fingerprints.emptied(slot);
         self.key_count -= before.key_count;
-        self.memory -= before.keys.needs() as u64;
+        self.memory -= before.keys.needed_memory() as u64;
         self.with_deletes.remove(&slot);
         self.delete_count -= before.deletes.len() as u64;
     }
@@ -215,7 +215,7 @@ impl Index {
     }
 
     /// Computes those of all clocks that have changed. The processor fetches the memory of several together.
-    pub(in crate::storage) fn expect_fingerprints(&self) {
+    pub(in crate::storage) fn refresh_fingerprints(&self) {
         for slots in self.fingerprints.stale() {
             let clocks = slots.clone().map(|slot| self.clock(slot));
             black_box(clocks.clone().map(|clock| clock.by_actor().len()).sum::<usize>());
@@ -233,7 +233,7 @@ impl Index {
     /// Reads memory that requests for these tokens will need. Each step needs what the one before it has read, so all tokens
     /// take a step together. The result means nothing.
     #[inline]
-    pub(in crate::storage) fn touch(&self, tokens: &[Token]) -> u64 {
+    pub(in crate::storage) fn prefetch(&self, tokens: &[Token]) -> u64 {
         let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
         let heads = slots.clone().map(|(slot, _)| {
             slot.bytes ^ slot.clock.by_actor().len() as u64 ^ slot.keys.memory() as u64
@@ -241,23 +241,23 @@ impl Index {
         let lists = slots.clone().map(|(slot, token)| {
             slot.clock
                 .by_actor()
-                .fold(slot.keys.touch_place(token), |sum, (_, runs)| sum ^ runs.base())
+                .fold(slot.keys.prefetch_block(token), |sum, (_, runs)| sum ^ runs.base())
         });
-        let near = slots.clone().map(|(slot, token)| slot.keys.touch_tokens(token));
+        let near = slots.clone().map(|(slot, token)| slot.keys.prefetch_tokens(token));
         let cells = slots.filter_map(|(slot, token)| slot.keys.likely(token));
         let cells = cells.map(|(key, held)| key.len() as u64 ^ held.bytes());
         heads.chain(lists).chain(near).chain(cells).fold(0, |sum, read| sum ^ read)
     }
 
     /// So many records of this slot's keys come next.
-    pub(in crate::storage) fn expect_keys(&mut self, slot: Slot, count: usize) {
+    pub(in crate::storage) fn reserve_keys(&mut self, slot: Slot, count: usize) {
         self.slot_mut(slot).keys.reserve(count);
     }
 
     /// Gives memory back that was made for more keys than came.
-    pub(in crate::storage) fn fit_keys(&mut self, slot: Slot) {
+    pub(in crate::storage) fn shrink_keys(&mut self, slot: Slot) {
         if let Some(slot) = &mut self.slots[usize::from(slot.number())] {
-            slot.keys.fit();
+            slot.keys.shrink_to_fit();
         }
     }
 
@@ -274,7 +274,7 @@ impl Index {
 
     /// The keys of a slot, if it was ever touched.
     #[inline]
-    pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&Ordered<IndexEntry>> {
+    pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&OrderedTable<IndexEntry>> {
         self.slot(slot).map(|slot| &slot.keys)
     }
 

@@ -8,99 +8,99 @@ use crate::storage::ValuePointer;
 use crate::storage::log::removed::Removed;
 
 /// The bytes of a record with a key, besides the key and the values, ...
-const HEAD: u64 = 32;
+const RECORD_OVERHEAD: u64 = 32;
 /// ... and of one in the short form.
-const SHORT_HEAD: u64 = 4;
+const SHORT_RECORD_OVERHEAD: u64 = 4;
 /// The bytes that a value takes besides its own.
-const VALUE: u64 = 11;
+const VALUE_OVERHEAD: u64 = 11;
 
 /// About how many bytes a record with a key of this length has, without values.
-pub(in crate::storage) fn head(key: usize) -> u64 {
-    HEAD + key as u64
+pub(in crate::storage) fn record_bytes(key: usize) -> u64 {
+    RECORD_OVERHEAD + key as u64
 }
 
 /// The same for the usual record of this key.
-pub(in crate::storage) fn short_head(key: &[u8]) -> u64 {
-    SHORT_HEAD + key.strip_prefix(DEFAULT_FRONT).unwrap_or(key).len() as u64
+pub(in crate::storage) fn short_record_bytes(key: &[u8]) -> u64 {
+    SHORT_RECORD_OVERHEAD + key.strip_prefix(DEFAULT_FRONT).unwrap_or(key).len() as u64
 }
 
 /// About how many bytes a value takes in a record.
-pub(in crate::storage) fn value(place: ValuePointer) -> u64 {
-    VALUE + u64::from(place.len)
+pub(in crate::storage) fn value_bytes(place: ValuePointer) -> u64 {
+    VALUE_OVERHEAD + u64::from(place.len)
 }
 
 /// The bytes of a log.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct SpaceUsage {
-    live: u64,
+    live_bytes: u64,
     /// Ascending by segment.
-    unused: Vec<Unused>,
-    all_dead: u64,
+    segments: Vec<SegmentUsage>,
+    garbage_bytes: u64,
 }
 
 /// The bytes of a segment that have no live value.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::storage) struct Unused {
+pub(in crate::storage) struct SegmentUsage {
     segment: u32,
     /// Those that nothing refers to.
-    pub(in crate::storage) dead: u64,
+    pub(in crate::storage) garbage: u64,
     /// Those of records that remove a key or a hint. They are needed while an older segment exists.
-    pub(in crate::storage) cancelling: u64,
+    pub(in crate::storage) tombstones: u64,
 }
 
 impl SpaceUsage {
     /// The bytes that something refers to.
     pub(in crate::storage) fn live(&self) -> u64 {
-        self.live
+        self.live_bytes
     }
 
     /// All others.
-    pub(in crate::storage) fn dead(&self) -> u64 {
-        self.all_dead
+    pub(in crate::storage) fn garbage(&self) -> u64 {
+        self.garbage_bytes
     }
 
     /// Those of one segment.
-    pub(in crate::storage) fn unused_in(&self, segment: u32) -> Unused {
-        self.find(segment).map(|at| self.unused[at]).unwrap_or_default()
+    pub(in crate::storage) fn of_segment(&self, segment: u32) -> SegmentUsage {
+        self.find(segment).map(|at| self.segments[at]).unwrap_or_default()
     }
 
     /// Bytes were written that count.
-    pub(in crate::storage) fn add(&mut self, bytes: u64) {
-        self.live += bytes;
+    pub(in crate::storage) fn add_live(&mut self, bytes: u64) {
+        self.live_bytes += bytes;
     }
 
     /// Bytes in this segment count no longer.
-    pub(in crate::storage) fn drop(&mut self, segment: u32, bytes: u64) {
-        self.live -= bytes;
-        self.waste(segment, bytes);
+    pub(in crate::storage) fn mark_garbage(&mut self, segment: u32, bytes: u64) {
+        self.live_bytes -= bytes;
+        self.add_garbage(segment, bytes);
     }
 
     /// Bytes were written that the next checkpoint replaces, or that nothing refers to.
-    pub(in crate::storage) fn waste(&mut self, segment: u32, bytes: u64) {
-        self.of(segment).dead += bytes;
-        self.all_dead += bytes;
+    pub(in crate::storage) fn add_garbage(&mut self, segment: u32, bytes: u64) {
+        self.segment_mut(segment).garbage += bytes;
+        self.garbage_bytes += bytes;
     }
 
     /// A record of so many bytes, live or dead, removes a key or a hint.
-    pub(in crate::storage) fn cancels(&mut self, segment: u32, bytes: u64) {
-        self.of(segment).cancelling += bytes;
+    pub(in crate::storage) fn add_tombstone(&mut self, segment: u32, bytes: u64) {
+        self.segment_mut(segment).tombstones += bytes;
     }
 
     /// Forgets the segments that are gone, and the checkpoint, which counts as segment 0.
-    pub(in crate::storage) fn removed(&mut self, removed: &Removed) {
-        self.unused.retain(|one| one.segment > 0 && !removed.contains(one.segment));
-        self.all_dead = self.unused.iter().map(|one| one.dead).sum();
+    pub(in crate::storage) fn on_segments_removed(&mut self, on_segments_removed: &Removed) {
+        self.segments.retain(|one| one.segment > 0 && !on_segments_removed.contains(one.segment));
+        self.garbage_bytes = self.segments.iter().map(|one| one.garbage).sum();
     }
 
     fn find(&self, segment: u32) -> Result<usize, usize> {
-        self.unused.binary_search_by_key(&segment, |one| one.segment)
+        self.segments.binary_search_by_key(&segment, |one| one.segment)
     }
 
-    fn of(&mut self, segment: u32) -> &mut Unused {
+    fn segment_mut(&mut self, segment: u32) -> &mut SegmentUsage {
         let at = self.find(segment).unwrap_or_else(|at| {
-            self.unused.insert(at, Unused { segment, ..Unused::default() });
+            self.segments.insert(at, SegmentUsage { segment, ..SegmentUsage::default() });
             at
         });
-        &mut self.unused[at]
+        &mut self.segments[at]
     }
 }

@@ -81,10 +81,10 @@ pub(in crate::storage) fn recover<D: Disk>(
     let Replay { mut index, minted, .. } = reading.replay;
     for (segment, free) in reading.free.range(..segment) {
         let len = segments.get(*segment).map_or(0, |file| file.len);
-        index.leave(*segment, *free, len);
+        index.seal_segment(*segment, *free, len);
     }
     // Records of values that were moved since name places in segments that are gone.
-    index.removed(&start.removed);
+    index.on_segments_removed(&start.removed);
     let (last, link) = (reading.last, reading.link);
     let doubtful = reading.doubtful.into_iter().map(|(_, extent)| extent).collect();
     let mending = Mending { doubtful, torn: reading.torn };

@@ -110,7 +110,7 @@ impl Replay {
             }
             if let Some(slot) = part {
                 let count = files.iter().map(|(_, records)| records.count_of(part)).sum();
-                self.index.expect_keys(slot, count);
+                self.index.reserve_keys(slot, count);
             }
             for (segment, records) in &mut files {
                 self.index.record_in(*segment);
@@ -119,7 +119,7 @@ impl Replay {
                 }
             }
             if let Some(slot) = part {
-                self.index.fit_keys(slot);
+                self.index.shrink_keys(slot);
             }
             done = Some(part);
         }
@@ -148,7 +148,7 @@ impl Replay {
         for (token, (simple, _)) in tokens.iter_mut().zip(records.iter()) {
             *token = Token::of_bytes(simple.key.whole(&mut self.key));
         }
-        std::hint::black_box(self.index.touch(&tokens[..records.len()]));
+        std::hint::black_box(self.index.prefetch(&tokens[..records.len()]));
         for (token, (simple, place)) in tokens.into_iter().zip(records.drain(..)) {
             self.usual(token, &simple, place);
         }
@@ -164,7 +164,7 @@ impl Replay {
     fn record(&mut self, mut record: Record) -> Result<(), String> {
         self.minted.note(&record);
         let index = &mut self.index;
-        record.resolve(index.dead()).map_err(|why| why.to_string())?;
+        record.resolve(index.retired()).map_err(|why| why.to_string())?;
         match record {
             Record::Entry { slot, token, key, dots, deletes, expiries, entry } => {
                 let entry = entry.map(|_, stored| stored.place());
@@ -180,20 +180,20 @@ impl Replay {
             Record::Mark { slot, mark } => index.raise_mark(slot, &mark),
             Record::Recovering { recovering } => index.set_recovering(recovering),
             // The checkpoint lists them already, because it describes a later moment.
-            Record::Dead { before, actors } if index.dead().continues(before, &actors) => {
-                index.list_dead(index.dead().clone());
+            Record::Dead { before, actors } if index.retired().continues(before, &actors) => {
+                index.set_retired(index.retired().clone());
             }
             Record::Dead { before, actors } => {
-                if before != index.dead().count() {
-                    let listed = index.dead().count();
+                if before != index.retired().count() {
+                    let listed = index.retired().count();
                     let why = format!("{before} retired actors should be listed, and {listed} are");
                     return Err(why);
                 }
-                let longer = index.dead().and(actors).map_err(|twice| twice.to_string())?;
-                index.list_dead(longer);
+                let longer = index.retired().and(actors).map_err(|twice| twice.to_string())?;
+                index.set_retired(longer);
             }
             Record::Refused { actor } => index.refuse(actor),
-            Record::StartOver { slot } => index.start_over(slot),
+            Record::StartOver { slot } => index.reset_slot(slot),
         }
         Ok(())
     }

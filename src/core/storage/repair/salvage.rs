@@ -304,7 +304,7 @@ fn write<D: Disk>(
     assert_eq!(opened.batches, 0, "what is saved goes into an empty directory");
     store.stage_recovering(true);
     if !dead.is_empty() {
-        store.stage_dead(dead.actors());
+        store.stage_retired(dead.actors());
     }
     for actor in refused.into_iter().filter(|actor| !dead.contains(*actor)) {
         store.stage_refused(actor);

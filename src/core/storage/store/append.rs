@@ -95,7 +95,7 @@ impl<D: Disk> Store<D> {
             self.index.add_batches(staged.segment, 1);
             for left in self.written.0..staged.segment {
                 let len = self.segments.get(left).map_or(0, |file| file.len);
-                self.index.leave(left, len - std::mem::take(&mut self.written.1), len);
+                self.index.seal_segment(left, len - std::mem::take(&mut self.written.1), len);
             }
             self.written = (staged.segment, staged.end() as u32);
             (upto, self.appended) = (staged.batch, staged.batch);

@@ -124,10 +124,10 @@ impl<D: Disk> Store<D> {
         self.making = false;
         match (made.change, made.result) {
             // If they cannot be read, moving their values tells which ones.
-            (Change::Read, _) => self.was_read(),
+            (Change::Read, _) => self.on_victims_read(),
             (Change::Keyed(segment), result) => self.segments.keyed(segment, result.is_ok()),
             (Change::Removed, Ok(())) => {
-                self.removed();
+                self.on_victims_removed();
                 self.look_for_room = true;
             }
             (Change::Room, result) => self.low = result.err().map(|why| why.to_string()),

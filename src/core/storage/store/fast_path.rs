@@ -6,7 +6,7 @@
 use crate::causality::{Dot, Renewals, ValueRef, is_live, show_deadline};
 use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
-use crate::storage::index::ordered::Spot;
+use crate::storage::index::ordered::Lookup;
 use crate::storage::log::record;
 use crate::storage::{Disk, Store, ValuePointer};
 
@@ -17,8 +17,8 @@ const LINES_AHEAD: usize = 4;
 
 /// A key that has one value or none, until the store changes.
 #[derive(Debug, Clone, Copy)]
-pub struct Found {
-    spot: Spot,
+pub struct FoundKey {
+    spot: Lookup,
     /// Its value.
     pub value: Option<(Dot, ValuePointer)>,
     /// Whether that has renewals.
@@ -29,12 +29,12 @@ impl<D: Disk> Store<D> {
     /// Has the processor fetch the memory that requests for these tokens will need. It waits for all of them together, and
     /// otherwise would for each.
     pub fn prefetch(&self, tokens: &[Token]) {
-        std::hint::black_box(self.index.touch(tokens));
+        std::hint::black_box(self.index.prefetch(tokens));
     }
 
     /// The same for values that will be copied soon, if they are in memory. All are found first, because the processor looks
     /// only a few instructions ahead while it waits.
-    pub fn expect_values<const N: usize>(&self, places: &[Option<ValuePointer>; N]) {
+    pub fn prefetch_values<const N: usize>(&self, places: &[Option<ValuePointer>; N]) {
         let mut values: [&[u8]; N] = [&[]; N];
         let found = places.iter().flatten().filter_map(|place| self.staging.tail.bytes_at(*place));
         let count = values.iter_mut().zip(found).map(|(value, bytes)| *value = bytes).count();
@@ -48,24 +48,24 @@ impl<D: Disk> Store<D> {
     }
 
     /// Finds a key. `None` if it has several values or a residual context, or if its slot was never written to.
-    pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<Found> {
+    pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
         let (value, renewed) = match keys.at(spot) {
-            Some(IndexEntry::One(dot, place)) => (Some((*dot, *place)), false),
-            Some(IndexEntry::Other(other)) => (Some(other.renewed_value()?), true),
+            Some(IndexEntry::Single(dot, place)) => (Some((*dot, *place)), false),
+            Some(IndexEntry::Full(other)) => (Some(other.renewed_value()?), true),
             None => (None, false),
         };
-        Some(Found { spot, value, renewed })
+        Some(FoundKey { spot, value, renewed })
     }
 
     /// The renewals of a key that was found in this slot.
     #[cold]
-    pub fn renewals(&self, slot: Slot, found: &Found) -> &Renewals {
+    pub fn renewals(&self, slot: Slot, found: &FoundKey) -> &Renewals {
         static NONE: Renewals = Renewals::NONE;
         match self.index.keys(slot).and_then(|keys| keys.at(found.spot)) {
-            Some(IndexEntry::Other(other)) => other.renewals(),
-            Some(IndexEntry::One(..)) | None => &NONE,
+            Some(IndexEntry::Full(other)) => other.renewals(),
+            Some(IndexEntry::Single(..)) | None => &NONE,
         }
     }
 
@@ -73,16 +73,16 @@ impl<D: Disk> Store<D> {
     pub fn stage_value(
         &mut self,
         (slot, token, key): (Slot, Token, &[u8]),
-        found: Found,
+        found: FoundKey,
         dot: Dot,
         value: ValueRef<'_>,
     ) {
         let places = self.staging.add(&self.segments, |scribe| {
             scribe.value(slot, (token, key), dot, value);
         });
-        let held = IndexEntry::One(dot, places[0]);
+        let held = IndexEntry::Single(dot, places[0]);
         self.index.record_in(self.staging.end().0);
-        self.index.hold_at(found.spot, (slot, token, key), &[dot], Some(held));
+        self.index.replace_entry_at(found.spot, (slot, token, key), &[dot], Some(held));
         if let Some(at) = value.expires_at() {
             self.index.expire(token, [(dot, at)]);
         }

@@ -12,14 +12,14 @@ use crate::storage::index::packed::PackedKey;
 use crate::storage::{Disk, Store, ValuePointer};
 
 /// A key in the index.
-pub struct Indexed<'a> {
+pub struct IndexedKey<'a> {
     /// Its token.
     pub token: Token,
     key: &'a PackedKey,
     held: &'a IndexEntry,
 }
 
-impl Indexed<'_> {
+impl IndexedKey<'_> {
     /// The same bytes as [`Key::as_bytes`].
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         self.key.to_bytes()
@@ -43,14 +43,14 @@ impl<D: Disk> Store<D> {
         slot: Slot,
     ) -> impl Iterator<Item = (Key, Entry<ValuePointer>)> + '_ {
         let slow =
-            self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, IndexEntry::Other(_)));
+            self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, IndexEntry::Full(_)));
         slow.map(|it| (it.key(), it.held.entry()))
     }
 
     /// The keys of a slot in (token, key) order, from a token on.
-    pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = Indexed<'_>> {
+    pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = IndexedKey<'_>> {
         // No key is as short as this one, so it comes before all others of its token.
         let keys = self.index.keys(slot).map(|keys| keys.walk(Some((from, &[]))));
-        keys.into_iter().flatten().map(|(token, key, held)| Indexed { token, key, held })
+        keys.into_iter().flatten().map(|(token, key, held)| IndexedKey { token, key, held })
     }
 }

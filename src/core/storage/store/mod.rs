@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::compact::{Compaction, Unreadable};
-use self::moved::Moved;
+use self::moved::MovedRanges;
 use crate::ring::Slot;
 use crate::storage::error::StoreError;
 use crate::storage::index::slots::Index;
@@ -68,7 +68,7 @@ pub struct Store<D: Disk> {
     pub(in crate::storage) segment_bytes: u32,
     /// The end of the log when it was opened.
     began: ValuePointer,
-    pub(in crate::storage) moved: Moved,
+    pub(in crate::storage) moved: MovedRanges,
     pub(in crate::storage) compaction: Compaction,
     pub(in crate::storage) unreadable: Unreadable,
     /// The bytes of the records that it has written again.
@@ -124,7 +124,7 @@ impl<D: Disk> Store<D> {
             staging,
             segment_bytes,
             began: ValuePointer { segment, offset, len: 0 },
-            moved: Moved::default(),
+            moved: MovedRanges::default(),
             compaction: Compaction::Idle,
             unreadable: Unreadable::default(),
             moved_bytes: 0,
@@ -148,7 +148,7 @@ impl<D: Disk> Store<D> {
 
     /// The length of the log's files, and about how many of these bytes count.
     pub fn log_bytes(&self) -> (u64, u64) {
-        (self.segments.bytes(), self.index.worth().live())
+        (self.segments.bytes(), self.index.space().live())
     }
 
     /// How many bytes were written to the log since it was opened, and how many of these were there before.

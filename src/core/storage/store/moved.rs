@@ -8,24 +8,24 @@ use std::collections::BTreeMap;
 use crate::storage::{ValuePointer, VictimSegments};
 
 /// A byte in the log: its segment and offset.
-type At = (u32, u32);
+type LogOffset = (u32, u32);
 
 /// Runs of bytes that have older values only.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct Moved {
+pub(in crate::storage) struct MovedRanges {
     /// By the first byte: the offset after the last one, in the same segment.
-    runs: BTreeMap<At, u32>,
+    runs: BTreeMap<LogOffset, u32>,
     /// The first byte of the last run, and the end of the staged data when it was noted.
-    last: Option<(At, At)>,
+    last: Option<(LogOffset, LogOffset)>,
 }
 
-impl Moved {
+impl MovedRanges {
     /// A record was staged with older values at these places, and with others if not `all` of its values are older. The
     /// staged data ended at `before` and end at `after` now.
     pub(in crate::storage) fn note(
         &mut self,
-        before: At,
-        after: At,
+        before: LogOffset,
+        after: LogOffset,
         places: &[ValuePointer],
         all: bool,
     ) {

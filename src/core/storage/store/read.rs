@@ -26,8 +26,8 @@ impl<D: Disk> Store<D> {
     }
 
     /// Computes the fingerprints of all clocks that have changed, which is faster than one by one.
-    pub fn expect_fingerprints(&self) {
-        self.index.expect_fingerprints();
+    pub fn refresh_fingerprints(&self) {
+        self.index.refresh_fingerprints();
     }
 
     /// A key's entry.
@@ -175,15 +175,15 @@ impl<D: Disk> Store<D> {
 
     fn value(&self, bytes: &[u8]) -> Result<Value, Malformed> {
         let mut value = record::decode_value(bytes)?;
-        value.resolve(self.index.dead()).map_err(|_| {
+        value.resolve(self.index.retired()).map_err(|_| {
             Malformed("the value's context covers retired actors that are not listed")
         })?;
         Ok(value)
     }
 
     /// The ring's list of retired actors, as far as this store knows it.
-    pub fn dead(&self) -> &RetiredActors {
-        self.index.dead()
+    pub fn retired(&self) -> &RetiredActors {
+        self.index.retired()
     }
 
     /// Whether dots of this actor are refused although it is not listed as retired yet.

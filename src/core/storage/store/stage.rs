@@ -90,12 +90,12 @@ impl<D: Disk> Store<D> {
     ///
     /// # Panics
     /// When one of them is already listed.
-    pub fn stage_dead(&mut self, actors: &[Actor]) {
-        let before = self.index.dead();
+    pub fn stage_retired(&mut self, actors: &[Actor]) {
+        let before = self.index.retired();
         let longer = before.and(actors.iter().copied()).expect("an actor is listed once");
         let before = before.count();
         self.staging.add(&self.segments, |scribe| scribe.dead(before, actors));
-        self.index.list_dead(longer);
+        self.index.set_retired(longer);
     }
 
     /// Refuses all dots of this actor from now on.
@@ -105,9 +105,9 @@ impl<D: Disk> Store<D> {
     }
 
     /// Drops everything about a slot: its clock, entries, delete log and mark.
-    pub fn stage_start_over(&mut self, slot: Slot) {
+    pub fn stage_slot_reset(&mut self, slot: Slot) {
         self.staging.add(&self.segments, |scribe| scribe.start_over(slot));
-        self.index.start_over(slot);
+        self.index.reset_slot(slot);
     }
 
     /// Keeps a delta for an unreachable replica.

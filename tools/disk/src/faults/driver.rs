@@ -9,7 +9,8 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use ringdove::causality::{Delta, Dot, DotSet, Entry, Value};
 use ringdove::storage::{
-    Body, Compacted, Counters, Disk, Options, RestoreFile, SegmentJob, Store, StoreError, SyncJob,
+    Body, CompactionProgress, Counters, Disk, Options, RestoreFile, SegmentJob, Store, StoreError,
+    SyncJob,
 };
 
 use super::change::{Change, Kind};
@@ -143,8 +144,8 @@ impl<D: Disk> Driver<D> {
                 break;
             }
             match self.store.compact(Counters::default) {
-                Ok(Compacted::More | Compacted::Emptied) => {}
-                Ok(Compacted::NoRoom) | Err(_) => break,
+                Ok(CompactionProgress::More | CompactionProgress::Emptied) => {}
+                Ok(CompactionProgress::NoRoom) | Err(_) => break,
             }
         }
         if self.store.emptied().is_some() {

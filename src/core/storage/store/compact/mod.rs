@@ -12,9 +12,9 @@
 //! Invariant: a crash at any moment leaves a log with the same contents. A moved value keeps its bytes, damaged or not.
 //! Not here: the form of the checkpoint (`checkpoint`).
 
-mod cancels;
-mod choice;
-mod due;
+mod pacing;
+mod tombstones;
+mod victims;
 mod walk;
 
 pub(in crate::storage) use walk::Unreadable;
@@ -22,7 +22,7 @@ pub(in crate::storage) use walk::Unreadable;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use self::cancels::{Cancel, Search};
+use self::tombstones::{Tombstone, TombstoneSearch};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
@@ -38,11 +38,11 @@ pub(in crate::storage) enum Compaction {
     #[default]
     Idle,
     /// The segments are read ahead, because values are moved on the shard's thread.
-    Reading(VictimSegments, Arc<Search>),
+    Reading(VictimSegments, Arc<TombstoneSearch>),
     /// They are being emptied.
     Moving(VictimSegments, Cursor),
     /// They are empty, and can go once everything up to the checkpoint is durable.
-    Moved { going: VictimSegments, checkpoint: Box<Checkpoint>, released: bool },
+    Moved { victims: VictimSegments, checkpoint: Box<Checkpoint>, released: bool },
 }
 
 impl Compaction {
@@ -52,7 +52,7 @@ impl Compaction {
             Compaction::Idle => false,
             Compaction::Reading(going, _)
             | Compaction::Moving(going, _)
-            | Compaction::Moved { going, .. } => going.has(segment),
+            | Compaction::Moved { victims: going, .. } => going.has(segment),
         }
     }
 }
@@ -61,14 +61,14 @@ impl Compaction {
 #[derive(Debug)]
 pub(in crate::storage) enum Cursor {
     /// Each with the segment of its record.
-    Cancels(BTreeMap<Cancel, u32>),
+    Tombstones(BTreeMap<Tombstone, u32>),
     Keys(Slot, Option<Position>),
     Hints(HintId),
 }
 
 /// The progress of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Compacted {
+pub enum CompactionProgress {
     /// Data were moved or looked at, and there are more.
     More,
     /// There is no room to move anything.
@@ -79,7 +79,7 @@ pub enum Compacted {
 
 /// A value that cannot be read, and so not be moved.
 #[derive(Debug)]
-pub struct CannotMove {
+pub struct UnmovableValue {
     /// Its slot.
     pub slot: Slot,
     /// Its key.
@@ -96,7 +96,7 @@ impl<D: Disk> Store<D> {
         let writes = self.poisoned().is_none() && self.stuck().is_none() && !self.needs_mending();
         writes
             && match &self.compaction {
-                Compaction::Idle => self.is_due(),
+                Compaction::Idle => self.needs_compaction(),
                 Compaction::Moving(..) => true,
                 Compaction::Reading(..) | Compaction::Moved { .. } => false,
             }
@@ -104,7 +104,7 @@ impl<D: Disk> Store<D> {
 
     /// Whether old segments are being emptied or removed, or should be.
     pub fn is_compacting(&self) -> bool {
-        !self.begins_pass() || self.is_due()
+        !self.begins_pass() || self.needs_compaction()
     }
 
     /// Whether the next step begins a pass.
@@ -115,7 +115,7 @@ impl<D: Disk> Store<D> {
     /// The segments that are empty and wait for [`Store::release`].
     pub fn emptied(&self) -> Option<&VictimSegments> {
         match &self.compaction {
-            Compaction::Moved { going, released: false, .. } => Some(going),
+            Compaction::Moved { victims: going, released: false, .. } => Some(going),
             Compaction::Idle
             | Compaction::Reading(..)
             | Compaction::Moving(..)
@@ -140,33 +140,37 @@ impl<D: Disk> Store<D> {
     pub fn compact(
         &mut self,
         counters: impl FnOnce() -> Counters,
-    ) -> Result<Compacted, Box<CannotMove>> {
+    ) -> Result<CompactionProgress, Box<UnmovableValue>> {
         let (next, result) = match std::mem::take(&mut self.compaction) {
-            Compaction::Idle if self.is_due() => (self.begin_pass(), Ok(Compacted::More)),
+            Compaction::Idle if self.needs_compaction() => {
+                (self.begin_pass(), Ok(CompactionProgress::More))
+            }
             Compaction::Moving(going, mut cursor) => {
                 let added = self.staging.added;
                 let moved = self.move_some(&going, &mut cursor);
                 self.moved_bytes += self.staging.added - added;
-                if matches!(moved, Ok(Compacted::Emptied)) {
+                if matches!(moved, Ok(CompactionProgress::Emptied)) {
                     let checkpoint = Box::new(self.checkpoint(&going, counters()));
-                    (Compaction::Moved { going, checkpoint, released: false }, moved)
+                    (Compaction::Moved { victims: going, checkpoint, released: false }, moved)
                 } else {
                     (Compaction::Moving(going, cursor), moved)
                 }
             }
-            same @ Compaction::Moved { .. } => (same, Ok(Compacted::Emptied)),
-            same @ (Compaction::Idle | Compaction::Reading(..)) => (same, Ok(Compacted::More)),
+            same @ Compaction::Moved { .. } => (same, Ok(CompactionProgress::Emptied)),
+            same @ (Compaction::Idle | Compaction::Reading(..)) => {
+                (same, Ok(CompactionProgress::More))
+            }
         };
         self.compaction = next;
         result
     }
 
     fn begin_pass(&self) -> Compaction {
-        let going = self.choose();
+        let going = self.choose_victims();
         // No older segment stays behind these.
         let front = self.sealed().iter().take_while(|file| going.has(file.number)).count();
         let searched = going.0[front..].iter().map(|one| self.segments.stretch(*one)).collect();
-        Compaction::Reading(going, Arc::new(Search::of(searched)))
+        Compaction::Reading(going, Arc::new(TombstoneSearch::of(searched)))
     }
 
     /// The checkpoint for a log without these segments, as of now.
@@ -175,8 +179,8 @@ impl<D: Disk> Store<D> {
         let mut put =
             |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(&mut records, &mut spots));
         let index = &self.index;
-        if !index.dead().is_empty() {
-            put(&|scribe| scribe.dead(0, index.dead().actors()));
+        if !index.retired().is_empty() {
+            put(&|scribe| scribe.dead(0, index.retired().actors()));
         }
         index.refused().for_each(|actor| put(&|scribe| scribe.refused(actor)));
         put(&|scribe| scribe.recovering(index.recovering()));
@@ -201,7 +205,7 @@ impl<D: Disk> Store<D> {
     /// The removal of emptied segments, once it may happen.
     pub(in crate::storage) fn removal(&self) -> Option<Removal> {
         match &self.compaction {
-            Compaction::Moved { going, checkpoint, released: true }
+            Compaction::Moved { victims: going, checkpoint, released: true }
                 if checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably) =>
             {
                 let gone =
@@ -216,13 +220,13 @@ impl<D: Disk> Store<D> {
     }
 
     /// The segments that must be read ahead, and the search in them.
-    pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<Search>)> {
+    pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<TombstoneSearch>)> {
         let Compaction::Reading(going, search) = &self.compaction else { return None };
         Some((going.0.iter().copied().map(file_name).collect(), Arc::clone(search)))
     }
 
     /// They are in memory, as far as that helps.
-    pub(in crate::storage) fn was_read(&mut self) {
+    pub(in crate::storage) fn on_victims_read(&mut self) {
         let Compaction::Reading(mut going, search) = std::mem::take(&mut self.compaction) else {
             unreachable!("a pass waits for its job")
         };
@@ -230,17 +234,18 @@ impl<D: Disk> Store<D> {
         going.0.retain(|segment| !staying.contains(segment));
         staying.into_iter().for_each(|segment| self.segments.pin(segment));
         if !going.0.is_empty() {
-            self.compaction = Compaction::Moving(going, Cursor::Cancels(cancels));
+            self.compaction = Compaction::Moving(going, Cursor::Tombstones(cancels));
         }
     }
 
     /// The emptied segments are removed.
-    pub(in crate::storage) fn removed(&mut self) {
-        let Compaction::Moved { going, checkpoint, .. } = std::mem::take(&mut self.compaction)
+    pub(in crate::storage) fn on_victims_removed(&mut self) {
+        let Compaction::Moved { victims: going, checkpoint, .. } =
+            std::mem::take(&mut self.compaction)
         else {
             unreachable!("a pass waits for its job")
         };
-        self.index.removed(&checkpoint.removed);
+        self.index.on_segments_removed(&checkpoint.removed);
         self.moved.removed(&going);
         self.segments.remove(checkpoint.removed);
     }

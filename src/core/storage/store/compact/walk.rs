@@ -5,26 +5,26 @@
 
 use std::io::ErrorKind;
 
-use super::cancels::Cancel;
-use super::{CannotMove, Compacted, Cursor};
+use super::tombstones::Tombstone;
+use super::{CompactionProgress, Cursor, UnmovableValue};
 use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::file_name;
-use crate::storage::index::old::Found;
+use crate::storage::index::victims::VictimSearch;
 use crate::storage::log::record;
 use crate::storage::{Body, Disk, HintHead, HintId, Store, ValuePointer, VictimSegments};
 
 /// The work of looking at a key, in bytes.
-const LOOK: u64 = 64;
+const LOOKUP_COST: u64 = 64;
 /// The work of writing a record again, besides its bytes.
-const MOVE: u64 = 256;
+const REWRITE_COST: u64 = 256;
 /// The most keys that are looked at before the work is counted.
-const LOOKED_MAX: usize = 1024;
+const MAX_KEYS_PER_SCAN: usize = 1024;
 /// After so many tries a value that the disk does not return counts as lost here, because otherwise the log would grow
 /// for ever behind it. Other replicas repair it before that, if they have it.
-const TRIES: u32 = 10;
+const MAX_READ_ATTEMPTS: u32 = 10;
 
 /// The value that the disk did not return last, and how often it was tried.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Unreadable {
     fn failed(&mut self, place: ValuePointer) -> bool {
         let before = if self.place == Some(place) { self.tries } else { 0 };
         *self = Unreadable { place: Some(place), tries: before + 1 };
-        self.tries >= TRIES
+        self.tries >= MAX_READ_ATTEMPTS
     }
 }
 
@@ -48,17 +48,17 @@ impl<D: Disk> Store<D> {
         &mut self,
         going: &VictimSegments,
         cursor: &mut Cursor,
-    ) -> Result<Compacted, Box<CannotMove>> {
-        let mut left = self.next_work();
+    ) -> Result<CompactionProgress, Box<UnmovableValue>> {
+        let mut left = self.step_budget();
         while left > 0 {
             match self.move_next(going, cursor) {
                 Ok(Some(done)) => left = left.saturating_sub(done),
-                Ok(None) => return Ok(Compacted::Emptied),
-                Err(Stop::NoRoom) => return Ok(Compacted::NoRoom),
+                Ok(None) => return Ok(CompactionProgress::Emptied),
+                Err(Stop::NoRoom) => return Ok(CompactionProgress::NoRoom),
                 Err(Stop::Unreadable(which)) => return Err(which),
             }
         }
-        Ok(Compacted::More)
+        Ok(CompactionProgress::More)
     }
 
     /// Looks for the next data in the segments that go, and moves them. Returns the work, or `None` at the end.
@@ -68,37 +68,37 @@ impl<D: Disk> Store<D> {
         cursor: &mut Cursor,
     ) -> Result<Option<u64>, Stop> {
         match cursor {
-            Cursor::Cancels(cancels) => {
+            Cursor::Tombstones(cancels) => {
                 let Some(next) = cancels.first_entry().filter(|_| holds(Rule::MoveCancels)) else {
                     *cursor = Cursor::Keys(Slot::FIRST, None);
                     return Ok(Some(0));
                 };
-                let work = self.move_cancel(next.key(), *next.get(), going)?;
+                let work = self.move_tombstone(next.key(), *next.get(), going)?;
                 next.remove();
                 Ok(Some(work))
             }
             Cursor::Keys(slot, after) => {
                 let Some(touched) = self.index.touched_from(*slot).next() else {
                     *cursor = Cursor::Hints(HintId(0));
-                    return Ok(Some(LOOK));
+                    return Ok(Some(LOOKUP_COST));
                 };
                 if touched != *slot {
                     (*slot, *after) = (touched, None);
                 }
                 let (found, looked) =
-                    self.index.next_old(touched, after.as_ref(), going, LOOKED_MAX);
-                let work = LOOK * (1 + looked as u64);
+                    self.index.next_victim_key(touched, after.as_ref(), going, MAX_KEYS_PER_SCAN);
+                let work = LOOKUP_COST * (1 + looked as u64);
                 match found {
-                    Found::Key(at, entry) => {
+                    VictimSearch::Key(at, entry) => {
                         let bytes = self.move_entry(touched, &at.1, entry, &[], going)?;
                         *after = Some(at);
                         Ok(Some(work + bytes))
                     }
-                    Found::NoneUpTo(at) => {
+                    VictimSearch::NoneUpTo(at) => {
                         *after = Some(at);
                         Ok(Some(work))
                     }
-                    Found::None => {
+                    VictimSearch::None => {
                         let bytes = self.move_deletes(touched, going)?;
                         *cursor = match Slot::new(touched.number() + 1) {
                             Some(next) => Cursor::Keys(next, None),
@@ -109,7 +109,7 @@ impl<D: Disk> Store<D> {
                 }
             }
             Cursor::Hints(from) => {
-                let Some((id, head)) = self.index.next_old_hint(*from, going) else {
+                let Some((id, head)) = self.index.next_victim_hint(*from, going) else {
                     return Ok(None);
                 };
                 let head = head.clone();
@@ -121,24 +121,24 @@ impl<D: Disk> Store<D> {
     }
 
     /// Says again what a record in this segment has said, unless a later record does.
-    fn move_cancel(
+    fn move_tombstone(
         &mut self,
-        cancel: &Cancel,
+        cancel: &Tombstone,
         segment: u32,
         going: &VictimSegments,
     ) -> Result<u64, Stop> {
         match cancel {
-            Cancel::Key(slot, key) => {
+            Tombstone::Key(slot, key) => {
                 let entry = self.entry(*slot, key).unwrap_or_default();
                 if entry.values().iter().any(|(_, place)| place.segment >= segment) {
-                    return Ok(LOOK);
+                    return Ok(LOOKUP_COST);
                 }
                 self.move_entry(*slot, key, entry, &[], going)
             }
-            Cancel::Hint(_) if self.full(LOOK).is_some() => Err(Stop::NoRoom),
-            Cancel::Hint(id) => {
+            Tombstone::Hint(_) if self.full(LOOKUP_COST).is_some() => Err(Stop::NoRoom),
+            Tombstone::Hint(id) => {
                 self.stage_hint_done(*id);
-                Ok(LOOK)
+                Ok(LOOKUP_COST)
             }
         }
     }
@@ -154,14 +154,14 @@ impl<D: Disk> Store<D> {
     ) -> Result<u64, Stop> {
         let old: Vec<(Dot, ValuePointer)> =
             entry.values().iter().filter(|(_, place)| going.has(place.segment)).copied().collect();
-        let bytes = MOVE + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
-        if self.full(bytes + (LOOK * deletes.len() as u64)).is_some() {
+        let bytes = REWRITE_COST + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
+        if self.full(bytes + (LOOKUP_COST * deletes.len() as u64)).is_some() {
             return Err(Stop::NoRoom);
         }
         let mut values = Vec::with_capacity(entry.values().len());
         for (dot, place) in entry.values() {
             let body = if going.has(place.segment) {
-                Body::Moved(self.stored(slot, key, *place, None)?)
+                Body::Moved(self.read_stored(slot, key, *place, None)?)
             } else {
                 Body::Kept(*place)
             };
@@ -192,7 +192,7 @@ impl<D: Disk> Store<D> {
         if !holds(Rule::MoveDeletes) {
             return Ok(work);
         }
-        for (key, dots) in self.index.old_deletes(slot, going) {
+        for (key, dots) in self.index.victim_deletes(slot, going) {
             let entry = self.entry(slot, &key).unwrap_or_default();
             work += self.move_entry(slot, &key, entry, &dots, going)?;
         }
@@ -201,11 +201,13 @@ impl<D: Disk> Store<D> {
 
     fn move_hint(&mut self, id: HintId, head: HintHead) -> Result<u64, Stop> {
         let HintHead { owed_to, slot, key, delta } = head;
-        let bytes = MOVE + delta.values.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
+        let bytes =
+            REWRITE_COST + delta.values.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
         if self.full(bytes).is_some() {
             return Err(Stop::NoRoom);
         }
-        let stored = |(_, place): &(Dot, ValuePointer)| self.stored(slot, &key, *place, Some(id));
+        let stored =
+            |(_, place): &(Dot, ValuePointer)| self.read_stored(slot, &key, *place, Some(id));
         let stored: Vec<Vec<u8>> = delta.values.iter().map(stored).collect::<Result<_, Stop>>()?;
         let mut stored = stored.into_iter();
         let delta = delta.map(|_, _| Body::Moved(stored.next().expect("one for each value")));
@@ -214,7 +216,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The bytes of a value as they are stored.
-    fn stored(
+    fn read_stored(
         &mut self,
         slot: Slot,
         key: &Key,
@@ -228,14 +230,14 @@ impl<D: Disk> Store<D> {
             // These bytes are no value.
             Err(_) if self.unreadable.failed(place) => vec![0; place.len as usize],
             Err(why) => {
-                let cannot = CannotMove { slot, key: key.clone(), corrupt_hint: None, why };
+                let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: None, why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
             }
         };
         if !record::is_intact(&bytes) {
             if let Some(id) = hint {
                 let why = std::io::Error::new(ErrorKind::InvalidData, "it has rotted");
-                let cannot = CannotMove { slot, key: key.clone(), corrupt_hint: Some(id), why };
+                let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: Some(id), why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
             }
             // A value of another length is never put right in place (`mend`): its new batch is valid as it is.
@@ -248,5 +250,5 @@ impl<D: Disk> Store<D> {
 /// The reason why a walk stops before its end.
 enum Stop {
     NoRoom,
-    Unreadable(Box<CannotMove>),
+    Unreadable(Box<UnmovableValue>),
 }

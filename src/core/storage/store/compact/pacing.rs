@@ -7,18 +7,18 @@ use crate::storage::{Disk, Store};
 
 /// The dead bytes that a log may have, besides one segment: this many tenths of the live ones.
 /// With fewer, more live data would be moved for each byte that is freed; with more, key files would not fit into twice the live data.
-const DEAD_TENTHS: u64 = 5;
+const GARBAGE_TENTHS: u64 = 5;
 /// The tenths when the disk has no room for another segment.
-const DEAD_TENTHS_WHEN_FULL: u64 = 1;
+const GARBAGE_TENTHS_WHEN_FULL: u64 = 1;
 /// The share of the log that must be dead when not even deletes have room.
-const SHARE_WHEN_STUCK: u64 = 64;
+const GARBAGE_DIVISOR_WHEN_FULL: u64 = 64;
 /// With so many more dead bytes than there may be, as a part of the longest segment, the next pass cannot wait.
-const HURRY: u64 = 2;
+const URGENT_SEGMENT_DIVISOR: u64 = 2;
 /// A small log may collect so many longest segments of dead data between two passes. Under heavy overwrites its old segments
 /// are then dead as a whole, and nearly nothing is moved.
-const HURRY_LEAST: u64 = 2;
+const MIN_URGENT_SEGMENTS: u64 = 2;
 /// The least work of a step, in bytes.
-const STEP_LEAST: u64 = 256;
+const MIN_STEP_BYTES: u64 = 256;
 /// The most work for each byte that was written since the last step. It keeps up with the smallest values.
 const WORK_PER_BYTE: u64 = 24;
 
@@ -26,40 +26,46 @@ impl<D: Disk> Store<D> {
     /// Whether the next pass over the log has not begun, and may wait for a moment.
     pub fn may_wait(&self) -> bool {
         let segment = u64::from(self.segment_bytes);
-        let most = (self.spare() + segment / HURRY).max(segment * HURRY_LEAST);
-        self.begins_pass() && !self.lacks_space() && self.index.worth().dead() <= most
+        let most = (self.garbage_allowance() + segment / URGENT_SEGMENT_DIVISOR)
+            .max(segment * MIN_URGENT_SEGMENTS);
+        self.begins_pass() && !self.lacks_space() && self.index.space().garbage() <= most
     }
 
     /// Whether a pass should begin.
-    pub(super) fn is_due(&self) -> bool {
+    pub(super) fn needs_compaction(&self) -> bool {
         let spare = if self.full.is_some() {
             // Deletes can go on only when something is freed.
             let at_once = self.segments.emptied_at_once(self.segment_bytes);
-            (self.segments.bytes() / SHARE_WHEN_STUCK).min(at_once / 4)
+            (self.segments.bytes() / GARBAGE_DIVISOR_WHEN_FULL).min(at_once / 4)
         } else {
-            self.spare() + self.segments.get(self.written.0).map_or(0, |file| u64::from(file.len))
+            self.garbage_allowance()
+                + self.segments.get(self.written.0).map_or(0, |file| u64::from(file.len))
         };
-        self.index.worth().dead() > spare && !self.sealed().is_empty()
+        self.index.space().garbage() > spare && !self.sealed().is_empty()
     }
 
     /// The dead bytes that a log may have besides a segment.
-    fn spare(&self) -> u64 {
+    fn garbage_allowance(&self) -> u64 {
         let full = self.lacks_space();
-        self.index.worth().live() / 10 * if full { DEAD_TENTHS_WHEN_FULL } else { DEAD_TENTHS }
+        self.index.space().live() / 10
+            * if full { GARBAGE_TENTHS_WHEN_FULL } else { GARBAGE_TENTHS }
     }
 
     /// How much should be done at a time, in bytes: the more dead data there are, the more, as long as writes add to them.
     /// Requests wait for a step, and a log that does not grow is in no hurry unless most of it is dead.
-    pub(super) fn next_work(&mut self) -> u64 {
+    pub(super) fn step_budget(&mut self) -> u64 {
         let written = self.staging.added - self.moved_bytes;
         let new = written - std::mem::replace(&mut self.written_at_step, written);
-        let step = (u64::from(self.segment_bytes) / 1024).max(STEP_LEAST);
+        let step = (u64::from(self.segment_bytes) / 1024).max(MIN_STEP_BYTES);
         // Sixteen times as much when there are half as many again as there may be. One segment of them is no reason to hurry.
-        let over =
-            self.index.worth().dead().saturating_sub(self.spare().max(self.segment_bytes.into()));
-        let much = (self.spare() / 2).max(u64::from(self.segment_bytes));
+        let over = self
+            .index
+            .space()
+            .garbage()
+            .saturating_sub(self.garbage_allowance().max(self.segment_bytes.into()));
+        let much = (self.garbage_allowance() / 2).max(u64::from(self.segment_bytes));
         let work = step * (1 + 15 * over.min(much) / much);
-        let is_too_long = self.index.worth().dead() > self.index.worth().live();
+        let is_too_long = self.index.space().garbage() > self.index.space().live();
         if self.lacks_space() || is_too_long { work } else { work.min(step + new * WORK_PER_BYTE) }
     }
 }

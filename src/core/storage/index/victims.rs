@@ -11,7 +11,7 @@ use crate::ring::Slot;
 use crate::storage::{HintHead, HintId, Position, ValuePointer, VictimSegments};
 
 /// A part of a walk that looks for records in old segments.
-pub(in crate::storage) enum Found {
+pub(in crate::storage) enum VictimSearch {
     /// The next key with such a record.
     Key(Position, Entry<ValuePointer>),
     /// None up to here.
@@ -28,30 +28,30 @@ impl Index {
 
     /// The next key of a slot whose data lie in the segments that go, among the `most` keys after a position. Returns
     /// how many keys it looked at, too.
-    pub(in crate::storage) fn next_old(
+    pub(in crate::storage) fn next_victim_key(
         &self,
         slot: Slot,
         after: Option<&Position>,
         going: &VictimSegments,
         most: usize,
-    ) -> (Found, usize) {
+    ) -> (VictimSearch, usize) {
         let after = after.map(|(token, key)| (*token, key.as_bytes()));
-        let Some(slot) = self.slot(slot) else { return (Found::None, 0) };
+        let Some(slot) = self.slot(slot) else { return (VictimSearch::None, 0) };
         let mut looked = 0;
         for (token, key, held) in slot.keys.walk(after) {
             looked += 1;
-            if held.needs(going) {
-                return (Found::Key((token, key.unpack()), held.entry()), looked);
+            if held.has_data_in(going) {
+                return (VictimSearch::Key((token, key.unpack()), held.entry()), looked);
             }
             if looked == most {
-                return (Found::NoneUpTo((token, key.unpack())), looked);
+                return (VictimSearch::NoneUpTo((token, key.unpack())), looked);
             }
         }
-        (Found::None, looked)
+        (VictimSearch::None, looked)
     }
 
     /// The deletes in a slot's delete log whose records lie in the segments that go, by key.
-    pub(in crate::storage) fn old_deletes(
+    pub(in crate::storage) fn victim_deletes(
         &self,
         slot: Slot,
         going: &VictimSegments,
@@ -66,7 +66,7 @@ impl Index {
     }
 
     /// The first hint from this ID on whose data lie in the segments that go.
-    pub(in crate::storage) fn next_old_hint(
+    pub(in crate::storage) fn next_victim_hint(
         &self,
         from: HintId,
         going: &VictimSegments,

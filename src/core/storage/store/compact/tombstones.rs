@@ -16,45 +16,46 @@ use crate::storage::{Examine, HintId};
 
 /// The subject of such a record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::storage) enum Cancel {
+pub(in crate::storage) enum Tombstone {
     Key(Slot, Key),
     Hint(HintId),
 }
 
 /// The search for them, on the thread that reads segments ahead.
 #[derive(Debug)]
-pub(in crate::storage) struct Search {
+pub(in crate::storage) struct TombstoneSearch {
     wanted: Vec<Stretch>,
-    found: Mutex<Found>,
+    found: Mutex<SearchResult>,
 }
 
 /// The result of a search.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct SearchResult {
     /// The segments that can go.
-    whole: BTreeSet<u32>,
+    removable: BTreeSet<u32>,
     /// Each with the last segment that has a record of it.
-    cancels: BTreeMap<Cancel, u32>,
+    tombstones: BTreeMap<Tombstone, u32>,
 }
 
-impl Search {
+impl TombstoneSearch {
     pub(super) fn of(wanted: Vec<Stretch>) -> Self {
-        Search { wanted, found: Mutex::default() }
+        TombstoneSearch { wanted, found: Mutex::default() }
     }
 
     /// The segments that must stay, and the cancels of all others.
-    pub(super) fn finish(&self) -> (Vec<u32>, BTreeMap<Cancel, u32>) {
-        let Found { whole, cancels } = std::mem::take(&mut *self.found());
+    pub(super) fn finish(&self) -> (Vec<u32>, BTreeMap<Tombstone, u32>) {
+        let SearchResult { removable: whole, tombstones: cancels } =
+            std::mem::take(&mut *self.found());
         let wanted = self.wanted.iter().map(|one| one.segment);
         (wanted.filter(|segment| !whole.contains(segment)).collect(), cancels)
     }
 
-    fn found(&self) -> MutexGuard<'_, Found> {
+    fn found(&self) -> MutexGuard<'_, SearchResult> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Examine for Search {
+impl Examine for TombstoneSearch {
     fn examine(&self, name: &str, bytes: &[u8]) {
         let is_it = |stretch: &&Stretch| Some(stretch.segment) == number(name);
         let Some(stretch) = self.wanted.iter().find(is_it) else { return };
@@ -63,10 +64,10 @@ impl Examine for Search {
             Met::Other(Record::Entry { slot, key, entry, .. }) => {
                 // A value in this segment is either replaced by a later record, or will be moved with its entry.
                 if entry.values().iter().all(|(_, stored)| stored.place().segment < segment) {
-                    cancels.push(Cancel::Key(slot, key));
+                    cancels.push(Tombstone::Key(slot, key));
                 }
             }
-            Met::Other(Record::HintDone { id }) => cancels.push(Cancel::Hint(id)),
+            Met::Other(Record::HintDone { id }) => cancels.push(Tombstone::Hint(id)),
             Met::Other(Record::StartOver { .. }) => starts_over = true,
             // The index knows of these, or the checkpoint has them.
             Met::Usual(..)
@@ -83,8 +84,8 @@ impl Examine for Search {
             Ok(_) if starts_over => {}
             Ok(_) => {
                 let mut found = self.found();
-                found.whole.insert(segment);
-                found.cancels.extend(cancels.into_iter().map(|cancel| (cancel, segment)));
+                found.removable.insert(segment);
+                found.tombstones.extend(cancels.into_iter().map(|cancel| (cancel, segment)));
             }
             Err(why) => log::warn!(
                 "{name} is damaged: {why}; it stays until all older segments are gone; `ringdove verify DATA-DIRECTORY` names its keys"
