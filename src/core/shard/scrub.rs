@@ -184,7 +184,7 @@ impl Scrub {
         fetched.entry.map(|dot, value| brought.extend(value.map(|value| (dot, value))));
         let corrupt = heal.corrupt.len();
         heal.corrupt.retain(|dot, place| {
-            !brought.get(dot).is_some_and(|value| core.store.put_right(*place, value))
+            !brought.get(dot).is_some_and(|value| core.store.repair_value(*place, value))
         });
         let mut healed = (corrupt - heal.corrupt.len()) as u64;
         let before = core.local_entry(heal.slot, &heal.key);

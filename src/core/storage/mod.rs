@@ -27,13 +27,13 @@ mod error;
 mod files;
 mod index;
 mod log;
-mod place;
 mod recovery;
 mod repair;
 mod restore_guard;
 mod store;
 #[cfg(test)]
 mod tests;
+mod types;
 
 pub use backup::check::{Checked, Examined, check, examine};
 pub use backup::entries::read_entries;
@@ -55,9 +55,6 @@ pub use files::notes::MetaFiles;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::expiries::Expiry;
 pub use log::checkpoint::Counters;
-pub use place::{
-    Batch, Body, HintHead, HintId, LogEnd, Position, ReadResult, ValuePointer, VictimSegments,
-};
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::Live;
 pub use repair::salvage::{Salvaged, salvage};
@@ -67,6 +64,9 @@ pub use restore_guard::file::{Life, RestoreFile, RestoreFileError, Written};
 pub use restore_guard::past::{RunEnd, Witness, note_end};
 pub use store::compact::{CompactionProgress, UnmovableValue};
 pub use store::fast_path::FoundKey;
-pub use store::jobs::{SegmentJob, SegmentMade, SyncJob};
+pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};
 pub use store::listed::IndexedKey;
 pub use store::{Opened, Options, Store};
+pub use types::{
+    Batch, Body, HintHead, HintId, LogEnd, Position, ReadResult, ValuePointer, VictimSegments,
+};

@@ -324,7 +324,7 @@ fn a_broken_batch_costs_all_its_keys_unless_there_is_a_key_file() {
     (10..13).for_each(|counter| put(&mut store, counter));
     let segment = home.path().join(names::file_name(1));
     let mut bytes = fs::read(&segment).expect("a segment");
-    let keys = store.segments.stretch(1).extract(&bytes).expect("it is whole");
+    let keys = store.segments.span(1).extract(&bytes).expect("it is whole");
     let end = batches(&bytes)[1];
     bytes[end - 12] ^= 1;
     fs::write(&segment, bytes).expect("written");

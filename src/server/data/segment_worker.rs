@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Sender, bounded};
 
-use crate::storage::{MakeHandle, SegmentJob, SegmentMade};
+use crate::storage::{MakeHandle, SegmentJob, SegmentJobResult};
 
 /// The pause after the first failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ impl<M: MakeHandle> SegmentWorker<M> {
     /// Starts a maker that passes the outcome for each segment to `done`.
     pub(in crate::server) fn start(
         name: String,
-        done: impl Fn(SegmentMade) + Send + 'static,
+        done: impl Fn(SegmentJobResult) + Send + 'static,
     ) -> io::Result<Self> {
         let (jobs, jobs_in) = bounded::<SegmentJob<M>>(1);
         let work = move || jobs_in.into_iter().map(SegmentJob::run).for_each(done);

@@ -17,7 +17,7 @@ use crate::server::shared::inbox::Completion;
 use crate::server::shared::surroundings::DriverContext;
 use crate::shard::Shard;
 use crate::shard::event::Event;
-use crate::storage::{Batch, Disk, LogEnd, SegmentMade};
+use crate::storage::{Batch, Disk, LogEnd, SegmentJobResult};
 use crate::wire::gossip::Disks;
 
 /// The pause between two key files while the log grows: many segments are overwritten and removed before a start needs
@@ -112,7 +112,7 @@ impl<D: Disk> Appending<D> {
     /// Logs when an append finds no room in an existing segment, and when writing works again.
     pub(in crate::server) fn note_room(&mut self, shard: &Shard<D>, now: Duration) {
         let number = self.context.number;
-        let stuck = shard.store().stuck();
+        let stuck = shard.store().append_blocked();
         match (stuck, self.again) {
             (Some(why), None) => log::error!(
                 "shard {number}: cannot write to the log: {why}; this node refuses writes, and tries again every second"
@@ -158,7 +158,7 @@ impl<D: Disk> Appending<D> {
         let small = 2 * store.reserve();
         let disk = if store.poisoned().is_some() {
             Disks::Failed
-        } else if store.low().is_some() || store.full(small).is_some() {
+        } else if store.low_space().is_some() || store.no_room_for(small).is_some() {
             Disks::Full
         } else {
             Disks::Fine
@@ -193,12 +193,12 @@ impl<D: Disk> Appending<D> {
     pub(in crate::server) fn on_segment(
         &mut self,
         shard: &mut Shard<D>,
-        made: SegmentMade,
+        made: SegmentJobResult,
         now: Duration,
     ) {
         match &made.result {
-            Ok(()) if made.makes() && shard.store().low().is_none() => self.maker.succeeded(),
-            Ok(()) if made.looks_for_room() => self.maker.succeeded(),
+            Ok(()) if made.makes() && shard.store().low_space().is_none() => self.maker.succeeded(),
+            Ok(()) if made.checks_space() => self.maker.succeeded(),
             Ok(()) => self.maker.try_now(),
             Err(error) if made.removes() => {
                 let (number, again) = (self.context.number, self.maker.failed(now));
@@ -206,7 +206,7 @@ impl<D: Disk> Appending<D> {
                     "shard {number}: cannot remove old segments of the log: {error}; they take up space; next try in {again:?}"
                 );
             }
-            Err(error) if made.looks_for_room() => {
+            Err(error) if made.checks_space() => {
                 if self.maker.found_no_room(now) {
                     log::error!(
                         "shard {}: the disk is nearly full: {error}; this node takes deletes and no new values until \

@@ -24,7 +24,7 @@ use crate::server::metrics::figures::Figures;
 use crate::server::metrics::metrics::Counters;
 use crate::server::metrics::timings::Timings;
 use crate::shard::event::{Gathered, Origin};
-use crate::storage::{Batch, SegmentMade};
+use crate::storage::{Batch, SegmentJobResult};
 use crate::wire::{Frame, HintStats, LogStats, Message};
 
 /// Requests from other drivers that may wait for this one.
@@ -47,7 +47,7 @@ pub(in crate::server) enum Completion {
     /// Another shard of this node gave up the first actor for the second.
     Retire(Actor, Actor),
     /// The outcome of a request for a segment.
-    Segment(SegmentMade),
+    Segment(SegmentJobResult),
     /// A shard's part of a status that this driver gathers.
     Gathered(Origin, Gathered),
     /// A client has shaken hands.

@@ -374,7 +374,7 @@ fn a_value_that_rotted_is_moved_as_it_is_and_a_hint_is_named() {
     let moved = place(&store, "old");
     assert!(moved.segment > 2 && store.read(moved).is_err());
     let original = Value { bytes: vec![b'x'; 900].into(), ..Value::default() };
-    assert!(!store.put_right(moved, &original), "its new batch is valid as it is");
+    assert!(!store.repair_value(moved, &original), "its new batch is valid as it is");
     assert!(place(&open(&disk).0, "old") == moved, "the log opens");
 }
 

@@ -152,9 +152,9 @@ fn a_value_that_rotted_is_put_right_where_it_lies_and_the_log_opens() {
             disk.flip(FIRST, bit);
             let corrupt = disk.contents();
             let (_, another) = &values[(at + 1) % values.len()];
-            assert!(!store.put_right(*place, another), "that is not what lay there");
+            assert!(!store.repair_value(*place, another), "that is not what lay there");
             assert_eq!(disk.contents(), corrupt);
-            assert!(store.put_right(*place, value));
+            assert!(store.repair_value(*place, value));
             assert_eq!(disk.contents(), whole);
         }
     }
@@ -164,7 +164,7 @@ fn a_value_that_rotted_is_put_right_where_it_lies_and_the_log_opens() {
         settle(&mut store);
     }
     disk.flip(FIRST, u64::from(values[0].0.offset) * 8);
-    assert!(store.put_right(values[0].0, &values[0].1));
+    assert!(store.repair_value(values[0].0, &values[0].1));
     store.stage_clock(slot, &DotSet::of(Dot::new(Actor::new(1, 1), 1)));
     settle(&mut store);
     disk.power_loss();

@@ -28,7 +28,7 @@ fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
             let acknowledged = store.synced().0;
             disk.refuse_overwrites();
             change(&mut store, &mut writer);
-            assert!(store.unwritten() && store.full(0).is_some(), "new writes are refused");
+            assert!(store.unwritten() && store.no_room_for(0).is_some(), "new writes are refused");
             assert_eq!((store.poisoned(), store.synced().0), (None, acknowledged));
             assert_eq!(state(&mut store), writer.state, "all that was staged can be read");
 
@@ -42,14 +42,14 @@ fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
             mended += u64::from(again.synced().0 < batches);
             killed.make_room();
             settle(&mut again);
-            assert_eq!((again.stuck(), again.synced().0), (None, batches));
+            assert_eq!((again.append_blocked(), again.synced().0), (None, batches));
             drop(again);
             killed.power_loss();
             assert_eq!(state(&mut open(&killed).0), writer.at[&batches]);
 
             disk.make_room();
             settle(&mut store);
-            assert!(!store.unwritten() && store.full(0).is_none(), "nobody restarted it");
+            assert!(!store.unwritten() && store.no_room_for(0).is_none(), "nobody restarted it");
         }
         drop(store);
         disk.power_loss();
@@ -77,17 +77,17 @@ fn a_segment_that_is_there_is_used_although_making_it_failed() {
         let failed = store.segment_job().expect("a new log wants one").run();
         assert!(failed.result.is_err());
         store.on_segment(failed);
-        assert!(store.full(100).is_some());
+        assert!(store.no_room_for(100).is_some());
         let again = store.segment_job().expect("tried again").run();
         store.on_segment(again);
-        assert_eq!(store.full(100), None, "seed {seed}");
+        assert_eq!(store.no_room_for(100), None, "seed {seed}");
     }
 }
 
 /// Puts a value for a key, if the store takes it.
 fn offer(store: &mut Store<MemoryDisk>, counter: u64) -> bool {
     let bytes = 700 + store.reserve();
-    if store.low().is_some() || store.full(bytes).is_some() {
+    if store.low_space().is_some() || store.no_room_for(bytes).is_some() {
         return false;
     }
     let key = Key::new("default", format!("k{}", counter % 40).as_bytes()).expect("a key");
@@ -112,7 +112,7 @@ fn a_disk_that_fills_with_old_data_takes_values_again_by_itself() {
             let mut steps = 0;
             while !offer(&mut store, counter) {
                 (refused, steps) = (refused + 1, steps + 1);
-                let books = (store.log_bytes(), disk.used(), store.low().map(str::to_owned));
+                let books = (store.log_bytes(), disk.used(), store.low_space().map(str::to_owned));
                 assert!(steps < 300, "seed {seed}: no value is taken after {counter}: {books:?}");
                 tidy(&mut store);
             }
@@ -148,7 +148,8 @@ fn a_full_disk_is_emptied_by_deletes() {
             store.stage_entry(Token::of(&key).slot(), &key, &[dot], &[], entry);
         };
         let has_room = |store: &Store<MemoryDisk>, value: usize| {
-            store.low().is_none() && store.full(value as u64 + 600 + store.reserve()).is_none()
+            store.low_space().is_none()
+                && store.no_room_for(value as u64 + 600 + store.reserve()).is_none()
         };
         let len = if mib == 45 { 300_000 } else { 2_000 };
         let mut keys = 0;
@@ -162,7 +163,7 @@ fn a_full_disk_is_emptied_by_deletes() {
         assert!(disk.used() > (mib << 20) / 3, "{mib} MiB: {} were used", disk.used());
         for number in 0..keys {
             let mut steps = 0;
-            while store.full(600).is_some() {
+            while store.no_room_for(600).is_some() {
                 steps += 1;
                 assert!(steps < 20_000, "{mib} MiB: {number} of {keys} could be deleted");
                 tidy(&mut store);
@@ -179,7 +180,7 @@ fn a_full_disk_is_emptied_by_deletes() {
             }
             tidy(&mut store);
         }
-        assert!(has_room(&store, len), "{mib} MiB: {:?}", (store.low(), disk.used()));
+        assert!(has_room(&store, len), "{mib} MiB: {:?}", (store.low_space(), disk.used()));
     }
 }
 

@@ -90,7 +90,7 @@ fn make_ahead(store: &mut Store<MemoryDisk>) -> bool {
     while let Some(job) = store.segment_job() {
         assert!(store.segment_job().is_none(), "one at a time");
         let made = job.run();
-        let (worked, looked) = (made.result.is_ok(), made.looks_for_room());
+        let (worked, looked) = (made.result.is_ok(), made.checks_space());
         store.on_segment(made);
         if !looked || !worked {
             return worked;
@@ -187,7 +187,7 @@ fn a_full_disk_says_so_before_anything_is_staged_and_recovers_by_itself() {
     let (mut written, mut refused) = (0, None);
     while refused.is_none() && written < 200 {
         make_ahead(&mut store);
-        refused = store.full(500).map(str::to_owned);
+        refused = store.no_room_for(500).map(str::to_owned);
         if refused.is_none() {
             written += 1;
             put(&mut store, written);
@@ -199,13 +199,13 @@ fn a_full_disk_says_so_before_anything_is_staged_and_recovers_by_itself() {
     assert!(written > 20, "only {written} fit into three segments");
     let full = state(&mut store);
     assert_eq!(full.entries.len() as u64, written, "reads go on");
-    assert!(store.full(10).is_none(), "the rest of the last segment takes what is small");
+    assert!(store.no_room_for(10).is_none(), "the rest of the last segment takes what is small");
     assert!(!make_ahead(&mut store), "tried again, in vain");
     drop(store);
     let (mut store, _) = open(&disk);
     assert_eq!(state(&mut store), full, "a full disk is opened and read");
     disk.heal();
-    assert!(make_ahead(&mut store) && store.full(500).is_none(), "nobody restarted it");
+    assert!(make_ahead(&mut store) && store.no_room_for(500).is_none(), "nobody restarted it");
     put(&mut store, written + 1);
     settle(&mut store);
     let after = state(&mut store);
@@ -231,7 +231,7 @@ fn what_was_staged_without_room_waits_for_it_and_is_written_then() {
         }
         assert_eq!(store.poisoned(), None, "nothing of it was written, so nothing is in doubt");
     }
-    assert!(store.unwritten() && store.full(0).is_some());
+    assert!(store.unwritten() && store.no_room_for(0).is_some());
     assert!(store.synced().0 >= appended && appended > 3);
     assert_eq!(state(&mut store), writer.state, "all that was staged can be read");
     let killed = disk.copy(1);

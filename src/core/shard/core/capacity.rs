@@ -83,10 +83,10 @@ impl<D: Disk> Core<D> {
     }
 
     fn why_full(&self, bytes: u64, brings_values: bool) -> Option<&str> {
-        if brings_values && let Some(why) = self.store.low() {
+        if brings_values && let Some(why) = self.store.low_space() {
             return Some(why);
         }
         let reserve = if brings_values { self.store.reserve() } else { 0 };
-        self.store.full(RECORD_BYTES + bytes + reserve)
+        self.store.no_room_for(RECORD_BYTES + bytes + reserve)
     }
 }

@@ -10,11 +10,11 @@
 use crate::key::Key;
 use crate::storage::files::names::file_name;
 use crate::storage::files::zeros;
-use crate::storage::log::batch::{self, ALIGNMENT, Header, NoBatch};
+use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::damage::why;
-use crate::storage::log::damage::{self, Lost};
-use crate::storage::log::removed::Run;
+use crate::storage::log::damage::describe;
+use crate::storage::log::damage::{self, LostBatch};
+use crate::storage::log::removed::RemovedRun;
 use crate::storage::{Batch, LogEnd, StoreError};
 
 /// A place in a data directory that is damaged.
@@ -99,7 +99,7 @@ impl Scan {
     }
 
     /// Goes on behind segments that a compaction removed. All batches before them were synced.
-    pub(in crate::storage) fn skip_removed(&mut self, run: Run) {
+    pub(in crate::storage) fn skip_removed(&mut self, run: RemovedRun) {
         let end = if self.open.is_empty() { self.end } else { self.whole };
         if end.last.batch < run.before.batch {
             self.ends_early(end, run.before.batch);
@@ -126,11 +126,12 @@ impl Scan {
         while at < bytes.len() {
             let rest = &bytes[at..];
             match batch::read(rest).map(|(header, _)| header) {
-                Ok(header) | Err(NoBatch::Body(header)) if header.segment != segment => {
+                Ok(header) | Err(BatchError::Body(header)) if header.segment != segment => {
                     if at > 0 {
                         // A value may look like a batch.
-                        self.gap
-                            .get_or_insert_with(|| Damage::new(&name, at, why(&NoBatch::Header)));
+                        self.gap.get_or_insert_with(|| {
+                            Damage::new(&name, at, describe(&BatchError::Header))
+                        });
                         at += ALIGNMENT;
                         continue;
                     }
@@ -142,32 +143,36 @@ impl Scan {
                     return Ok(());
                 }
                 // From a tail that was abandoned after a crash.
-                Ok(header) | Err(NoBatch::Body(header)) if header.batch <= self.end.last.batch => {
+                Ok(header) | Err(BatchError::Body(header))
+                    if header.batch <= self.end.last.batch =>
+                {
                     at += header.stride();
                 }
                 Ok(header) => at = self.batch(header, (&name, at), None),
-                Err(NoBatch::Body(header)) => {
-                    let lost = Lost::of(header, rest);
-                    let why = format!("{}; {lost}", why(&NoBatch::Body(header)));
+                Err(BatchError::Body(header)) => {
+                    let lost = LostBatch::of(header, rest);
+                    let why = format!("{}; {lost}", describe(&BatchError::Body(header)));
                     let mut broken = Damage::new(&name, at, why);
                     broken.keys = damage::keys(header, at, rest, keyed());
                     at = self.batch(header, (&name, at), Some(broken));
                     // The file was cut short, and lacks the batches behind this one, too.
                     self.lacks_segment = at > bytes.len();
                 }
-                Err(NoBatch::Format(format)) => {
+                Err(BatchError::Format(format)) => {
                     let what = format!("a batch of format {format}");
                     return Err(StoreError::Foreign { file: name, offset: at as u64, what });
                 }
-                Err(no_batch @ (NoBatch::Nothing | NoBatch::Header | NoBatch::Stray(_))) => {
+                Err(
+                    no_batch @ (BatchError::Nothing | BatchError::Header | BatchError::Stray(_)),
+                ) => {
                     let Some(next) = next_header(segment, bytes, at) else { break };
-                    self.gap.get_or_insert_with(|| Damage::new(&name, at, why(&no_batch)));
+                    self.gap.get_or_insert_with(|| Damage::new(&name, at, describe(&no_batch)));
                     at = next;
                 }
             }
         }
         if at < bytes.len() && zeros::written(&bytes[at..]).is_some() {
-            let why = why(&NoBatch::Header);
+            let why = describe(&BatchError::Header);
             self.gap.get_or_insert_with(|| Damage::new(&name, at, why));
         }
         Ok(())
@@ -233,7 +238,7 @@ fn next_header(segment: u32, bytes: &[u8], at: usize) -> Option<usize> {
     let first = at + (written.start / ALIGNMENT * ALIGNMENT).max(ALIGNMENT);
     let is_header = |place: &usize| match batch::read_header(&bytes[*place..]) {
         Ok(header) => header.segment == segment,
-        Err(no_batch) => matches!(no_batch, NoBatch::Format(_)),
+        Err(no_batch) => matches!(no_batch, BatchError::Format(_)),
     };
     (first..at + written.end).step_by(ALIGNMENT).find(is_header)
 }

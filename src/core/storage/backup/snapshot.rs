@@ -24,7 +24,7 @@ use crate::storage::files::names::{file_name, key_file, number};
 use crate::storage::files::zeros;
 use crate::storage::log::batch;
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::keys::KeyFile;
+use crate::storage::log::key_file::KeyFile;
 use crate::storage::{
     Disk, DiskRead, Examine, Extract, FileName, MakeHandle, MetaFiles, StoreError, SyncHandle,
 };
@@ -111,7 +111,7 @@ impl Snapshot {
 
     /// The segments that it should have.
     pub(in crate::storage) fn expected(&self) -> impl Iterator<Item = u32> + '_ {
-        self.start.removed.others(self.segments.last().copied())
+        self.start.removed.remaining(self.segments.last().copied())
     }
 
     /// The file of a segment.

@@ -17,7 +17,7 @@ use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
-use crate::storage::log::removed::Removed;
+use crate::storage::log::removed::RemovedSegments;
 use crate::storage::{HintHead, HintId, Position, ValuePointer};
 
 /// At most this part of a segment counts as dead because its end stays free.
@@ -166,7 +166,10 @@ impl Index {
     }
 
     /// These segments are gone.
-    pub(in crate::storage) fn on_segments_removed(&mut self, on_segments_removed: &Removed) {
+    pub(in crate::storage) fn on_segments_removed(
+        &mut self,
+        on_segments_removed: &RemovedSegments,
+    ) {
         self.space.on_segments_removed(on_segments_removed);
     }
 

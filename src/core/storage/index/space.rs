@@ -5,7 +5,7 @@
 
 use crate::key::DEFAULT_FRONT;
 use crate::storage::ValuePointer;
-use crate::storage::log::removed::Removed;
+use crate::storage::log::removed::RemovedSegments;
 
 /// The bytes of a record with a key, besides the key and the values, ...
 const RECORD_OVERHEAD: u64 = 32;
@@ -87,7 +87,10 @@ impl SpaceUsage {
     }
 
     /// Forgets the segments that are gone, and the checkpoint, which counts as segment 0.
-    pub(in crate::storage) fn on_segments_removed(&mut self, on_segments_removed: &Removed) {
+    pub(in crate::storage) fn on_segments_removed(
+        &mut self,
+        on_segments_removed: &RemovedSegments,
+    ) {
         self.segments.retain(|one| one.segment > 0 && !on_segments_removed.contains(one.segment));
         self.garbage_bytes = self.segments.iter().map(|one| one.garbage).sum();
     }

@@ -75,7 +75,7 @@ impl Header {
 
 /// The reason why there is no valid batch at some place.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::storage) enum NoBatch {
+pub(in crate::storage) enum BatchError {
     /// Only zeros where its header would be, or no room for one.
     Nothing,
     /// Something, but no intact header.
@@ -112,21 +112,21 @@ pub(in crate::storage) fn seal(bytes: &mut Vec<u8>, header: Header) -> u32 {
 }
 
 /// The header at the front of `bytes`, whatever its body.
-pub(in crate::storage) fn read_header(bytes: &[u8]) -> Result<Header, NoBatch> {
-    let Some(header) = bytes.get(..HEADER_BYTES) else { return Err(NoBatch::Nothing) };
+pub(in crate::storage) fn read_header(bytes: &[u8]) -> Result<Header, BatchError> {
+    let Some(header) = bytes.get(..HEADER_BYTES) else { return Err(BatchError::Nothing) };
     if header.iter().all(|byte| *byte == 0) {
-        return Err(NoBatch::Nothing);
+        return Err(BatchError::Nothing);
     }
     let (sealed, link) = header.split_at(HEADER_CRC_AT);
     let link = u32::from_le_bytes(link.try_into().expect("the header ends with 4 bytes"));
     if !header.starts_with(&MAGIC) || crc32c::crc32c(sealed) != link {
-        return Err(NoBatch::Header);
+        return Err(BatchError::Header);
     }
     let (format, flags, header) = fields(sealed, link).expect("the header's length was checked");
     if format != FORMAT || flags != 0 {
-        return Err(NoBatch::Format(format));
+        return Err(BatchError::Format(format));
     }
-    if header.synced >= header.batch { Err(NoBatch::Header) } else { Ok(header) }
+    if header.synced >= header.batch { Err(BatchError::Header) } else { Ok(header) }
 }
 
 fn fields(sealed: &[u8], link: u32) -> Result<(u16, u16, Header), Malformed> {
@@ -139,14 +139,14 @@ fn fields(sealed: &[u8], link: u32) -> Result<(u16, u16, Header), Malformed> {
 }
 
 /// The batch at the front of `bytes`: its header and body.
-pub(in crate::storage) fn read(bytes: &[u8]) -> Result<(Header, &[u8]), NoBatch> {
+pub(in crate::storage) fn read(bytes: &[u8]) -> Result<(Header, &[u8]), BatchError> {
     let header = read_header(bytes)?;
     let Some(padded) = bytes.get(HEADER_BYTES..header.stride()) else {
-        return Err(NoBatch::Body(header));
+        return Err(BatchError::Body(header));
     };
     let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_AT]), padded);
     if crc.to_le_bytes() != bytes[CRC_AT..HEADER_CRC_AT] {
-        return Err(NoBatch::Body(header));
+        return Err(BatchError::Body(header));
     }
     Ok((header, &padded[..header.body_len as usize]))
 }

@@ -24,7 +24,7 @@
 use std::collections::BTreeMap;
 
 use super::record::Records;
-use super::removed::{Removed, Run};
+use super::removed::{RemovedRun, RemovedSegments};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::ring::Slot;
 use crate::storage::LogEnd;
@@ -47,7 +47,7 @@ pub struct Counters {
 /// The stand-in for removed segments. A log that has all its segments has the default one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::storage) struct Checkpoint {
-    pub(in crate::storage) removed: Removed,
+    pub(in crate::storage) removed: RemovedSegments,
     /// The last batch before the checkpoint was made.
     pub(in crate::storage) made_after: Batch,
     pub(in crate::storage) counters: Counters,
@@ -138,7 +138,7 @@ impl Checkpoint {
 
     fn fields(reader: &mut Reader<'_>, format: u16) -> Result<Self, Malformed> {
         let (next, last) = (reader.u32_le()?, LogEnd::read(reader)?);
-        let front = Run { from: 1, next, before: LogEnd::default(), last };
+        let front = RemovedRun { from: 1, next, before: LogEnd::default(), last };
         let (made_after, actor_nonce) = (Batch(reader.u64_le()?), reader.u64_le()?);
         let count = reader.count(3)?;
         let counter = |_| {
@@ -149,14 +149,15 @@ impl Checkpoint {
         let mut runs = Vec::from_iter((next != 1).then_some(front));
         for _ in 0..if format == 1 { 0 } else { reader.count(32)? } {
             let (from, next) = (reader.u32_le()?, reader.u32_le()?);
-            runs.push(Run {
+            runs.push(RemovedRun {
                 from,
                 next,
                 before: LogEnd::read(reader)?,
                 last: LogEnd::read(reader)?,
             });
         }
-        let removed = Removed::of(runs).ok_or(Malformed("an invalid list of removed segments"))?;
+        let removed =
+            RemovedSegments::of(runs).ok_or(Malformed("an invalid list of removed segments"))?;
         let records = reader.rest().to_vec();
         let counters = Counters { actor_nonce, reached };
         Ok(Checkpoint { removed, made_after, counters, records })

@@ -5,23 +5,23 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::batch::{HEADER_BYTES, Header, NoBatch};
+use super::batch::{BatchError, HEADER_BYTES, Header};
 use super::record::{Record, Records, Stored, is_intact};
 use crate::key::Key;
 use crate::ring::Slot;
 
 /// Describes why a batch is missing.
-pub(in crate::storage) fn why(no_batch: &NoBatch) -> String {
+pub(in crate::storage) fn describe(no_batch: &BatchError) -> String {
     match no_batch {
-        NoBatch::Nothing => "there are only zeros".to_owned(),
-        NoBatch::Header => "there is no intact header".to_owned(),
-        NoBatch::Body(header) => {
+        BatchError::Nothing => "there are only zeros".to_owned(),
+        BatchError::Header => "there is no intact header".to_owned(),
+        BatchError::Body(header) => {
             format!("the body of batch {} does not match its checksum", header.batch.0)
         }
-        NoBatch::Stray(header) => {
+        BatchError::Stray(header) => {
             format!("batch {} is there, which follows another one", header.batch.0)
         }
-        NoBatch::Format(format) => format!("it has format {format}"),
+        BatchError::Format(format) => format!("it has format {format}"),
     }
 }
 
@@ -30,7 +30,7 @@ const SLOTS_SHOWN: usize = 16;
 
 /// A batch that was synced and is not intact.
 #[derive(Debug)]
-pub(in crate::storage) struct Lost {
+pub(in crate::storage) struct LostBatch {
     records: u32,
     /// The slots of its records, as far as their heads are readable.
     slots: BTreeSet<u16>,
@@ -38,15 +38,15 @@ pub(in crate::storage) struct Lost {
     all: bool,
 }
 
-impl Lost {
+impl LostBatch {
     /// Looks at a batch whose header is intact and whose body is not.
     pub(in crate::storage) fn of(header: Header, bytes: &[u8]) -> Self {
         let body = bytes.get(HEADER_BYTES..).unwrap_or_default();
         let body = &body[..body.len().min(header.body_len as usize)];
-        let mut lost = Lost { records: header.records, slots: BTreeSet::new(), all: false };
+        let mut lost = LostBatch { records: header.records, slots: BTreeSet::new(), all: false };
         let mut records = Records::new(body, header.segment, 0);
         for _ in 0..header.records {
-            match records.pass() {
+            match records.skip_record() {
                 Ok(slot) => lost.slots.extend(slot.map(Slot::number)),
                 Err(_) => return lost,
             }
@@ -84,9 +84,9 @@ pub(in crate::storage) fn keys(header: Header, at: usize, bytes: &[u8], keyed: b
     keys
 }
 
-impl fmt::Display for Lost {
+impl fmt::Display for LostBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Lost { records, slots, all } = self;
+        let LostBatch { records, slots, all } = self;
         write!(f, "it held {records} records")?;
         if !slots.is_empty() {
             let shown = slots.iter().take(SLOTS_SHOWN).map(u16::to_string).collect::<Vec<_>>();

@@ -7,7 +7,7 @@
 pub(super) mod batch;
 pub(super) mod checkpoint;
 pub(super) mod damage;
-pub(super) mod keys;
+pub(super) mod key_file;
 pub(super) mod record;
 pub(super) mod removed;
 pub(super) mod segment;

@@ -2,12 +2,12 @@
 //!
 //! Invariant: any other missing segment or batch is damage. Not here: the bytes in which this is saved (`checkpoint`).
 
-use super::keys::Stretch;
+use super::key_file::SegmentSpan;
 use crate::storage::LogEnd;
 
 /// Removed segments that followed each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::storage) struct Run {
+pub(in crate::storage) struct RemovedRun {
     /// The first of them.
     pub(in crate::storage) from: u32,
     /// The segment behind the last one.
@@ -20,23 +20,23 @@ pub(in crate::storage) struct Run {
 
 /// All removed segments: runs, ascending, with at least one segment between two of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::storage) struct Removed(Vec<Run>);
+pub(in crate::storage) struct RemovedSegments(Vec<RemovedRun>);
 
-impl Removed {
+impl RemovedSegments {
     /// `None` unless a log can have these runs.
-    pub(in crate::storage) fn of(runs: Vec<Run>) -> Option<Self> {
-        let can_be = |run: &Run| {
+    pub(in crate::storage) fn of(runs: Vec<RemovedRun>) -> Option<Self> {
+        let can_be = |run: &RemovedRun| {
             (1..run.next).contains(&run.from)
                 && run.next < u32::MAX
                 && (run.before.batch.0..u64::MAX).contains(&run.last.batch.0)
         };
         let in_order = runs.is_sorted_by(|a, b| a.next < b.from && a.last.batch <= b.before.batch);
-        (in_order && runs.iter().all(can_be)).then_some(Removed(runs))
+        (in_order && runs.iter().all(can_be)).then_some(RemovedSegments(runs))
     }
 
     /// These and more segments.
-    pub(in crate::storage) fn and(&self, more: impl Iterator<Item = Stretch>) -> Self {
-        let run = |Stretch { segment, before, last }| Run {
+    pub(in crate::storage) fn and(&self, more: impl Iterator<Item = SegmentSpan>) -> Self {
+        let run = |SegmentSpan { segment, before, last }| RemovedRun {
             from: segment,
             next: segment + 1,
             before,
@@ -51,7 +51,7 @@ impl Removed {
             }
             touches
         });
-        Removed(runs)
+        RemovedSegments(runs)
     }
 
     /// The first segment of the log, and the end of the log before it.
@@ -60,18 +60,18 @@ impl Removed {
     }
 
     /// The runs behind the first segment.
-    pub(in crate::storage) fn inner(&self) -> &[Run] {
+    pub(in crate::storage) fn inner(&self) -> &[RemovedRun] {
         &self.0[usize::from(self.contains(1))..]
     }
 
     /// The run that has this segment.
-    pub(in crate::storage) fn around(&self, segment: u32) -> Option<Run> {
+    pub(in crate::storage) fn around(&self, segment: u32) -> Option<RemovedRun> {
         let run = self.0.get(self.0.partition_point(|run| run.next <= segment));
         run.filter(|run| run.from <= segment).copied()
     }
 
     /// The run between this segment and an earlier one, if there is one.
-    pub(in crate::storage) fn before(&self, segment: u32) -> Option<Run> {
+    pub(in crate::storage) fn before(&self, segment: u32) -> Option<RemovedRun> {
         self.around(segment.saturating_sub(1)).filter(|run| run.from > 1)
     }
 
@@ -85,7 +85,10 @@ impl Removed {
     }
 
     /// The segments that a log must have if this is the last one that is there. One follows the last run in any case.
-    pub(in crate::storage) fn others(&self, last: Option<u32>) -> impl Iterator<Item = u32> + '_ {
+    pub(in crate::storage) fn remaining(
+        &self,
+        last: Option<u32>,
+    ) -> impl Iterator<Item = u32> + '_ {
         let last = last.max(self.0.last().map(|run| run.next)).unwrap_or(0);
         let next = |segment: &u32| {
             let next = segment.checked_add(1)?;
@@ -104,22 +107,25 @@ mod tests {
         LogEnd { batch: Batch(u64::from(segment) * 10), link: segment }
     }
 
-    fn and(removed: &Removed, segments: &[u32]) -> Removed {
+    fn and(removed: &RemovedSegments, segments: &[u32]) -> RemovedSegments {
         let stretch =
-            |segment: u32| Stretch { segment, before: end(segment - 1), last: end(segment) };
+            |segment: u32| SegmentSpan { segment, before: end(segment - 1), last: end(segment) };
         removed.and(segments.iter().copied().map(stretch))
     }
 
     #[test]
     fn runs_that_touch_become_one() {
-        let some = and(&Removed::default(), &[3, 5, 6, 9]);
-        assert_eq!(Vec::from_iter(some.others(None)), [1, 2, 4, 7, 8, 10]);
+        let some = and(&RemovedSegments::default(), &[3, 5, 6, 9]);
+        assert_eq!(Vec::from_iter(some.remaining(None)), [1, 2, 4, 7, 8, 10]);
         let more = and(&some, &[1, 4]);
         assert_eq!((more.start(), more.count(), more.before(2)), ((2, end(1)), 6, None));
-        assert_eq!(more.before(7), Some(Run { from: 3, next: 7, before: end(2), last: end(6) }));
-        assert_eq!(Vec::from_iter(more.others(Some(11))), [2, 7, 8, 10, 11]);
+        assert_eq!(
+            more.before(7),
+            Some(RemovedRun { from: 3, next: 7, before: end(2), last: end(6) })
+        );
+        assert_eq!(Vec::from_iter(more.remaining(Some(11))), [2, 7, 8, 10, 11]);
         assert_eq!(and(&more, &[2, 7, 8]).inner(), []);
-        assert_eq!(Removed::of(more.0.iter().rev().copied().collect()), None);
-        assert_eq!(Removed::of(more.0.clone()), Some(more));
+        assert_eq!(RemovedSegments::of(more.0.iter().rev().copied().collect()), None);
+        assert_eq!(RemovedSegments::of(more.0.clone()), Some(more));
     }
 }

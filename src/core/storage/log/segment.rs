@@ -11,8 +11,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
-use super::keys::Stretch;
-use super::removed::Removed;
+use super::key_file::SegmentSpan;
+use super::removed::RemovedSegments;
 use crate::storage::files::names::{file_name, key_file, key_number, number};
 use crate::storage::{Batch, Disk, FileName, LogEnd, StoreError, VictimSegments};
 
@@ -21,12 +21,12 @@ pub(in crate::storage) const LEN_MIN: u32 = 1 << 20;
 /// The least length of later ones: each costs a few syncs.
 const LEN_COMMON: u32 = 4 << 20;
 /// The share of the log that one segment has, at most.
-const SHARE: u64 = 16;
+const LOG_DIVISOR: u64 = 16;
 
 /// The length of a segment, at most `max`, when the log has so many bytes.
 fn next_len(number: u32, log_bytes: u64, max: u32) -> u32 {
     let least = if number <= 2 { LEN_MIN } else { LEN_COMMON };
-    let share = (log_bytes / SHARE / 2).next_power_of_two().min(max.into()) as u32;
+    let share = (log_bytes / LOG_DIVISOR / 2).next_power_of_two().min(max.into()) as u32;
     share.max(least).min(max)
 }
 
@@ -55,7 +55,7 @@ impl SegmentFile {
 pub(in crate::storage) struct Segments {
     /// Ascending. The last one is never removed.
     files: Vec<SegmentFile>,
-    removed: Removed,
+    removed: RemovedSegments,
     /// The length of all of them together.
     bytes: u64,
     /// The length of the next one, once it is fixed, whichever thread makes it.
@@ -70,7 +70,7 @@ impl Segments {
     /// The segments in a directory, and the names of removed files that are left over.
     pub(in crate::storage) fn list<D: Disk>(
         disk: &mut D,
-        removed: Removed,
+        removed: RemovedSegments,
     ) -> Result<(Self, Vec<FileName>), StoreError> {
         let names = disk.list()?;
         let keyed: BTreeSet<u32> = names.iter().filter_map(|name| key_number(name)).collect();
@@ -81,7 +81,7 @@ impl Segments {
         let left_keys = keyed.iter().copied().filter(|number| removed.contains(*number));
         let left = left.into_iter().map(file_name).chain(left_keys.map(key_file)).collect();
         let mut files = Vec::with_capacity(numbers.len());
-        for expected in removed.others(numbers.last().copied()) {
+        for expected in removed.remaining(numbers.last().copied()) {
             let found = numbers.get(files.len());
             if found != Some(&expected) {
                 let why = match found {
@@ -144,22 +144,22 @@ impl Segments {
     }
 
     /// The part of the log that a segment has.
-    pub(in crate::storage) fn stretch(&self, segment: u32) -> Stretch {
+    pub(in crate::storage) fn span(&self, segment: u32) -> SegmentSpan {
         let end = |one: u32| {
             self.get(one)
                 .map_or_else(|| self.removed.around(one).map(|run| run.last), |file| file.end)
         };
         let before = (1..segment).rev().find_map(end).unwrap_or_default();
-        Stretch { segment, before, last: end(segment).unwrap_or(before) }
+        SegmentSpan { segment, before, last: end(segment).unwrap_or(before) }
     }
 
     /// All that will be removed once these are.
-    pub(in crate::storage) fn removed_with(&self, going: &VictimSegments) -> Removed {
-        self.removed.and(going.0.iter().map(|segment| self.stretch(*segment)))
+    pub(in crate::storage) fn removed_with(&self, going: &VictimSegments) -> RemovedSegments {
+        self.removed.and(going.0.iter().map(|segment| self.span(*segment)))
     }
 
     /// Forgets the segments that are removed.
-    pub(in crate::storage) fn remove(&mut self, removed: Removed) {
+    pub(in crate::storage) fn remove(&mut self, removed: RemovedSegments) {
         self.files.retain(|file| !removed.contains(file.number));
         self.bytes = self.files.iter().map(|file| u64::from(file.len)).sum();
         self.removed = removed;
@@ -172,7 +172,7 @@ impl Segments {
     }
 
     /// The length that a segment has or will have. `None` while that is open.
-    pub(in crate::storage) fn room(&self, segment: u32) -> Option<u32> {
+    pub(in crate::storage) fn planned_len(&self, segment: u32) -> Option<u32> {
         let made = self.get(segment).map(|file| file.len);
         made.or_else(|| self.next_len.filter(|_| segment == self.last() + 1))
     }
@@ -208,7 +208,7 @@ impl Segments {
     }
 
     /// Adds the next segment, which was made.
-    pub(in crate::storage) fn made(&mut self) {
+    pub(in crate::storage) fn on_created(&mut self) {
         let len = self.next_len.take().expect("a segment's length is settled before it is made");
         self.files.push(SegmentFile::new(self.last() + 1, len, false));
         self.bytes += u64::from(len);
@@ -220,22 +220,22 @@ impl Segments {
         may_go: impl Fn(&SegmentFile) -> bool,
         open: u32,
         synced: Batch,
-    ) -> Option<Stretch> {
+    ) -> Option<SegmentSpan> {
         if self.unkeyed >= open {
             return None;
         }
         let files = &self.before(open)[self.before(self.unkeyed).len()..];
         let next = files.iter().find(|file| !file.keyed && file.end.is_some() && !may_go(file));
-        let next = next.map(|file| self.stretch(file.number));
+        let next = next.map(|file| self.span(file.number));
         self.unkeyed = next.map_or(open, |next| next.segment);
         next.filter(|next| next.last.batch <= synced)
     }
 
     /// A segment got a key file, or will not get one before the next start.
-    pub(in crate::storage) fn keyed(&mut self, segment: u32, keyed: bool) {
+    pub(in crate::storage) fn on_key_file(&mut self, segment: u32, on_key_file: bool) {
         self.unkeyed = self.unkeyed.max(segment + 1);
         if let Some(file) = self.get_mut(segment) {
-            file.keyed = keyed;
+            file.keyed = on_key_file;
         }
     }
 
@@ -246,12 +246,12 @@ impl Segments {
 
     /// A batch was written at the end of a segment, which must be synced before the batch is durable.
     pub(in crate::storage) fn wrote(&mut self, segment: u32, end: LogEnd) {
-        self.ends(segment, end);
-        self.changed(segment, end.batch);
+        self.set_end(segment, end);
+        self.mark_dirty(segment, end.batch);
     }
 
     /// Bytes of a segment were written, and must be synced before this batch is durable.
-    pub(in crate::storage) fn changed(&mut self, segment: u32, batch: Batch) {
+    pub(in crate::storage) fn mark_dirty(&mut self, segment: u32, batch: Batch) {
         match self.dirty.back_mut() {
             Some(last) if last.0 == segment => last.1 = batch,
             _ => self.dirty.push_back((segment, batch)),
@@ -259,7 +259,7 @@ impl Segments {
     }
 
     /// The last batch of a segment is this one.
-    pub(in crate::storage) fn ends(&mut self, segment: u32, end: LogEnd) {
+    pub(in crate::storage) fn set_end(&mut self, segment: u32, end: LogEnd) {
         self.get_mut(segment).expect("a batch lies in it").end = Some(end);
     }
 

@@ -8,9 +8,9 @@
 //! order of their numbers. Not here: the contents of records.
 
 use super::batch::{self, ALIGNMENT, HEADER_BYTES, Header};
-use super::record::{RecordWriter, Spot};
+use super::record::{RecordWriter, ValueSpan};
 use super::segment::Segments;
-use super::tail::Tail;
+use super::tail::TailCache;
 use crate::storage::{Batch, ValuePointer};
 
 /// Buffers larger than this are freed after a flush.
@@ -18,7 +18,7 @@ const BUFFER_KEPT_BYTES: usize = 4 << 20;
 
 /// A batch in memory.
 #[derive(Debug)]
-pub(in crate::storage) struct Staged {
+pub(in crate::storage) struct StagedBatch {
     pub(in crate::storage) batch: Batch,
     pub(in crate::storage) segment: u32,
     pub(in crate::storage) offset: u32,
@@ -27,11 +27,11 @@ pub(in crate::storage) struct Staged {
     pub(in crate::storage) bytes: Vec<u8>,
 }
 
-impl Staged {
+impl StagedBatch {
     fn new(batch: Batch, segment: u32, offset: u32, mut bytes: Vec<u8>) -> Self {
         bytes.clear();
         bytes.resize(HEADER_BYTES, 0);
-        Staged { batch, segment, offset, records: 0, bytes }
+        StagedBatch { batch, segment, offset, records: 0, bytes }
     }
 
     /// The segment length that it needs.
@@ -42,7 +42,7 @@ impl Staged {
     /// Fills in the header, for a batch that follows the one with the link `previous`. After that the bytes are ready
     /// to be written. Returns the link for the next batch.
     pub(in crate::storage) fn seal(&mut self, synced: Batch, previous: u32) -> u32 {
-        let Staged { batch, segment, records, .. } = *self;
+        let StagedBatch { batch, segment, records, .. } = *self;
         let unknown = 0;
         let header =
             Header { segment, batch, synced, previous, link: unknown, records, body_len: unknown };
@@ -60,11 +60,11 @@ impl Staged {
 #[derive(Debug)]
 pub(in crate::storage) struct Staging {
     /// Full ones, in order, all before `open`.
-    sealed: Vec<Staged>,
-    open: Staged,
+    sealed: Vec<StagedBatch>,
+    open: StagedBatch,
     /// Those that were written last.
-    pub(in crate::storage) tail: Tail,
-    spots: Vec<Spot>,
+    pub(in crate::storage) tail: TailCache,
+    spots: Vec<ValueSpan>,
     places: Vec<ValuePointer>,
     segment_bytes: u32,
     /// The bytes of all records that were staged.
@@ -81,8 +81,8 @@ impl Staging {
     ) -> Self {
         Staging {
             sealed: Vec::new(),
-            open: Staged::new(batch, segment, offset, Vec::new()),
-            tail: Tail::default(),
+            open: StagedBatch::new(batch, segment, offset, Vec::new()),
+            tail: TailCache::default(),
             spots: Vec::new(),
             places: Vec::new(),
             segment_bytes,
@@ -110,10 +110,10 @@ impl Staging {
         }
         assert!(self.open.end() <= u32::MAX as usize, "one record cannot be larger than 4 GiB");
         self.open.records += 1;
-        let Staged { segment, offset, .. } = self.open;
+        let StagedBatch { segment, offset, .. } = self.open;
         let base = offset + start as u32;
         let place =
-            |spot: &Spot| ValuePointer { segment, offset: base + spot.offset, len: spot.len };
+            |spot: &ValueSpan| ValuePointer { segment, offset: base + spot.offset, len: spot.len };
         self.places.clear();
         self.places.extend(self.spots.iter().map(place));
         &self.places
@@ -124,7 +124,7 @@ impl Staging {
     #[inline]
     fn open_fits(&self, segments: &Segments) -> bool {
         let alone = self.open.records == 0 && self.open.offset == 0;
-        match segments.room(self.open.segment) {
+        match segments.planned_len(self.open.segment) {
             Some(room) => self.open.end() <= room as usize,
             None => alone || self.open.end() <= self.segment_bytes as usize,
         }
@@ -132,7 +132,7 @@ impl Staging {
 
     /// Begins a batch in a later segment unless `bytes` more fit into the open one at its place.
     pub(in crate::storage) fn keep_together(&mut self, segments: &Segments, bytes: u64) {
-        let room = |segment: u32| segments.room(segment).unwrap_or(self.segment_bytes);
+        let room = |segment: u32| segments.planned_len(segment).unwrap_or(self.segment_bytes);
         let fits =
             |end: usize, segment: u32| (end + ALIGNMENT) as u64 + bytes <= u64::from(room(segment));
         if fits(self.open.end(), self.open.segment) || !fits(HEADER_BYTES, u32::MAX) {
@@ -156,7 +156,7 @@ impl Staging {
             return start;
         }
         let next = Batch(self.open.batch.0 + 1);
-        let next = Staged::new(next, self.open.segment + 1, 0, Vec::new());
+        let next = StagedBatch::new(next, self.open.segment + 1, 0, Vec::new());
         let full = std::mem::replace(&mut self.open, next);
         self.sealed.push(full);
         let full = self.sealed.last_mut().expect("it was pushed just now");
@@ -169,7 +169,8 @@ impl Staging {
     pub(in crate::storage) fn close(&mut self) -> bool {
         if self.open.records > 0 {
             let next = Batch(self.open.batch.0 + 1);
-            let next = Staged::new(next, self.open.segment, self.open.end() as u32, Vec::new());
+            let next =
+                StagedBatch::new(next, self.open.segment, self.open.end() as u32, Vec::new());
             self.sealed.push(std::mem::replace(&mut self.open, next));
         }
         !self.sealed.is_empty()
@@ -186,14 +187,14 @@ impl Staging {
     }
 
     /// The closed batches, oldest first.
-    pub(in crate::storage) fn closed_mut(&mut self) -> impl Iterator<Item = &mut Staged> {
+    pub(in crate::storage) fn closed_mut(&mut self) -> impl Iterator<Item = &mut StagedBatch> {
         self.sealed.iter_mut()
     }
 
     /// The length that a future segment needs to hold the batches staged for it.
     pub(in crate::storage) fn len_of(&self, segment: u32) -> u32 {
         let staged = self.sealed.iter().chain([&self.open]).filter(|one| one.segment == segment);
-        let end = staged.map(Staged::end).max().unwrap_or(0);
+        let end = staged.map(StagedBatch::end).max().unwrap_or(0);
         u32::try_from(end).expect("checked when it was staged")
     }
 
@@ -237,9 +238,9 @@ impl Staging {
         });
         let kept = buffers.filter(|bytes| bytes.capacity() <= BUFFER_KEPT_BYTES);
         if let Some(buffer) = kept.max_by_key(Vec::capacity) {
-            let Staged { batch, segment, offset, records, .. } = self.open;
+            let StagedBatch { batch, segment, offset, records, .. } = self.open;
             assert_eq!(records, 0, "nothing is staged between closing and writing");
-            self.open = Staged::new(batch, segment, offset, buffer);
+            self.open = StagedBatch::new(batch, segment, offset, buffer);
         }
     }
 

@@ -10,36 +10,36 @@ use crate::storage::ValuePointer;
 
 /// The last batches of the log, one behind the other in a ring.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct Tail {
+pub(in crate::storage) struct TailCache {
     ring: Vec<u8>,
     /// Where the next one goes.
     next: usize,
     /// The runs of bytes that follow each other in the log and in the ring, oldest first. There are a few, however small the
     /// batches are.
-    runs: VecDeque<Kept>,
+    runs: VecDeque<CachedRun>,
     /// The most bytes that it keeps. None, unless the store is told otherwise.
     most: usize,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedRun {
     segment: u32,
     offset: u32,
     at: usize,
     len: usize,
 }
 
-impl Kept {
+impl CachedRun {
     /// The place of the byte behind it: segment, offset, and place in the ring.
     fn end(&self) -> (u32, u32, usize) {
         (self.segment, self.offset + self.len as u32, self.at + self.len)
     }
 }
 
-impl Tail {
+impl TailCache {
     /// Keeps at most so many bytes from now on.
     pub(in crate::storage) fn keep(&mut self, most: usize) {
-        *self = Tail { most, ..Tail::default() };
+        *self = TailCache { most, ..TailCache::default() };
     }
 
     /// Copies a batch that was written at this place.
@@ -60,7 +60,7 @@ impl Tail {
         self.next = to;
         match self.runs.back_mut() {
             Some(last) if last.end() == (segment, offset, from) => last.len += len,
-            _ => self.runs.push_back(Kept { segment, offset, at: from, len }),
+            _ => self.runs.push_back(CachedRun { segment, offset, at: from, len }),
         }
     }
 
@@ -80,7 +80,8 @@ impl Tail {
     /// The bytes at a place, if it is near enough to the end.
     #[inline]
     pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
-        let before = |kept: &Kept| (kept.segment, kept.offset) <= (place.segment, place.offset);
+        let before =
+            |kept: &CachedRun| (kept.segment, kept.offset) <= (place.segment, place.offset);
         let after = self.runs.partition_point(before);
         let kept = self.runs.get(after.checked_sub(1)?);
         let kept = kept.filter(|kept| kept.segment == place.segment)?;
@@ -95,7 +96,7 @@ mod tests {
 
     #[test]
     fn it_has_what_was_written_last_and_nothing_else() {
-        let mut tail = Tail::default();
+        let mut tail = TailCache::default();
         tail.keep(1000);
         let mut log: Vec<u8> = Vec::new();
         for number in 0..400_u32 {

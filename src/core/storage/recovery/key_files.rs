@@ -6,12 +6,12 @@
 use crate::storage::files::disk::Wanted;
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::batch::{self, HEADER_BYTES};
-use crate::storage::log::keys::{KeyFile, Stretch};
+use crate::storage::log::key_file::{KeyFile, SegmentSpan};
 use crate::storage::log::segment::SegmentFile;
 use crate::storage::{Disk, MetaFiles};
 
 /// The bytes of key files that are read together. More of them would cost more memory than they save time.
-const TOGETHER: usize = 64 << 20;
+const MAX_GROUP_BYTES: usize = 64 << 20;
 
 /// Reads the key files of the first of these segments into `buffer`, at least one. Returns them in their order.
 pub(super) fn read<'a, D: Disk>(
@@ -25,7 +25,7 @@ pub(super) fn read<'a, D: Disk>(
         let len = len.and_then(|len| u32::try_from(len).ok()).unwrap_or(0) as usize;
         lens.push(len);
         all += len;
-        if all >= TOGETHER {
+        if all >= MAX_GROUP_BYTES {
             break;
         }
     }
@@ -45,7 +45,7 @@ pub(super) fn read<'a, D: Disk>(
 
 /// Whether the segment has the first and the last batch that a key file names.
 fn belongs_to<D: Disk>(disk: &mut D, keys: &KeyFile<'_>, file: &SegmentFile) -> bool {
-    let Stretch { segment, before, last } = keys.stretch;
+    let SegmentSpan { segment, before, last } = keys.span;
     let mut header = |at: u32| {
         let bytes = disk.read_now(&file_name(segment), at.into(), HEADER_BYTES as u32).ok()?;
         batch::read_header(&bytes).ok().filter(|header| header.segment == segment)

@@ -13,16 +13,16 @@ use crate::storage::log::record::Record;
 
 /// The highest counters of one actor ID, by slot.
 #[derive(Debug)]
-pub(in crate::storage) struct Minted {
+pub(in crate::storage) struct MintedCounters {
     actor_nonce: Option<u64>,
     /// By slot number; 0 without any. Every record of an opened log comes by here.
     highest: Vec<u64>,
 }
 
-impl Minted {
+impl MintedCounters {
     /// No counters yet for this actor ID.
     pub(in crate::storage) fn of(actor_nonce: Option<u64>) -> Self {
-        Minted { actor_nonce, highest: vec![0; usize::from(SLOTS)] }
+        MintedCounters { actor_nonce, highest: vec![0; usize::from(SLOTS)] }
     }
 
     /// Updates the counters from a checkpoint.
@@ -46,9 +46,9 @@ impl Minted {
             Record::Hint { slot, delta, .. } => self.dots(*slot, delta.dots()),
             Record::HintDone { .. }
             | Record::Recovering { .. }
-            | Record::Dead { .. }
+            | Record::Retired { .. }
             | Record::Refused { .. }
-            | Record::StartOver { .. } => {}
+            | Record::SlotReset { .. } => {}
         }
     }
 

@@ -4,8 +4,8 @@
 //! to `replay`, which applies them to the index and to `minted`, the counters of the previous process. Not here: logs too damaged to be opened (`repair`).
 
 mod key_files;
-pub(super) mod mending;
 pub(super) mod minted;
-mod reading;
+mod reader;
 pub(super) mod recover;
 pub(super) mod replay;
+pub(super) mod tail_repair;

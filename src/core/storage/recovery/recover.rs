@@ -18,10 +18,10 @@
 //! durable once the log is repaired. Opening again gives the same index.
 
 use super::key_files;
-use super::mending::Mending;
-use super::minted::Minted;
-use super::reading::{End, Reading};
+use super::minted::MintedCounters;
+use super::reader::{End, LogReader};
 use super::replay::Replay;
+use super::tail_repair::TailRepair;
 use crate::rules::{Rule, holds};
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
@@ -43,11 +43,11 @@ pub(in crate::storage) struct Recovered {
     /// The number of bytes of incomplete batches that were cut off.
     pub(in crate::storage) torn_bytes: u64,
     /// The counters that the previous process reached.
-    pub(in crate::storage) minted: Minted,
+    pub(in crate::storage) minted: MintedCounters,
     /// The highest batch that is certainly durable.
     pub(in crate::storage) synced: Batch,
     /// The repairs for which the disk had no room.
-    pub(in crate::storage) unmended: Option<Mending>,
+    pub(in crate::storage) pending_repair: Option<TailRepair>,
 }
 
 /// Reads a log, and repairs its end. No batch up to `known_synced` is cut off as a torn tail.
@@ -58,9 +58,9 @@ pub(in crate::storage) fn recover<D: Disk>(
 ) -> Result<Recovered, StoreError> {
     let (start, differ) = Checkpoint::load(disk)?.unwrap_or_default();
     let (mut segments, left) = Segments::list(disk, start.removed.clone())?;
-    let mut reading = Reading::after(&start, last_actor_nonce)?;
+    let mut reading = LogReader::after(&start, last_actor_nonce)?;
     let unkeyed = read_all(disk, &segments, &start, &mut reading)?;
-    if let Some(vouching) = reading.vouching {
+    if let Some(vouching) = reading.damage_witness {
         return Err(reading.damage(&format!("batch {}", vouching.0)));
     }
     if reading.last < start.made_after {
@@ -70,7 +70,7 @@ pub(in crate::storage) fn recover<D: Disk>(
     if reading.last < known_synced && !reading.torn.is_empty() {
         return Err(reading.damage("node.note"));
     }
-    reading.ends.iter().for_each(|(segment, end)| segments.ends(*segment, *end));
+    reading.ends.iter().for_each(|(segment, end)| segments.set_end(*segment, *end));
     let torn_bytes = reading.torn.iter().map(|torn| torn.bytes.len() as u64).sum();
     let is_full = |segment| segments.get(segment).is_some_and(|file| file.keyed);
     let (segment, offset) = match &reading.end {
@@ -86,11 +86,11 @@ pub(in crate::storage) fn recover<D: Disk>(
     // Records of values that were moved since name places in segments that are gone.
     index.on_segments_removed(&start.removed);
     let (last, link) = (reading.last, reading.link);
-    let doubtful = reading.doubtful.into_iter().map(|(_, extent)| extent).collect();
-    let mending = Mending { doubtful, torn: reading.torn };
+    let doubtful = reading.maybe_unsynced.into_iter().map(|(_, extent)| extent).collect();
+    let mending = TailRepair { maybe_unsynced: doubtful, torn: reading.torn };
     let (synced, unmended) = match mending.run(disk, &segments) {
         Ok(()) => (last, None),
-        Err(error) if lacks_room(&error) => (reading.vouched.min(last), Some(mending)),
+        Err(error) if lacks_room(&error) => (reading.known_synced.min(last), Some(mending)),
         Err(error) => return Err(error.into()),
     };
     if (differ || !left.is_empty())
@@ -108,7 +108,7 @@ pub(in crate::storage) fn recover<D: Disk>(
         torn_bytes,
         minted,
         synced,
-        unmended,
+        pending_repair: unmended,
     })
 }
 
@@ -117,7 +117,7 @@ fn read_all<D: Disk>(
     disk: &mut D,
     segments: &Segments,
     start: &Checkpoint,
-    reading: &mut Reading,
+    reading: &mut LogReader,
 ) -> Result<Vec<u32>, StoreError> {
     // The same buffers for all, because the process would keep the memory of many.
     let (mut key_bytes, mut bytes) = (Vec::new(), Vec::new());
@@ -134,12 +134,12 @@ fn read_all<D: Disk>(
                     reading.replay.checkpoint(start)?;
                 }
             }
-            let keys = keys.filter(|keys| keys.stretch.before == reading.at_end());
+            let keys = keys.filter(|keys| keys.span.before == reading.at_end());
             unkeyed.extend(keys.is_none().then_some(file.number));
             if let Some(keys) = keys
                 && let Some(records) = keys.records()
             {
-                reading.keys(keys.stretch, keys.end, file.len);
+                reading.keys(keys.span, keys.end, file.len);
                 waiting.push((file.number, records));
                 continue;
             }

@@ -3,7 +3,7 @@
 //! Invariant: a record that contradicts those before it is an error, and says so. Not here: where the records come from
 //! (`recover`), and their effect on the index (`index`).
 
-use super::minted::Minted;
+use super::minted::MintedCounters;
 use crate::causality::Resolve;
 use crate::ring::Token;
 use crate::storage::files::names::key_file;
@@ -13,32 +13,32 @@ use crate::storage::log::record::{BadRecord, Record, Records, SimpleRecord};
 use crate::storage::{Batch, HintHead, StoreError, ValuePointer};
 
 /// The number of records that are read before the first of them is applied.
-const AHEAD: usize = 32;
+const PREFETCH_RECORDS: usize = 32;
 
 /// The reason why a run of records cannot be applied.
 #[derive(Debug)]
-pub(in crate::storage) enum Refused {
+pub(in crate::storage) enum ReplayError {
     /// One is malformed, or contradicts those before it.
     Damaged(String),
     /// A later release wrote one.
     Foreign(String),
 }
 
-impl Refused {
+impl ReplayError {
     /// The error for a file.
     pub(in crate::storage) fn at(self, file: &str, offset: u64) -> StoreError {
         let file = file.to_owned();
         match self {
-            Refused::Damaged(why) => StoreError::Damaged { file, offset, why },
-            Refused::Foreign(what) => StoreError::Foreign { file, offset, what },
+            ReplayError::Damaged(why) => StoreError::Damaged { file, offset, why },
+            ReplayError::Foreign(what) => StoreError::Foreign { file, offset, what },
         }
     }
 
     /// The same for a batch at an offset.
     pub(in crate::storage) fn in_batch(self, batch: Batch, file: &str, offset: u32) -> StoreError {
         let named = match self {
-            Refused::Damaged(why) => Refused::Damaged(format!("batch {}: {why}", batch.0)),
-            Refused::Foreign(what) => Refused::Foreign(what),
+            ReplayError::Damaged(why) => ReplayError::Damaged(format!("batch {}: {why}", batch.0)),
+            ReplayError::Foreign(what) => ReplayError::Foreign(what),
         };
         named.at(file, offset.into())
     }
@@ -47,7 +47,7 @@ impl Refused {
 /// The state after all records so far.
 pub(in crate::storage) struct Replay {
     pub(in crate::storage) index: Index,
-    pub(in crate::storage) minted: Minted,
+    pub(in crate::storage) minted: MintedCounters,
     /// Room for the bytes of a key.
     key: Vec<u8>,
 }
@@ -55,7 +55,11 @@ pub(in crate::storage) struct Replay {
 impl Replay {
     /// Begins with an empty index. It will find the counters of the actor ID with this random part.
     pub(in crate::storage) fn new(last_actor_nonce: Option<u64>) -> Self {
-        Replay { index: Index::new(), minted: Minted::of(last_actor_nonce), key: Vec::new() }
+        Replay {
+            index: Index::new(),
+            minted: MintedCounters::of(last_actor_nonce),
+            key: Vec::new(),
+        }
     }
 
     /// Applies the records of a checkpoint, which lie in no segment.
@@ -70,18 +74,18 @@ impl Replay {
         &mut self,
         mut records: Records<'_>,
         most: u32,
-    ) -> Result<u32, Refused> {
-        let (mut count, mut ahead) = (0, Vec::with_capacity(AHEAD));
+    ) -> Result<u32, ReplayError> {
+        let (mut count, mut ahead) = (0, Vec::with_capacity(PREFETCH_RECORDS));
         loop {
-            let room = (most - count).min(AHEAD as u32) as usize;
+            let room = (most - count).min(PREFETCH_RECORDS as u32) as usize;
             while ahead.len() < room
-                && let Some(simple) = records.next_usual()
+                && let Some(simple) = records.next_short()
             {
                 ahead.push(simple);
             }
             if !ahead.is_empty() {
                 count += ahead.len() as u32;
-                self.all_usual(&mut ahead);
+                self.apply_short_records(&mut ahead);
                 continue;
             }
             if count >= most {
@@ -106,7 +110,7 @@ impl Replay {
             if Some(part) <= done {
                 let (segment, _) = files.iter().find(has_part).expect("it is the least of all");
                 let why = "its records are not in the order of their slots".to_owned();
-                return Err(Refused::Damaged(why).at(&key_file(*segment), 0));
+                return Err(ReplayError::Damaged(why).at(&key_file(*segment), 0));
             }
             if let Some(slot) = part {
                 let count = files.iter().map(|(_, records)| records.count_of(part)).sum();
@@ -127,38 +131,46 @@ impl Replay {
     }
 
     /// Applies the next record, if there is one.
-    fn next(&mut self, records: &mut Records<'_>) -> Result<bool, Refused> {
-        if let Some((simple, place)) = records.next_usual() {
+    fn next(&mut self, records: &mut Records<'_>) -> Result<bool, ReplayError> {
+        if let Some((simple, place)) = records.next_short() {
             let token = Token::of_bytes(simple.key.whole(&mut self.key));
-            self.usual(token, &simple, place);
+            self.apply_short(token, &simple, place);
             return Ok(true);
         }
         match records.next() {
             None => return Ok(false),
-            Some(Ok(record)) => self.record(record).map_err(Refused::Damaged)?,
-            Some(Err(BadRecord::Malformed(why))) => return Err(Refused::Damaged(why.to_string())),
-            Some(Err(BadRecord::Unknown(what))) => return Err(Refused::Foreign(what)),
+            Some(Ok(record)) => self.record(record).map_err(ReplayError::Damaged)?,
+            Some(Err(BadRecord::Malformed(why))) => {
+                return Err(ReplayError::Damaged(why.to_string()));
+            }
+            Some(Err(BadRecord::Unknown(what))) => return Err(ReplayError::Foreign(what)),
         }
         Ok(true)
     }
 
     /// Applies records, and empties the list. The processor fetches the memory for all of them together.
-    fn all_usual(&mut self, records: &mut Vec<(SimpleRecord<'_>, ValuePointer)>) {
-        let mut tokens = [Token(0); AHEAD];
+    fn apply_short_records(&mut self, records: &mut Vec<(SimpleRecord<'_>, ValuePointer)>) {
+        let mut tokens = [Token(0); PREFETCH_RECORDS];
         for (token, (simple, _)) in tokens.iter_mut().zip(records.iter()) {
             *token = Token::of_bytes(simple.key.whole(&mut self.key));
         }
         std::hint::black_box(self.index.prefetch(&tokens[..records.len()]));
         for (token, (simple, place)) in tokens.into_iter().zip(records.drain(..)) {
-            self.usual(token, &simple, place);
+            self.apply_short(token, &simple, place);
         }
     }
 
-    fn usual(&mut self, token: Token, usual: &SimpleRecord<'_>, place: ValuePointer) {
-        self.minted.dots(usual.slot, usual.new_dots().iter().copied());
-        let key = usual.key.whole(&mut self.key);
-        self.index.put_value(usual.slot, token, key, usual.new_dots(), (usual.dot, place));
-        self.index.expire(token, usual.expires.map(|at| (usual.dot, at)));
+    fn apply_short(&mut self, token: Token, apply_short: &SimpleRecord<'_>, place: ValuePointer) {
+        self.minted.dots(apply_short.slot, apply_short.new_dots().iter().copied());
+        let key = apply_short.key.whole(&mut self.key);
+        self.index.put_value(
+            apply_short.slot,
+            token,
+            key,
+            apply_short.new_dots(),
+            (apply_short.dot, place),
+        );
+        self.index.expire(token, apply_short.expires.map(|at| (apply_short.dot, at)));
     }
 
     fn record(&mut self, mut record: Record) -> Result<(), String> {
@@ -180,10 +192,10 @@ impl Replay {
             Record::Mark { slot, mark } => index.raise_mark(slot, &mark),
             Record::Recovering { recovering } => index.set_recovering(recovering),
             // The checkpoint lists them already, because it describes a later moment.
-            Record::Dead { before, actors } if index.retired().continues(before, &actors) => {
+            Record::Retired { before, actors } if index.retired().continues(before, &actors) => {
                 index.set_retired(index.retired().clone());
             }
-            Record::Dead { before, actors } => {
+            Record::Retired { before, actors } => {
                 if before != index.retired().count() {
                     let listed = index.retired().count();
                     let why = format!("{before} retired actors should be listed, and {listed} are");
@@ -193,7 +205,7 @@ impl Replay {
                 index.set_retired(longer);
             }
             Record::Refused { actor } => index.refuse(actor),
-            Record::StartOver { slot } => index.reset_slot(slot),
+            Record::SlotReset { slot } => index.reset_slot(slot),
         }
         Ok(())
     }

@@ -15,10 +15,10 @@ use crate::storage::files::directory::NOTE;
 use crate::storage::files::names;
 use crate::storage::files::notes::MetaFiles;
 use crate::storage::files::zeros;
-use crate::storage::log::batch::{self, ALIGNMENT, Header, NoBatch};
+use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::damage::why;
-use crate::storage::log::keys::{KeyFile, Stretch};
+use crate::storage::log::damage::describe;
+use crate::storage::log::key_file::{KeyFile, SegmentSpan};
 use crate::storage::log::record::{BadRecord, Record, Records, Stored, decode_value};
 
 /// The most bytes of a value that are shown.
@@ -55,8 +55,9 @@ pub fn dump(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
 pub fn is_foreign(name: &str, bytes: &[u8]) -> bool {
     let is_named =
         names::number(name).or(names::key_number(name)).is_some() || name.ends_with(NOTE);
-    let begins =
-        |at: usize| !matches!(batch::read(&bytes[at..]), Err(NoBatch::Nothing | NoBatch::Header));
+    let begins = |at: usize| {
+        !matches!(batch::read(&bytes[at..]), Err(BatchError::Nothing | BatchError::Header))
+    };
     !is_named && zeros::written(bytes).is_some() && !(0..bytes.len()).step_by(ALIGNMENT).any(begins)
 }
 
@@ -70,7 +71,7 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
             Ok(keys) => keys,
             Err(Malformed(why)) => return writeln!(out, "{name}: an unreadable key file: {why}"),
         };
-        let Stretch { segment, before, last } = keys.stretch;
+        let SegmentSpan { segment, before, last } = keys.span;
         writeln!(
             out,
             "{name}: the keys of segment {segment}, batches {} to {}, up to byte {}",
@@ -174,12 +175,12 @@ fn print_record(out: &mut impl Write, record: Record, bytes: &[u8]) -> io::Resul
         Record::HintDone { id } => writeln!(out, "  hint done {}", id.0),
         Record::Mark { slot, mark } => writeln!(out, "  mark slot {slot} {mark}"),
         Record::Recovering { recovering } => writeln!(out, "  recovering {recovering}"),
-        Record::Dead { before, actors } => {
+        Record::Retired { before, actors } => {
             let actors: Vec<String> = actors.iter().map(Actor::to_string).collect();
             writeln!(out, "  dead after {before}: {}", actors.join(" "))
         }
         Record::Refused { actor } => writeln!(out, "  refused {actor}"),
-        Record::StartOver { slot } => writeln!(out, "  start over slot {slot}"),
+        Record::SlotReset { slot } => writeln!(out, "  start over slot {slot}"),
     }
 }
 
@@ -230,13 +231,13 @@ fn print_gap(
     out: &mut impl Write,
     at: usize,
     bytes: &[u8],
-    no_batch: &NoBatch,
+    no_batch: &BatchError,
 ) -> io::Result<usize> {
     let is_batch = |at: &usize| batch::read(&bytes[*at..]).is_ok();
     let written = zeros::written(&bytes[at..]);
     let zeros =
         written.as_ref().map_or(bytes.len() - at, |written| written.start / ALIGNMENT * ALIGNMENT);
-    if at + zeros == bytes.len() || zeros > 0 && *no_batch == NoBatch::Nothing {
+    if at + zeros == bytes.len() || zeros > 0 && *no_batch == BatchError::Nothing {
         writeln!(out, "@{at} {zeros} zeros")?;
         return Ok(at + zeros);
     }
@@ -244,8 +245,8 @@ fn print_gap(
     let end = at + written.map_or(0, |written| written.end);
     let next = next.unwrap_or(end.next_multiple_of(ALIGNMENT).min(bytes.len())).max(at + 1);
     // Less than a header counts as nothing, whatever its bytes are.
-    let no_batch = if *no_batch == NoBatch::Nothing { &NoBatch::Header } else { no_batch };
-    writeln!(out, "@{at} {} bytes that are not a batch: {}", next - at, why(no_batch))?;
+    let no_batch = if *no_batch == BatchError::Nothing { &BatchError::Header } else { no_batch };
+    writeln!(out, "@{at} {} bytes that are not a batch: {}", next - at, describe(no_batch))?;
     Ok(next)
 }
 

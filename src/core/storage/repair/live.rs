@@ -51,9 +51,9 @@ impl Named {
             | Record::HintDone { .. }
             | Record::Mark { .. }
             | Record::Recovering { .. }
-            | Record::Dead { .. }
+            | Record::Retired { .. }
             | Record::Refused { .. }
-            | Record::StartOver { .. } => None,
+            | Record::SlotReset { .. } => None,
         }
     }
 }
@@ -100,7 +100,7 @@ impl<D: Disk> Store<D> {
         let mut named = Vec::new();
         for SegmentFile { number: segment, name, len, .. } in self.segments.all().to_vec() {
             let bytes = self.disk_mut().read_now(&name, 0, len)?;
-            let stretch = self.segments.stretch(segment);
+            let stretch = self.segments.span(segment);
             let (mut last, mut offset) = (stretch.before, 0);
             for (at, header, body) in batch::run(&bytes, last) {
                 // These batches were written here, or checked when the log was opened: all their records are valid.

@@ -23,10 +23,10 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, number};
-use crate::storage::log::batch::{self, ALIGNMENT, NoBatch};
+use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
-use crate::storage::log::removed::Run;
+use crate::storage::log::removed::RemovedRun;
 use crate::storage::{
     Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Store, StoreError, ValuePointer,
 };
@@ -153,7 +153,7 @@ impl Pieces {
     }
 
     /// Goes on behind segments that a compaction removed. They may have had newer records of any key so far.
-    fn skip(&mut self, run: &Run) {
+    fn skip(&mut self, run: &RemovedRun) {
         if (self.last, self.link) != (run.before.batch, run.before.link) {
             self.gap();
         }
@@ -191,12 +191,14 @@ impl Pieces {
                     offset += header.stride();
                 }
                 // The search skips the inside of a batch, because a client's value may look like a batch.
-                Err(NoBatch::Body(header) | NoBatch::Stray(header)) => offset += header.stride(),
-                Err(NoBatch::Format(format)) => {
+                Err(BatchError::Body(header) | BatchError::Stray(header)) => {
+                    offset += header.stride()
+                }
+                Err(BatchError::Format(format)) => {
                     let what = format!("a batch of format {format}");
                     return Err(foreign(segment, offset, what));
                 }
-                Err(NoBatch::Nothing | NoBatch::Header) => offset += ALIGNMENT,
+                Err(BatchError::Nothing | BatchError::Header) => offset += ALIGNMENT,
             }
         }
         Ok(())
@@ -250,15 +252,15 @@ impl Pieces {
             Record::Mark { slot, mark } => {
                 self.deletes.retain(|(other, dot), _| *other != slot || !mark.contains(*dot));
             }
-            Record::Dead { before, actors } if self.dead.continues(before, &actors) => {}
-            Record::Dead { before, actors } => match self.dead.and(actors) {
+            Record::Retired { before, actors } if self.dead.continues(before, &actors) => {}
+            Record::Retired { before, actors } => match self.dead.and(actors) {
                 Ok(longer) if before == self.dead.count() => self.dead = longer,
                 Ok(_) | Err(_) => return false,
             },
             Record::Refused { actor } => {
                 self.refused.insert(actor);
             }
-            Record::StartOver { slot } => self.start_over(slot),
+            Record::SlotReset { slot } => self.start_over(slot),
             Record::Recovering { .. } => {}
         }
         true

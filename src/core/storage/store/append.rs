@@ -23,7 +23,12 @@ impl<D: Disk> Store<D> {
     pub fn make_durable(&mut self) -> Result<(), StoreError> {
         let job = self.flush()?;
         if self.unwritten() {
-            let why = self.stuck.as_ref().or(self.full.as_ref()).cloned().unwrap_or_default();
+            let why = self
+                .append_blocked
+                .as_ref()
+                .or(self.segment_error.as_ref())
+                .cloned()
+                .unwrap_or_default();
             return Err(StoreError::Io(io::Error::new(io::ErrorKind::StorageFull, why)));
         }
         if let Some(job) = job {
@@ -41,12 +46,12 @@ impl<D: Disk> Store<D> {
         if let Some(why) = &self.poisoned {
             return Err(StoreError::Poisoned(why.clone()));
         }
-        if !self.staging.close() && self.unmended.is_none() {
+        if !self.staging.close() && self.pending_repair.is_none() {
             return Ok(None);
         }
-        self.stuck = None;
-        let flushed = self.mend().and_then(|mended| {
-            let job = if self.unmended.is_none() { self.append()? } else { None };
+        self.append_blocked = None;
+        let flushed = self.repair_tail().and_then(|mended| {
+            let job = if self.pending_repair.is_none() { self.append()? } else { None };
             let upto = self.appended;
             Ok(job.or_else(|| mended.then(|| SyncJob { upto, handles: Vec::new() })))
         });
@@ -57,24 +62,24 @@ impl<D: Disk> Store<D> {
     }
 
     /// Does the repairs for which there was no room at the start. Blocks. Returns whether it did any.
-    fn mend(&mut self) -> io::Result<bool> {
-        let Some(mending) = &self.unmended else { return Ok(false) };
+    fn repair_tail(&mut self) -> io::Result<bool> {
+        let Some(mending) = &self.pending_repair else { return Ok(false) };
         match mending.run(&mut self.disk, &self.segments) {
-            Ok(()) => self.unmended = None,
-            Err(error) if lacks_room(&error) => self.stuck = Some(error.to_string()),
+            Ok(()) => self.pending_repair = None,
+            Err(error) if lacks_room(&error) => self.append_blocked = Some(error.to_string()),
             Err(error) => return Err(error),
         }
-        Ok(self.unmended.is_none())
+        Ok(self.pending_repair.is_none())
     }
 
     fn append(&mut self) -> io::Result<Option<SyncJob<D::Sync>>> {
         let (mut written, mut upto) = (0, self.synced);
         let last = self.staging.last_closed();
-        while self.segments.last() < last && self.full.is_none() {
+        while self.segments.last() < last && self.segment_error.is_none() {
             // The append came before the thread that makes segments ahead.
             match self.next_segment().make() {
-                Ok(()) => self.segments.made(),
-                Err(error) => self.lacks_segment(&error),
+                Ok(()) => self.segments.on_created(),
+                Err(error) => self.on_segment_failure(&error),
             }
         }
         for staged in self.staging.closed_mut() {
@@ -86,7 +91,7 @@ impl<D: Disk> Store<D> {
                 Err(error) if lacks_room(&error) => {
                     // The whole batch is written again later; until then the log ends before it.
                     staged.bytes.truncate(body_end);
-                    self.stuck = Some(error.to_string());
+                    self.append_blocked = Some(error.to_string());
                     break;
                 }
                 Err(error) => return Err(error),

@@ -30,69 +30,69 @@ impl<S: SyncHandle> SyncJob<S> {
 /// The next change to the files of a log, to be made on any thread: another segment, or the removal of old ones.
 #[derive(Debug)]
 pub struct SegmentJob<M> {
-    pub(in crate::storage) change: Change,
+    pub(in crate::storage) change: JobKind,
     pub(in crate::storage) handle: M,
 }
 
 /// A change to the files of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::storage) enum Change {
+pub(in crate::storage) enum JobKind {
     /// This segment is made.
-    Made(u32),
+    Create(u32),
     /// The disk has the space that is kept free for deletes and compaction, or not.
-    Room,
+    CheckSpace,
     /// The segments that go are read, so that the system has them in memory.
-    Read,
+    ReadAhead,
     /// The key file of this segment is written.
-    Keyed(u32),
+    WriteKeyFile(u32),
     /// The emptied segments are removed.
-    Removed,
+    Remove,
 }
 
 impl<M: MakeHandle> SegmentJob<M> {
     /// Whether it writes a key file.
     pub fn writes_keys(&self) -> bool {
-        matches!(self.change, Change::Keyed(_))
+        matches!(self.change, JobKind::WriteKeyFile(_))
     }
 
     /// Makes the change. Blocks until it is durable.
-    pub fn run(self) -> SegmentMade {
-        SegmentMade { change: self.change, result: self.handle.make() }
+    pub fn run(self) -> SegmentJobResult {
+        SegmentJobResult { change: self.change, result: self.handle.make() }
     }
 }
 
 /// The outcome of a [`SegmentJob`].
 #[derive(Debug)]
-pub struct SegmentMade {
-    pub(in crate::storage) change: Change,
+pub struct SegmentJobResult {
+    pub(in crate::storage) change: JobKind,
     /// The reason why the change failed, if it did. Nothing is left of a segment that could not be made.
     pub result: io::Result<()>,
 }
 
-impl SegmentMade {
+impl SegmentJobResult {
     /// Whether the job was to remove segments.
     pub fn removes(&self) -> bool {
-        matches!(self.change, Change::Removed)
+        matches!(self.change, JobKind::Remove)
     }
 
     /// The job, for a message that it failed.
     pub fn purpose(&self) -> &'static str {
         match self.change {
-            Change::Made(_) => "make the log's next segment",
-            Change::Room => "keep enough space free",
-            Change::Read => "read old segments of the log",
-            Change::Keyed(_) => "write a segment's key file",
-            Change::Removed => "remove old segments of the log",
+            JobKind::Create(_) => "make the log's next segment",
+            JobKind::CheckSpace => "keep enough space free",
+            JobKind::ReadAhead => "read old segments of the log",
+            JobKind::WriteKeyFile(_) => "write a segment's key file",
+            JobKind::Remove => "remove old segments of the log",
         }
     }
 
     /// Whether the job was to see whether there is enough free space.
-    pub fn looks_for_room(&self) -> bool {
-        matches!(self.change, Change::Room)
+    pub fn checks_space(&self) -> bool {
+        matches!(self.change, JobKind::CheckSpace)
     }
 
     /// Whether the job was to make a segment.
     pub fn makes(&self) -> bool {
-        matches!(self.change, Change::Made(_))
+        matches!(self.change, JobKind::Create(_))
     }
 }

@@ -6,15 +6,15 @@
 //! and reads (`usual`), lists of keys (`listed`), and the repair of a value that has rotted (`mend`).
 
 mod append;
-mod changes;
+mod capacity;
 pub(super) mod compact;
 pub(super) mod fast_path;
+mod file_jobs;
 pub(super) mod jobs;
 pub(super) mod listed;
-mod mend;
 mod moved;
 mod read;
-mod room;
+mod repair_value;
 mod stage;
 
 use std::collections::BTreeMap;
@@ -27,9 +27,9 @@ use crate::storage::error::StoreError;
 use crate::storage::index::slots::Index;
 use crate::storage::log::segment::Segments;
 use crate::storage::log::staging::Staging;
-use crate::storage::recovery::mending::Mending;
-use crate::storage::recovery::minted::Minted;
+use crate::storage::recovery::minted::MintedCounters;
 use crate::storage::recovery::recover::{Recovered, recover};
+use crate::storage::recovery::tail_repair::TailRepair;
 use crate::storage::{Batch, Disk, LogEnd, ValuePointer};
 
 /// Options for opening the store.
@@ -67,7 +67,7 @@ pub struct Store<D: Disk> {
     pub(in crate::storage) staging: Staging,
     pub(in crate::storage) segment_bytes: u32,
     /// The end of the log when it was opened.
-    began: ValuePointer,
+    end_at_open: ValuePointer,
     pub(in crate::storage) moved: MovedRanges,
     pub(in crate::storage) compaction: Compaction,
     pub(in crate::storage) unreadable: Unreadable,
@@ -80,24 +80,24 @@ pub struct Store<D: Disk> {
     /// The last batch that was appended, and where it ends: a segment and an offset.
     appended: Batch,
     written: (u32, u32),
-    minted: Minted,
+    minted: MintedCounters,
     synced: Batch,
     poisoned: Option<String>,
     /// Whether the next segment is being made on another thread.
-    making: bool,
+    job_in_flight: bool,
     /// The reason why the last try to make the next segment failed.
-    full: Option<String>,
+    segment_error: Option<String>,
     /// The reason why no new values are taken although there is room: the rest is kept for deletes and compaction.
-    low: Option<String>,
+    low_space: Option<String>,
     /// Whether the free space must be looked at, because segments were made or removed.
-    look_for_room: bool,
+    must_check_space: bool,
     /// Whether key files are not written for now.
-    keys_wait: bool,
+    key_files_paused: bool,
     /// The reason why the last append found no room although its segment exists. A copy-on-write file system needs new
     /// blocks even to overwrite data.
-    stuck: Option<String>,
+    append_blocked: Option<String>,
     /// Repairs that must be done before the first append, because there was no room for them at the start.
-    unmended: Option<Mending>,
+    pending_repair: Option<TailRepair>,
 }
 
 impl<D: Disk> Store<D> {
@@ -123,7 +123,7 @@ impl<D: Disk> Store<D> {
             segments,
             staging,
             segment_bytes,
-            began: ValuePointer { segment, offset, len: 0 },
+            end_at_open: ValuePointer { segment, offset, len: 0 },
             moved: MovedRanges::default(),
             compaction: Compaction::Idle,
             unreadable: Unreadable::default(),
@@ -135,13 +135,13 @@ impl<D: Disk> Store<D> {
             minted: recovered.minted,
             synced: recovered.synced,
             poisoned: None,
-            making: false,
-            full: None,
-            low: None,
-            look_for_room: true,
-            keys_wait: false,
-            stuck: None,
-            unmended: recovered.unmended,
+            job_in_flight: false,
+            segment_error: None,
+            low_space: None,
+            must_check_space: true,
+            key_files_paused: false,
+            append_blocked: None,
+            pending_repair: recovered.pending_repair,
         };
         Ok((store, Opened { batches: last.0, torn_bytes, took: Duration::ZERO }))
     }
@@ -179,7 +179,7 @@ impl<D: Disk> Store<D> {
 
     /// Whether a value was stored since the log was opened.
     pub fn is_new(&self, place: ValuePointer) -> bool {
-        place >= self.began && !self.moved.contains(place)
+        place >= self.end_at_open && !self.moved.contains(place)
     }
 
     /// The highest counter that actors with this random part had reached in each slot when the log was opened, whether

@@ -94,7 +94,7 @@ impl<D: Disk> Store<D> {
         let before = self.index.retired();
         let longer = before.and(actors.iter().copied()).expect("an actor is listed once");
         let before = before.count();
-        self.staging.add(&self.segments, |scribe| scribe.dead(before, actors));
+        self.staging.add(&self.segments, |scribe| scribe.retired(before, actors));
         self.index.set_retired(longer);
     }
 
@@ -106,7 +106,7 @@ impl<D: Disk> Store<D> {
 
     /// Drops everything about a slot: its clock, entries, delete log and mark.
     pub fn stage_slot_reset(&mut self, slot: Slot) {
-        self.staging.add(&self.segments, |scribe| scribe.start_over(slot));
+        self.staging.add(&self.segments, |scribe| scribe.slot_reset(slot));
         self.index.reset_slot(slot);
     }
 

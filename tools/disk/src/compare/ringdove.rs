@@ -10,7 +10,7 @@ use ringdove::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
-    Body, Counters, Options, ReadResult, RealDisk, SegmentMade, Store, StoreError,
+    Body, Counters, Options, ReadResult, RealDisk, SegmentJobResult, Store, StoreError,
 };
 
 use super::engine::{Engine, KEY, Pair};
@@ -24,7 +24,7 @@ pub struct Ringdove {
     actor: Actor,
     /// The last counter in each slot.
     counters: BTreeMap<Slot, u64>,
-    files: Option<JoinHandle<SegmentMade>>,
+    files: Option<JoinHandle<SegmentJobResult>>,
     compacted: Instant,
 }
 

@@ -70,7 +70,7 @@ impl<D: Disk> Driver<D> {
         let change = Change::of(self.seed, self.journal.last() + 1);
         let (bytes, stores) = change.bytes();
         let reserve = if stores { self.store.reserve() } else { 0 };
-        if self.store.full(bytes + reserve).is_some() {
+        if self.store.no_room_for(bytes + reserve).is_some() {
             self.journal.refused += 1;
             return;
         }

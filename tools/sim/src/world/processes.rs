@@ -145,7 +145,7 @@ impl World {
         let running = &mut process.shards[shard];
         let flushed = running.shard.flush();
         // Data that found no room are tried again only after a while.
-        running.flush_due = running.shard.store().stuck().is_some();
+        running.flush_due = running.shard.store().append_blocked().is_some();
         if running.flush_due {
             let start = process.start;
             self.cluster.plan_in(SEGMENT_RETRY, Happening::Flush { node, start, shard });
@@ -194,7 +194,7 @@ impl World {
         }
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let store = process.shards[shard].shard.store_mut();
-        let waited_for = store.full(0).is_some();
+        let waited_for = store.no_room_for(0).is_some();
         store.on_segment(made);
         self.cluster.make_ahead(node, shard, wait);
         if waited_for {

@@ -56,7 +56,7 @@ use crate::storage::{HintId, ValuePointer};
 
 pub(in crate::storage) use read::{Records, decode_value, is_intact};
 pub(in crate::storage) use short::SimpleRecord;
-pub(in crate::storage) use write::{EntryDots, RecordWriter, Spot, put_value};
+pub(in crate::storage) use write::{EntryDots, RecordWriter, ValueSpan, put_value};
 
 const ENTRY: u8 = 1;
 const GONE: u8 = 2;
@@ -65,9 +65,9 @@ const HINT: u8 = 4;
 const HINT_DONE: u8 = 5;
 const MARK: u8 = 6;
 const RECOVERING: u8 = 7;
-const DEAD: u8 = 8;
+const RETIRED: u8 = 8;
 const REFUSED: u8 = 9;
-const START_OVER: u8 = 10;
+const SLOT_RESET: u8 = 10;
 
 const HERE: u8 = 0;
 const THERE: u8 = 1;
@@ -126,11 +126,11 @@ pub(in crate::storage) enum Record {
     /// Whether the copy is catching up after synced data went missing.
     Recovering { recovering: bool },
     /// Appends these to the ring's list of retired actors, which had `before` actors until then.
-    Dead { before: u32, actors: Vec<Actor> },
+    Retired { before: u32, actors: Vec<Actor> },
     /// All dots of this actor are refused from now on.
     Refused { actor: Actor },
     /// Empties the slot.
-    StartOver { slot: Slot },
+    SlotReset { slot: Slot },
 }
 
 impl Record {
@@ -140,11 +140,11 @@ impl Record {
             Record::Entry { slot, .. }
             | Record::Clock { slot, .. }
             | Record::Mark { slot, .. }
-            | Record::StartOver { slot } => Some(*slot),
+            | Record::SlotReset { slot } => Some(*slot),
             Record::Hint { .. }
             | Record::HintDone { .. }
             | Record::Recovering { .. }
-            | Record::Dead { .. }
+            | Record::Retired { .. }
             | Record::Refused { .. } => None,
         }
     }
@@ -159,9 +159,9 @@ impl Resolve for Record {
             Record::Mark { mark, .. } => mark.resolve(dead),
             Record::HintDone { .. }
             | Record::Recovering { .. }
-            | Record::Dead { .. }
+            | Record::Retired { .. }
             | Record::Refused { .. }
-            | Record::StartOver { .. } => Ok(()),
+            | Record::SlotReset { .. } => Ok(()),
         }
     }
 }
@@ -226,9 +226,9 @@ mod tests {
         RecordWriter::new(&mut out, &mut spots).hint_done(HintId(1));
         RecordWriter::new(&mut out, &mut spots).mark(slot, &DotSet::of(dot));
         RecordWriter::new(&mut out, &mut spots).recovering(true);
-        RecordWriter::new(&mut out, &mut spots).dead(1, &[dot.actor, Actor::new(4, 4)]);
+        RecordWriter::new(&mut out, &mut spots).retired(1, &[dot.actor, Actor::new(4, 4)]);
         RecordWriter::new(&mut out, &mut spots).refused(dot.actor);
-        RecordWriter::new(&mut out, &mut spots).start_over(slot);
+        RecordWriter::new(&mut out, &mut spots).slot_reset(slot);
         let entry = Entry::from_parts(vec![(dot, Body::New(Value::default()))], DotSet::EMPTY);
         let named = EntryDots { deletes: &[], ..named };
         RecordWriter::new(&mut out, &mut spots).entry(slot, (Token::of(&key), &key), named, &entry);

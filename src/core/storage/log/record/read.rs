@@ -5,8 +5,8 @@
 
 use super::short::{ShortKey, SimpleRecord, Source, is_short};
 use super::{
-    BadRecord, CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE,
-    MARK, RECOVERING, REFUSED, RENEWALS, REPLACED, Record, START_OVER, Stored, THERE,
+    BadRecord, CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK,
+    RECOVERING, REFUSED, RENEWALS, REPLACED, RETIRED, Record, SLOT_RESET, Stored, THERE,
     VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
@@ -16,7 +16,7 @@ use crate::ring::{Slot, Token};
 use crate::storage::{HintId, ValuePointer};
 
 /// The kinds that change only the slot that they name first.
-const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, START_OVER];
+const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET];
 
 /// Whether the bytes that a [`Place`] names match their checksum.
 pub(in crate::storage) fn is_intact(bytes: &[u8]) -> bool {
@@ -65,14 +65,14 @@ impl<'a> Records<'a> {
     /// The number of records from here on that change the same part.
     pub(in crate::storage) fn count_of(&self, wanted: Option<Slot>) -> usize {
         let (mut rest, mut count) = (self.clone(), 0);
-        while rest.part() == Some(wanted) && rest.pass().is_ok() {
+        while rest.part() == Some(wanted) && rest.skip_record().is_ok() {
             count += 1;
         }
         count
     }
 
     /// Goes past the next record, of which only the front must be readable. Returns its slot, if it names one.
-    pub(in crate::storage) fn pass(&mut self) -> Result<Option<Slot>, Malformed> {
+    pub(in crate::storage) fn skip_record(&mut self) -> Result<Option<Slot>, Malformed> {
         if self.is_short() {
             return SimpleRecord::read(&mut self.reader, self.source)
                 .map(|(simple, _)| Some(simple.slot));
@@ -86,12 +86,12 @@ impl<'a> Records<'a> {
     }
 
     /// The next record and its value's place, if it is of the usual kind. Otherwise nothing is read, and the iterator gives it.
-    pub(in crate::storage) fn next_usual(&mut self) -> Option<(SimpleRecord<'a>, ValuePointer)> {
+    pub(in crate::storage) fn next_short(&mut self) -> Option<(SimpleRecord<'a>, ValuePointer)> {
         let before = self.reader.clone();
         let simple = if self.is_short() {
             SimpleRecord::read(&mut self.reader, self.source).ok()
         } else {
-            self.fields().ok().and_then(|(kind, fields)| fields.usual(kind))
+            self.fields().ok().and_then(|(kind, fields)| fields.as_short(kind))
         };
         let simple = simple.filter(|(_, place)| place.segment == self.source.segment);
         if simple.is_none() {
@@ -145,9 +145,9 @@ impl<'a> Records<'a> {
                 1 => Record::Recovering { recovering: true },
                 _ => return Err(Malformed("an invalid flag of a copy that catches up").into()),
             },
-            DEAD => fields.dead()?,
+            RETIRED => fields.retired()?,
             REFUSED => Record::Refused { actor: Actor::from_bits(fields.reader.u64_le()?) },
-            START_OVER => Record::StartOver { slot: fields.slot()? },
+            SLOT_RESET => Record::SlotReset { slot: fields.slot()? },
             other => return Err(BadRecord::Unknown(format!("a record of kind {other}"))),
         };
         fields.reader.finish()?;
@@ -186,7 +186,7 @@ struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// A usual record in the long form, as large values and earlier releases have it.
-    fn usual(mut self, kind: u8) -> Option<(SimpleRecord<'a>, ValuePointer)> {
+    fn as_short(mut self, kind: u8) -> Option<(SimpleRecord<'a>, ValuePointer)> {
         if kind != ENTRY {
             return None;
         }
@@ -264,12 +264,12 @@ impl<'a> Fields<'a> {
         Ok(Record::Hint { id, owed_to, slot, key, delta })
     }
 
-    fn dead(&mut self) -> Result<Record, Malformed> {
+    fn retired(&mut self) -> Result<Record, Malformed> {
         let before = u32::try_from(self.reader.varint()?)
             .map_err(|_| Malformed("too many retired actors"))?;
         let count = self.reader.count(8)?;
         let actors = (0..count).map(|_| Ok(Actor::from_bits(self.reader.u64_le()?)));
-        Ok(Record::Dead { before, actors: actors.collect::<Result<_, Malformed>>()? })
+        Ok(Record::Retired { before, actors: actors.collect::<Result<_, Malformed>>()? })
     }
 
     fn slot(&mut self) -> Result<Slot, Malformed> {

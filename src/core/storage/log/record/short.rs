@@ -18,7 +18,7 @@ use crate::ring::Slot;
 use crate::storage::ValuePointer;
 
 const VALUE: u8 = 128;
-const ROW: u8 = 136;
+const KEY_FILE_RECORD: u8 = 136;
 const IS_NEW: u8 = 1;
 const IN_DEFAULT: u8 = 2;
 const EXPIRES: u8 = 4;
@@ -26,7 +26,7 @@ const FLAGS: u8 = IS_NEW | IN_DEFAULT | EXPIRES;
 
 /// Whether a record of this kind has a short form.
 pub(super) fn is_short(kind: u8) -> bool {
-    matches!(kind & !FLAGS, VALUE | ROW)
+    matches!(kind & !FLAGS, VALUE | KEY_FILE_RECORD)
 }
 
 /// A key without the name of the default bucket.
@@ -109,13 +109,13 @@ impl<'a> SimpleRecord<'a> {
     }
 
     /// Appends the record for the key file of the value's segment, in which its actor has this number.
-    pub(in crate::storage) fn write_row(
+    pub(in crate::storage) fn write_to_key_file(
         &self,
         out: &mut Vec<u8>,
         actor: usize,
         place: ValuePointer,
     ) {
-        self.write_front(out, ROW);
+        self.write_front(out, KEY_FILE_RECORD);
         out.put_varint(actor as u64);
         out.put_varint(place.offset.into());
         out.put_varint(place.len.into());
@@ -156,7 +156,7 @@ impl<'a> SimpleRecord<'a> {
                 reader.take(len.into())?;
                 (actor, offset, len.into())
             }
-            (ROW, Some(actors)) => read_row(reader, actors, end)?,
+            (KEY_FILE_RECORD, Some(actors)) => read_key_file_fields(reader, actors, end)?,
             _ => return Err(Malformed("a record that belongs in another kind of file")),
         };
         let (dot, is_new) = (Dot::new(Actor::from_bits(actor), counter), kind & IS_NEW != 0);
@@ -168,7 +168,7 @@ impl<'a> SimpleRecord<'a> {
 }
 
 /// The end of a key file's record: the actor, and the offset and length of the value.
-fn read_row(
+fn read_key_file_fields(
     reader: &mut Reader<'_>,
     actors: &[[u8; 8]],
     end: u32,

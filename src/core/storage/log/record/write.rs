@@ -4,8 +4,8 @@
 
 use super::short::ShortKey;
 use super::{
-    CLOCK, DEAD, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK,
-    RECOVERING, REFUSED, RENEWALS, REPLACED, START_OVER, SimpleRecord, THERE, VALUE_CRC_BYTES,
+    CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK, RECOVERING,
+    REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, SimpleRecord, THERE, VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
 use crate::fields::WriteFields;
@@ -15,7 +15,7 @@ use crate::storage::{Body, HintId, ValuePointer};
 
 /// The place of a value's stored bytes, counted from the first byte of their record.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::storage) struct Spot {
+pub(in crate::storage) struct ValueSpan {
     pub(in crate::storage) offset: u32,
     pub(in crate::storage) len: u32,
 }
@@ -34,13 +34,13 @@ pub(in crate::storage) struct EntryDots<'a> {
 /// Writes one record at the end of a batch's bytes, and notes the places of its new values.
 pub(in crate::storage) struct RecordWriter<'a> {
     out: &'a mut Vec<u8>,
-    spots: &'a mut Vec<Spot>,
+    spots: &'a mut Vec<ValueSpan>,
     start: usize,
 }
 
 impl<'a> RecordWriter<'a> {
     /// Writes at the end of `out`. `spots` is emptied, then gets one spot for each new value, in order.
-    pub(in crate::storage) fn new(out: &'a mut Vec<u8>, spots: &'a mut Vec<Spot>) -> Self {
+    pub(in crate::storage) fn new(out: &'a mut Vec<u8>, spots: &'a mut Vec<ValueSpan>) -> Self {
         spots.clear();
         let start = out.len();
         RecordWriter { out, spots, start }
@@ -87,7 +87,7 @@ impl<'a> RecordWriter<'a> {
 
     fn short(&mut self, simple: &SimpleRecord<'_>, value: impl FnOnce(&mut Vec<u8>)) -> bool {
         let Some(len) = simple.write(self.out, value).map(u32::from) else { return false };
-        self.spots.push(Spot { offset: (self.out.len() - self.start) as u32 - len, len });
+        self.spots.push(ValueSpan { offset: (self.out.len() - self.start) as u32 - len, len });
         true
     }
 
@@ -210,8 +210,8 @@ impl<'a> RecordWriter<'a> {
         self.end();
     }
 
-    pub(in crate::storage) fn dead(mut self, before: u32, actors: &[Actor]) {
-        self.begin(DEAD);
+    pub(in crate::storage) fn retired(mut self, before: u32, actors: &[Actor]) {
+        self.begin(RETIRED);
         self.out.put_varint(before.into());
         self.out.put_varint(actors.len() as u64);
         actors.iter().for_each(|actor| self.out.put_u64_le(actor.bits()));
@@ -224,8 +224,8 @@ impl<'a> RecordWriter<'a> {
         self.end();
     }
 
-    pub(in crate::storage) fn start_over(mut self, slot: Slot) {
-        self.begin(START_OVER);
+    pub(in crate::storage) fn slot_reset(mut self, slot: Slot) {
+        self.begin(SLOT_RESET);
         self.out.put_u16_le(slot.number());
         self.end();
     }
@@ -261,7 +261,7 @@ impl<'a> RecordWriter<'a> {
         write(self.out);
         let len = (self.out.len() - at) as u32;
         patch_u32(self.out, length_at, len);
-        self.spots.push(Spot { offset: (at - self.start) as u32, len });
+        self.spots.push(ValueSpan { offset: (at - self.start) as u32, len });
     }
 }
 

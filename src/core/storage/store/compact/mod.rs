@@ -93,7 +93,9 @@ pub struct UnmovableValue {
 impl<D: Disk> Store<D> {
     /// Whether there is something to move now.
     pub fn compacts(&self) -> bool {
-        let writes = self.poisoned().is_none() && self.stuck().is_none() && !self.needs_mending();
+        let writes = self.poisoned().is_none()
+            && self.append_blocked().is_none()
+            && !self.needs_tail_repair();
         writes
             && match &self.compaction {
                 Compaction::Idle => self.needs_compaction(),
@@ -169,7 +171,7 @@ impl<D: Disk> Store<D> {
         let going = self.choose_victims();
         // No older segment stays behind these.
         let front = self.sealed().iter().take_while(|file| going.has(file.number)).count();
-        let searched = going.0[front..].iter().map(|one| self.segments.stretch(*one)).collect();
+        let searched = going.0[front..].iter().map(|one| self.segments.span(*one)).collect();
         Compaction::Reading(going, Arc::new(TombstoneSearch::of(searched)))
     }
 
@@ -180,7 +182,7 @@ impl<D: Disk> Store<D> {
             |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(&mut records, &mut spots));
         let index = &self.index;
         if !index.retired().is_empty() {
-            put(&|scribe| scribe.dead(0, index.retired().actors()));
+            put(&|scribe| scribe.retired(0, index.retired().actors()));
         }
         index.refused().for_each(|actor| put(&|scribe| scribe.refused(actor)));
         put(&|scribe| scribe.recovering(index.recovering()));

@@ -33,7 +33,7 @@ impl<D: Disk> Store<D> {
 
     /// Whether a pass should begin.
     pub(super) fn needs_compaction(&self) -> bool {
-        let spare = if self.full.is_some() {
+        let spare = if self.segment_error.is_some() {
             // Deletes can go on only when something is freed.
             let at_once = self.segments.emptied_at_once(self.segment_bytes);
             (self.segments.bytes() / GARBAGE_DIVISOR_WHEN_FULL).min(at_once / 4)

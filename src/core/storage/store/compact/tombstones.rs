@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::storage::files::names::number;
-use crate::storage::log::keys::{Met, Stretch};
+use crate::storage::log::key_file::{ScannedRecord, SegmentSpan};
 use crate::storage::log::record::Record;
 use crate::storage::{Examine, HintId};
 
@@ -24,7 +24,7 @@ pub(in crate::storage) enum Tombstone {
 /// The search for them, on the thread that reads segments ahead.
 #[derive(Debug)]
 pub(in crate::storage) struct TombstoneSearch {
-    wanted: Vec<Stretch>,
+    wanted: Vec<SegmentSpan>,
     found: Mutex<SearchResult>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct SearchResult {
 }
 
 impl TombstoneSearch {
-    pub(super) fn of(wanted: Vec<Stretch>) -> Self {
+    pub(super) fn of(wanted: Vec<SegmentSpan>) -> Self {
         TombstoneSearch { wanted, found: Mutex::default() }
     }
 
@@ -57,26 +57,26 @@ impl TombstoneSearch {
 
 impl Examine for TombstoneSearch {
     fn examine(&self, name: &str, bytes: &[u8]) {
-        let is_it = |stretch: &&Stretch| Some(stretch.segment) == number(name);
+        let is_it = |stretch: &&SegmentSpan| Some(stretch.segment) == number(name);
         let Some(stretch) = self.wanted.iter().find(is_it) else { return };
         let (segment, mut cancels, mut starts_over) = (stretch.segment, Vec::new(), false);
         let read = stretch.read(bytes, |met| match met {
-            Met::Other(Record::Entry { slot, key, entry, .. }) => {
+            ScannedRecord::Other(Record::Entry { slot, key, entry, .. }) => {
                 // A value in this segment is either replaced by a later record, or will be moved with its entry.
                 if entry.values().iter().all(|(_, stored)| stored.place().segment < segment) {
                     cancels.push(Tombstone::Key(slot, key));
                 }
             }
-            Met::Other(Record::HintDone { id }) => cancels.push(Tombstone::Hint(id)),
-            Met::Other(Record::StartOver { .. }) => starts_over = true,
+            ScannedRecord::Other(Record::HintDone { id }) => cancels.push(Tombstone::Hint(id)),
+            ScannedRecord::Other(Record::SlotReset { .. }) => starts_over = true,
             // The index knows of these, or the checkpoint has them.
-            Met::Usual(..)
-            | Met::Other(
+            ScannedRecord::Short(..)
+            | ScannedRecord::Other(
                 Record::Hint { .. }
                 | Record::Clock { .. }
                 | Record::Mark { .. }
                 | Record::Recovering { .. }
-                | Record::Dead { .. }
+                | Record::Retired { .. }
                 | Record::Refused { .. },
             ) => {}
         });

@@ -135,7 +135,7 @@ impl<D: Disk> Store<D> {
                 }
                 self.move_entry(*slot, key, entry, &[], going)
             }
-            Tombstone::Hint(_) if self.full(LOOKUP_COST).is_some() => Err(Stop::NoRoom),
+            Tombstone::Hint(_) if self.no_room_for(LOOKUP_COST).is_some() => Err(Stop::NoRoom),
             Tombstone::Hint(id) => {
                 self.stage_hint_done(*id);
                 Ok(LOOKUP_COST)
@@ -155,7 +155,7 @@ impl<D: Disk> Store<D> {
         let old: Vec<(Dot, ValuePointer)> =
             entry.values().iter().filter(|(_, place)| going.has(place.segment)).copied().collect();
         let bytes = REWRITE_COST + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
-        if self.full(bytes + (LOOKUP_COST * deletes.len() as u64)).is_some() {
+        if self.no_room_for(bytes + (LOOKUP_COST * deletes.len() as u64)).is_some() {
             return Err(Stop::NoRoom);
         }
         let mut values = Vec::with_capacity(entry.values().len());
@@ -203,7 +203,7 @@ impl<D: Disk> Store<D> {
         let HintHead { owed_to, slot, key, delta } = head;
         let bytes =
             REWRITE_COST + delta.values.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
-        if self.full(bytes).is_some() {
+        if self.no_room_for(bytes).is_some() {
             return Err(Stop::NoRoom);
         }
         let stored =

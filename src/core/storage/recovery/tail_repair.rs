@@ -18,12 +18,12 @@ pub(super) struct Extent {
 
 /// The remaining repairs that make all batches in the index durable, and the torn tail zero.
 #[derive(Debug)]
-pub(in crate::storage) struct Mending {
-    pub(super) doubtful: Vec<Extent>,
+pub(in crate::storage) struct TailRepair {
+    pub(super) maybe_unsynced: Vec<Extent>,
     pub(super) torn: Vec<Extent>,
 }
 
-impl Mending {
+impl TailRepair {
     /// Does all repairs. After an error it can be called again.
     pub(in crate::storage) fn run<D: Disk>(
         &self,
@@ -34,7 +34,7 @@ impl Mending {
             segments.get(extent.segment).expect("it was read from there").name.as_str()
         };
         let mut touched: Vec<&str> = Vec::new();
-        for run in self.doubtful.chunk_by(|a, b| a.segment == b.segment) {
+        for run in self.maybe_unsynced.chunk_by(|a, b| a.segment == b.segment) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
             let (from, len) = (first.bytes.start, last.bytes.end - first.bytes.start);
             let bytes = disk.read_now(name(first), from as u64, len as u32)?;

@@ -35,20 +35,20 @@ use crate::storage::{Body, LogEnd, ValuePointer};
 const FORMAT: u16 = 2;
 /// Its records take at most this part of a segment's bytes once more, so that the disk's use has a bound. With longer keys or
 /// shorter values the segment itself is read.
-const SHARE: usize = 4;
+const MAX_SIZE_DIVISOR: usize = 4;
 /// So many bytes of records are never too many.
-const FEW_BYTES: usize = 64 << 10;
+const ALWAYS_ALLOWED_BYTES: usize = 64 << 10;
 
 /// A record as [`Stretch::read`] finds it.
-pub(in crate::storage) enum Met<'a> {
+pub(in crate::storage) enum ScannedRecord<'a> {
     /// A usual one, whose value lies in the same segment.
-    Usual(SimpleRecord<'a>, ValuePointer),
+    Short(SimpleRecord<'a>, ValuePointer),
     Other(Record),
 }
 
 /// The part of the log that a segment has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::storage) struct Stretch {
+pub(in crate::storage) struct SegmentSpan {
     pub(in crate::storage) segment: u32,
     /// The end of the log before it.
     pub(in crate::storage) before: LogEnd,
@@ -59,19 +59,19 @@ pub(in crate::storage) struct Stretch {
 /// The contents of a key file.
 #[derive(Debug)]
 pub(in crate::storage) struct KeyFile<'a> {
-    pub(in crate::storage) stretch: Stretch,
+    pub(in crate::storage) span: SegmentSpan,
     /// Where the last batch begins.
     pub(in crate::storage) tail: u32,
     /// Where the last batch ends.
     pub(in crate::storage) end: u32,
     /// The list of actors, and the records.
-    rows: Option<(&'a [u8], &'a [u8])>,
+    body: Option<(&'a [u8], &'a [u8])>,
 }
 
 impl<'a> KeyFile<'a> {
     /// The records, unless they were left out.
     pub(in crate::storage) fn records(&self) -> Option<Records<'a>> {
-        self.rows.map(|(actors, bytes)| Records::of_keys(bytes, self.stretch.segment, actors))
+        self.body.map(|(actors, bytes)| Records::of_keys(bytes, self.span.segment, actors))
     }
 
     /// The contents of the document.
@@ -87,7 +87,7 @@ impl<'a> KeyFile<'a> {
         if segment == u32::MAX || last.batch <= before.batch {
             return Err(Malformed("a part of the log that cannot be"));
         }
-        let stretch = Stretch { segment, before, last };
+        let stretch = SegmentSpan { segment, before, last };
         let rows = if format == 1 {
             Some((&[][..], reader.rest()))
         } else if reader.byte()? == 0 {
@@ -96,13 +96,13 @@ impl<'a> KeyFile<'a> {
             let actors = reader.count(8)?;
             Some((reader.take(actors * 8)?, reader.rest()))
         };
-        Ok(KeyFile { stretch, tail, end, rows })
+        Ok(KeyFile { span: stretch, tail, end, body: rows })
     }
 }
 
 /// Records on their way into a key file.
 #[derive(Default)]
-struct Rows {
+struct KeyFileBuilder {
     bytes: Vec<u8>,
     /// For each one its slot's number and one more, or 0, and where it begins.
     order: Vec<(u16, usize)>,
@@ -110,17 +110,17 @@ struct Rows {
     actors: BTreeMap<Actor, usize>,
 }
 
-impl Rows {
+impl KeyFileBuilder {
     fn add(&mut self, rank: u16, write: impl FnOnce(RecordWriter<'_>)) {
         self.order.push((rank, self.bytes.len()));
         write(RecordWriter::new(&mut self.bytes, &mut Vec::new()));
     }
 
-    fn usual(&mut self, usual: &SimpleRecord<'_>, place: ValuePointer) {
+    fn short_record(&mut self, short_record: &SimpleRecord<'_>, place: ValuePointer) {
         let next = self.actors.len();
-        let actor = *self.actors.entry(usual.dot.actor).or_insert(next);
-        self.order.push((usual.slot.number() + 1, self.bytes.len()));
-        usual.write_row(&mut self.bytes, actor, place);
+        let actor = *self.actors.entry(short_record.dot.actor).or_insert(next);
+        self.order.push((short_record.slot.number() + 1, self.bytes.len()));
+        short_record.write_to_key_file(&mut self.bytes, actor, place);
     }
 
     fn record(&mut self, record: Record) {
@@ -138,9 +138,9 @@ impl Rows {
             Record::HintDone { id } => scribe.hint_done(id),
             Record::Mark { slot, mark } => scribe.mark(slot, &mark),
             Record::Recovering { recovering } => scribe.recovering(recovering),
-            Record::Dead { before, actors } => scribe.dead(before, &actors),
+            Record::Retired { before, actors } => scribe.retired(before, &actors),
             Record::Refused { actor } => scribe.refused(actor),
-            Record::StartOver { slot } => scribe.start_over(slot),
+            Record::SlotReset { slot } => scribe.slot_reset(slot),
         });
     }
 
@@ -163,23 +163,23 @@ fn kept(stored: Stored) -> Body {
     Body::Kept(stored.place())
 }
 
-impl Stretch {
+impl SegmentSpan {
     /// Visits all records in the segment's bytes. Returns where its last batch begins and ends, or an error if it is damaged.
     pub(in crate::storage) fn read<'a>(
         &self,
         bytes: &'a [u8],
-        mut visit: impl FnMut(Met<'a>),
+        mut visit: impl FnMut(ScannedRecord<'a>),
     ) -> io::Result<(usize, usize)> {
         let (mut end, mut tail) = (0, (0, self.before));
         for (at, header, body) in batch::run(bytes, self.before) {
             let mut records = Records::new(body, self.segment, (at + HEADER_BYTES) as u32);
             loop {
-                if let Some((simple, place)) = records.next_usual() {
-                    visit(Met::Usual(simple, place));
+                if let Some((simple, place)) = records.next_short() {
+                    visit(ScannedRecord::Short(simple, place));
                     continue;
                 }
                 match records.next() {
-                    Some(Ok(record)) => visit(Met::Other(record)),
+                    Some(Ok(record)) => visit(ScannedRecord::Other(record)),
                     Some(Err(why)) => return Err(invalid(why.to_string())),
                     None => break,
                 }
@@ -194,13 +194,13 @@ impl Stretch {
     }
 }
 
-impl Extract for Stretch {
+impl Extract for SegmentSpan {
     /// The key file for a segment's bytes.
     fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
-        let mut rows = Rows::default();
+        let mut rows = KeyFileBuilder::default();
         let (tail, end) = self.read(bytes, |met| match met {
-            Met::Usual(simple, place) => rows.usual(&simple, place),
-            Met::Other(record) => rows.record(record),
+            ScannedRecord::Short(simple, place) => rows.short_record(&simple, place),
+            ScannedRecord::Other(record) => rows.record(record),
         })?;
         let mut document = Vec::new();
         document.put_u16_le(FORMAT);
@@ -209,7 +209,7 @@ impl Extract for Stretch {
         document.put_u32_le(end as u32);
         self.before.write(&mut document);
         self.last.write(&mut document);
-        let has_rows = rows.bytes.len() <= FEW_BYTES.max(end / SHARE);
+        let has_rows = rows.bytes.len() <= ALWAYS_ALLOWED_BYTES.max(end / MAX_SIZE_DIVISOR);
         document.put_byte(has_rows.into());
         if has_rows {
             rows.write(&mut document);

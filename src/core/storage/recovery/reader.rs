@@ -4,52 +4,52 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::mending::Extent;
 use super::replay::Replay;
+use super::tail_repair::Extent;
 use crate::rules::{Rule, holds};
 use crate::storage::files::zeros;
-use crate::storage::log::batch::{self, ALIGNMENT, Header, NoBatch};
+use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::damage::{Lost, why};
-use crate::storage::log::keys::Stretch;
+use crate::storage::log::damage::{LostBatch, describe};
+use crate::storage::log::key_file::SegmentSpan;
 use crate::storage::log::record::Records;
-use crate::storage::log::removed::Run;
+use crate::storage::log::removed::RemovedRun;
 use crate::storage::{Batch, LogEnd, StoreError};
 
 /// The end of the log, as far as it was read, and the reason why it ends there.
 pub(super) struct End {
     pub(super) segment: u32,
     pub(super) offset: u32,
-    pub(super) why: NoBatch,
+    pub(super) why: BatchError,
 }
 
 /// The state after reading some of the segments.
-pub(super) struct Reading {
+pub(super) struct LogReader {
     /// The first segment behind those that were removed.
     first: u32,
     pub(super) replay: Replay,
     pub(super) last: Batch,
     pub(super) link: u32,
     /// The highest batch that a header says is synced.
-    pub(super) vouched: Batch,
+    pub(super) known_synced: Batch,
     pub(super) end: End,
     /// The bytes behind the last batch of each segment.
     pub(super) free: BTreeMap<u32, u32>,
     /// The last batch of each segment that has any.
     pub(super) ends: BTreeMap<u32, LogEnd>,
     /// Batches above `vouched`.
-    pub(super) doubtful: VecDeque<(Batch, Extent)>,
+    pub(super) maybe_unsynced: VecDeque<(Batch, Extent)>,
     /// Bytes behind the end that are not zero.
     pub(super) torn: Vec<Extent>,
     /// A batch behind the end whose header says that the missing one was synced.
-    pub(super) vouching: Option<Batch>,
+    pub(super) damage_witness: Option<Batch>,
     /// The missing batch: where it was found, and the facts that are still readable.
-    pub(super) lost: Option<(End, Lost)>,
+    pub(super) lost: Option<(End, LostBatch)>,
     /// The number of later batches behind the end that are intact.
-    pub(super) whole_behind: u64,
+    pub(super) intact_after_end: u64,
 }
 
-impl Reading {
+impl LogReader {
     /// Begins behind a checkpoint.
     pub(super) fn after(
         start: &Checkpoint,
@@ -59,20 +59,20 @@ impl Reading {
         replay.minted.join(&start.counters);
         replay.checkpoint(start)?;
         let (first, before) = start.removed.start();
-        Ok(Reading {
+        Ok(LogReader {
             first,
             replay,
             last: before.batch,
             link: before.link,
-            vouched: before.batch,
-            end: End { segment: first, offset: 0, why: NoBatch::Nothing },
+            known_synced: before.batch,
+            end: End { segment: first, offset: 0, why: BatchError::Nothing },
             free: BTreeMap::new(),
             ends: BTreeMap::new(),
-            doubtful: VecDeque::new(),
+            maybe_unsynced: VecDeque::new(),
             torn: Vec::new(),
-            vouching: None,
+            damage_witness: None,
             lost: None,
-            whole_behind: 0,
+            intact_after_end: 0,
         })
     }
 
@@ -82,8 +82,8 @@ impl Reading {
     }
 
     /// Goes on behind a segment of `len` bytes that has a key file. The last batch ends at `end`.
-    pub(super) fn keys(&mut self, stretch: Stretch, end: u32, len: u32) {
-        let Stretch { segment, before, last } = stretch;
+    pub(super) fn keys(&mut self, stretch: SegmentSpan, end: u32, len: u32) {
+        let SegmentSpan { segment, before, last } = stretch;
         self.replay.index.add_batches(segment, last.batch.0 - before.batch.0);
         self.ends.insert(segment, last);
         self.free.insert(segment, len - end);
@@ -92,7 +92,7 @@ impl Reading {
     }
 
     /// Goes on behind removed segments.
-    pub(super) fn skip(&mut self, run: Run) -> Result<(), StoreError> {
+    pub(super) fn skip(&mut self, run: RemovedRun) -> Result<(), StoreError> {
         if self.at_end() != run.before {
             return Err(self.damage("the checkpoint"));
         }
@@ -103,16 +103,16 @@ impl Reading {
 
     fn synced_to(&mut self, last: LogEnd, segment: u32, offset: u32) {
         (self.last, self.link) = (last.batch, last.link);
-        self.vouched = self.vouched.max(last.batch);
-        self.doubtful.clear();
-        self.ends_at(End { segment, offset, why: NoBatch::Nothing });
+        self.known_synced = self.known_synced.max(last.batch);
+        self.maybe_unsynced.clear();
+        self.ends_at(End { segment, offset, why: BatchError::Nothing });
     }
 
     /// A segment has the next batches, and after these it ends.
     fn ends_at(&mut self, end: End) {
         self.torn.clear();
-        self.vouching = None;
-        self.whole_behind = 0;
+        self.damage_witness = None;
+        self.intact_after_end = 0;
         self.lost = None;
         self.end = end;
     }
@@ -139,8 +139,8 @@ impl Reading {
                     self.batch(header, body, at, file)?;
                     offset += header.stride();
                 }
-                Ok((header, _)) => break NoBatch::Stray(header),
-                Err(NoBatch::Format(format)) => return Err(foreign(file, offset, format)),
+                Ok((header, _)) => break BatchError::Stray(header),
+                Err(BatchError::Format(format)) => return Err(foreign(file, offset, format)),
                 Err(stop) => break stop,
             }
         };
@@ -152,14 +152,14 @@ impl Reading {
         if offset > 0 || segment == self.first {
             self.ends_at(End { segment, offset: offset as u32, why: stop.clone() });
         }
-        if let NoBatch::Body(header) = stop
+        if let BatchError::Body(header) = stop
             && self.is_next(header)
         {
             let at = End { segment, offset: offset as u32, why: stop };
-            self.lost = Some((at, Lost::of(header, &bytes[offset..])));
+            self.lost = Some((at, LostBatch::of(header, &bytes[offset..])));
         }
         self.free.insert(segment, (bytes.len() - offset) as u32);
-        self.remains(segment, file, bytes, offset)
+        self.scan_tail(segment, file, bytes, offset)
     }
 
     /// The error for a log that ends before a batch that was synced, as a later header or the checkpoint says.
@@ -171,8 +171,8 @@ impl Reading {
         let why = format!(
             "batch {missing} should be here: {}; it was synced, as {vouching} says{lost}; the {last} \
              batches before it are whole, and {} of those behind it; nothing was changed",
-            why(&at.why),
-            self.whole_behind,
+            describe(&at.why),
+            self.intact_after_end,
             missing = self.last.0 + 1,
             last = self.last.0,
         );
@@ -205,17 +205,17 @@ impl Reading {
         }
         (self.last, self.link) = (header.batch, header.link);
         self.ends.insert(header.segment, header.end());
-        self.vouched = self.vouched.max(header.synced);
+        self.known_synced = self.known_synced.max(header.synced);
         let bytes = offset as usize..offset as usize + header.stride();
-        while self.doubtful.front().is_some_and(|(batch, _)| *batch <= self.vouched) {
-            self.doubtful.pop_front();
+        while self.maybe_unsynced.front().is_some_and(|(batch, _)| *batch <= self.known_synced) {
+            self.maybe_unsynced.pop_front();
         }
-        self.doubtful.push_back((header.batch, Extent { segment: header.segment, bytes }));
+        self.maybe_unsynced.push_back((header.batch, Extent { segment: header.segment, bytes }));
         Ok(())
     }
 
     /// Searches the bytes behind the last batch of a segment.
-    fn remains(
+    fn scan_tail(
         &mut self,
         segment: u32,
         file: &str,
@@ -231,15 +231,15 @@ impl Reading {
             match batch::read_header(&bytes[offset..]) {
                 Ok(header) if header.segment == segment => {
                     if header.batch > self.last {
-                        self.whole_behind += u64::from(batch::read(&bytes[offset..]).is_ok());
+                        self.intact_after_end += u64::from(batch::read(&bytes[offset..]).is_ok());
                         if header.synced > self.last {
-                            self.vouching = Some(header.batch);
+                            self.damage_witness = Some(header.batch);
                         }
                     }
                     // The search skips the inside of a batch, because a client's value may look like a batch.
                     offset += header.stride();
                 }
-                Err(NoBatch::Format(format)) => return Err(foreign(file, offset, format)),
+                Err(BatchError::Format(format)) => return Err(foreign(file, offset, format)),
                 Ok(_) | Err(_) => offset += ALIGNMENT,
             }
         }
@@ -266,12 +266,12 @@ fn without_magic(segment: u32, file: &str, bytes: &[u8]) -> StoreError {
                 // The search skips the inside of a batch, because a client's value may look like a batch.
                 offset += header.stride();
             }
-            Err(NoBatch::Format(format)) => return foreign(file, offset, format),
+            Err(BatchError::Format(format)) => return foreign(file, offset, format),
             Ok(_) | Err(_) => offset += ALIGNMENT,
         }
     }
     if is_ours {
-        return damaged(file, 0, format!("{}; nothing was changed", why(&NoBatch::Header)));
+        return damaged(file, 0, format!("{}; nothing was changed", describe(&BatchError::Header)));
     }
     let what = "data that are not a segment".to_owned();
     StoreError::Foreign { file: file.to_owned(), offset: 0, what }

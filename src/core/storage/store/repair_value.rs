@@ -16,7 +16,7 @@ use crate::storage::{Batch, Disk, Store, ValuePointer};
 impl<D: Disk> Store<D> {
     /// Rewrites the corrupted value at this place. `false`, with nothing changed, when `value` is not the original or
     /// the disk refuses the write. It is durable once the next appended batch is.
-    pub fn put_right(&mut self, place: ValuePointer, value: &Value) -> bool {
+    pub fn repair_value(&mut self, place: ValuePointer, value: &Value) -> bool {
         if self.poisoned().is_some() {
             return false;
         }
@@ -32,7 +32,7 @@ impl<D: Disk> Store<D> {
             return false;
         }
         let next = Batch(self.end().batch.0 + 1);
-        self.segments.changed(place.segment, next);
+        self.segments.mark_dirty(place.segment, next);
         self.disk_mut().write(&file, offset, &bytes).is_ok()
     }
 }
