@@ -18,7 +18,7 @@ use super::words::count;
 use crate::security::number_text;
 use crate::server::{self, Coverage};
 use crate::shell;
-use crate::storage::{BackupError, Checked, DirectoryError, MANIFEST, StoreError, lacks_room};
+use crate::storage::{BackupError, CheckReport, DirectoryError, MANIFEST, StoreError, lacks_room};
 
 /// The advice for a backup without its manifest.
 const COPY_AGAIN: &str = "copy the backup again from its source, or use another backup";
@@ -114,7 +114,7 @@ fn detach(backup: &Path, data: &Path, output: &mut Output) -> Result<Exit, CliEr
 
 /// Lists the damage of a backup that was to be used outside its cluster, and returns the error.
 pub(super) fn unusable(
-    checked: &Checked,
+    checked: &CheckReport,
     backup: &Path,
     doing: Doing,
     output: &mut Output,
@@ -125,12 +125,12 @@ pub(super) fn unusable(
     CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
 }
 
-fn has_damage(checked: &Checked, dir: &Path) -> String {
+fn has_damage(checked: &CheckReport, dir: &Path) -> String {
     let places = count(checked.damage.len() as u64, "damaged place", "damaged places");
     format!("{} has {places}", dir.display())
 }
 
-fn tell(checked: &Checked, dir: &Path, output: &mut Output) {
+fn tell(checked: &CheckReport, dir: &Path, output: &mut Output) {
     match output.format {
         Format::Table => output.print(checked_text(checked, dir)),
         Format::Json => output.print(checked_json(checked, dir)),
@@ -138,7 +138,7 @@ fn tell(checked: &Checked, dir: &Path, output: &mut Output) {
 }
 
 /// The error for a directory with damage, which was to be restored to `data` if that is named.
-fn damaged(checked: &Checked, dir: &Path, data: Option<&Path>) -> CliError {
+fn damaged(checked: &CheckReport, dir: &Path, data: Option<&Path>) -> CliError {
     let only_logs = checked.damage.iter().all(|damage| damage.file.ends_with(".seg"));
     let has_manifest = dir.join(MANIFEST).exists();
     let next = if !has_manifest && server::is_backup(dir) {

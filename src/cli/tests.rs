@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::key::Key;
 use crate::render::paint::Paint;
 use crate::render::*;
-use crate::storage::{BackedUp, Checked, Damage, Manifest, Origin};
+use crate::storage::{BackupSummary, CheckReport, Damage, Manifest, Origin};
 use crate::wire::{
     Changed, Finding, HintStats, LogStats, MemberLine, PartitionShown, PlanShown, PlannedLink,
     PlannedMember, Proposed, RingMember, RingShown, SiblingLine, SiblingList, Source, Status,
@@ -421,8 +421,12 @@ fn golden_backups() {
         time: 1_797_860_725_762,
     };
     let (dir, data) = (Path::new("/srv/backups/a monday"), Path::new("/var/lib/ringdove"));
-    let done =
-        BackedUp { dir: dir.to_owned(), manifest: manifest.clone(), linked: 40 << 20, copied: 900 };
+    let done = BackupSummary {
+        dir: dir.to_owned(),
+        manifest: manifest.clone(),
+        linked: 40 << 20,
+        copied: 900,
+    };
     let key = |name: &[u8]| Key::new("carts", name).expect("a key");
     let keys = (0..12).map(|number| key(format!("ann's {number}").as_bytes())).collect();
     let place = |offset, why: &str, keys| Damage {
@@ -436,8 +440,8 @@ fn golden_backups() {
         place(4096, "the value does not match its checksum", vec![key(&[0xff, b'x'])]),
         place(9000, "the body of batch 7 does not match its checksum", keys),
     ];
-    let whole = Checked { manifest: Some(manifest), keys: 1_204, ..Checked::default() };
-    let damaged = Checked { damage, ..Checked::default() };
+    let whole = CheckReport { manifest: Some(manifest), keys: 1_204, ..CheckReport::default() };
+    let damaged = CheckReport { damage, ..CheckReport::default() };
     let text = [
         backed_up_text(&done, data),
         checked_text(&whole, dir),

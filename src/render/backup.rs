@@ -8,7 +8,7 @@ use super::words::{count, size, time};
 use super::{Shape, json_line};
 use crate::key::Key;
 use crate::shell;
-use crate::storage::{BackedUp, Checked, Damage, Origin};
+use crate::storage::{BackupSummary, CheckReport, Damage, Origin};
 
 /// The most keys that are listed for a damaged place.
 const KEYS_SHOWN: usize = 10;
@@ -45,8 +45,8 @@ Linked files are shared with the node. They keep what it deletes, and its space,
 ";
 
 /// A finished backup of the directory `data`.
-pub(crate) fn backed_up_text(done: &BackedUp, data: &Path) -> String {
-    let BackedUp { dir, manifest, linked, copied } = done;
+pub(crate) fn backed_up_text(done: &BackupSummary, data: &Path) -> String {
+    let BackupSummary { dir, manifest, linked, copied } = done;
     let shares = if *linked > 0 { SHARES } else { "" };
     format!(
         "backup of {} in {}: {} linked, {} copied\n{shares}next:  {}\n",
@@ -59,7 +59,7 @@ pub(crate) fn backed_up_text(done: &BackedUp, data: &Path) -> String {
 }
 
 /// The same for programs.
-pub(crate) fn backed_up_json(done: &BackedUp, data: &Path) -> String {
+pub(crate) fn backed_up_json(done: &BackupSummary, data: &Path) -> String {
     #[derive(Serialize)]
     struct Done<'a> {
         backup: String,
@@ -83,7 +83,7 @@ It is a data directory and has no manifest, so a copy that lacks only writes sin
 ";
 
 /// What a check found.
-pub(crate) fn checked_text(checked: &Checked, dir: &Path) -> String {
+pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
     let mut text = String::new();
     for Damage { file, offset, why, keys } in &checked.damage {
         text.push_str(&format!("{file}, byte {offset}: {why}\n"));
@@ -148,7 +148,7 @@ impl<'a> Place<'a> {
 }
 
 /// What a check found, for programs.
-pub(crate) fn checked_json(checked: &Checked, dir: &Path) -> String {
+pub(crate) fn checked_json(checked: &CheckReport, dir: &Path) -> String {
     #[derive(Serialize)]
     struct Found<'a> {
         directory: String,
@@ -168,7 +168,7 @@ pub(crate) fn checked_json(checked: &Checked, dir: &Path) -> String {
 
 /// Says which revocations a restore undoes, and which it keeps. A backup does not tell whether its
 /// cluster has a secret.
-fn revocations_text(checked: &Checked, revoked: &[String], when: &str) -> String {
+fn revocations_text(checked: &CheckReport, revoked: &[String], when: &str) -> String {
     let made = checked.manifest.as_ref().map(|manifest| time(manifest.origin.time));
     let kept = match revoked {
         [] => "The backup lists no token as revoked.".to_owned(),
@@ -182,7 +182,7 @@ fn revocations_text(checked: &Checked, revoked: &[String], when: &str) -> String
 
 /// A restored backup. `revoked` has the numbers of the tokens that it lists as revoked.
 pub(crate) fn restored_text(
-    checked: &Checked,
+    checked: &CheckReport,
     data: &Path,
     written: u64,
     revoked: &[String],
@@ -211,7 +211,7 @@ struct Restored<'a> {
 }
 
 impl<'a> Restored<'a> {
-    fn of(checked: &'a Checked, data: &Path, written: u64, revoked: &'a [String]) -> Self {
+    fn of(checked: &'a CheckReport, data: &Path, written: u64, revoked: &'a [String]) -> Self {
         Restored {
             data: data.display().to_string(),
             backup_of: checked.manifest.as_ref().map(|manifest| Source::of(&manifest.origin)),
@@ -224,7 +224,7 @@ impl<'a> Restored<'a> {
 
 /// A restored backup, for programs.
 pub(crate) fn restored_json(
-    checked: &Checked,
+    checked: &CheckReport,
     data: &Path,
     written: u64,
     revoked: &[String],
@@ -251,7 +251,7 @@ pub(crate) fn coverage_text(share: f64, catching_up: bool) -> String {
 
 /// A backup that was restored as a separate cluster.
 pub(crate) struct Detached<'a> {
-    pub checked: &'a Checked,
+    pub checked: &'a CheckReport,
     pub data: &'a Path,
     /// The number of bytes written.
     pub written: u64,

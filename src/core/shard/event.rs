@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, View};
-use crate::storage::{Batch, Ticket};
+use crate::storage::{Batch, ReadTicket};
 use crate::wire::{Frame, Recovering};
 
 /// The time, as the driver gives it.
@@ -57,7 +57,7 @@ pub enum Event {
     /// Another shard of this node retired the first actor and uses the second: this shard must do the same.
     Retire(Actor, Actor),
     /// A read is done: the bytes, or the error.
-    Read(Ticket, Result<Vec<u8>, String>),
+    Read(ReadTicket, Result<Vec<u8>, String>),
     /// Time has passed: deadlines may be due.
     Tick,
 }

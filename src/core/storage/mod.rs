@@ -35,20 +35,20 @@ mod store;
 mod tests;
 mod types;
 
-pub use backup::check::{Checked, Examined, check, examine};
+pub use backup::check::{CheckReport, DetailedCheckReport, check, examine};
 pub use backup::entries::read_entries;
 pub use backup::manifest::{MANIFEST, Manifest, Origin};
 pub use backup::restore::{restore, restore_with};
 pub use backup::scan::Damage;
 pub use backup::verify::{CheckedLog, check_log};
 pub use backup::writer::require_empty;
-pub use backup::writer::{BackedUp, BackupError, BackupWriter};
+pub use backup::writer::{BackupError, BackupSummary, BackupWriter};
 pub use error::StoreError;
 pub use files::contents::{DiskCall, Fault};
 pub use files::directory::DirectoryError;
 pub use files::disk::{
-    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle, Ticket, Wanted, free_bytes,
-    key_file_bytes, lacks_room,
+    Disk, DiskRead, Examine, Extract, FileName, FileRead, MakeHandle, ReadTicket, SyncHandle,
+    free_bytes, key_file_bytes, lacks_room,
 };
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::notes::MetaFiles;
@@ -56,12 +56,12 @@ pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::expiries::Expiry;
 pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};
-pub use repair::live::Live;
-pub use repair::salvage::{Salvaged, salvage};
+pub use repair::live::LiveRecord;
+pub use repair::salvage::{SalvageReport, salvage};
 #[doc(hidden)]
 pub use restore_guard::file::RestoreFile as Page;
-pub use restore_guard::file::{Life, RestoreFile, RestoreFileError, Written};
-pub use restore_guard::past::{RunEnd, Witness, note_end};
+pub use restore_guard::file::{NonceChoice, PreviousRun, RestoreFile, RestoreFileError};
+pub use restore_guard::rollback::{RunEnd, Witness, note_end};
 pub use store::compact::{CompactionProgress, UnmovableValue};
 pub use store::fast_path::FoundKey;
 pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};

@@ -61,7 +61,7 @@ fn written(data: &Path) {
 }
 
 /// A backup of it. If root runs this, the data are another user's.
-fn backed_up(home: &Path) -> BackedUp {
+fn backed_up(home: &Path) -> BackupSummary {
     written(&home.join("data"));
     let _ = chown(home.join("data/shard-0"), Some(4321), Some(4321));
     let mut writer = BackupWriter::begin(&home.join("backup"), Origin::default()).expect("new");
@@ -83,7 +83,7 @@ fn batches(bytes: &[u8]) -> Vec<usize> {
 fn segments(log: &Path) -> Vec<FileName> {
     let names = fs::read_dir(log).expect("a log").map(|entry| entry.expect("an entry").file_name());
     let mut names: Vec<_> = names.filter_map(|name| name.into_string().ok()).collect();
-    names.retain(|name| names::number(name).is_some());
+    names.retain(|name| names::segment_number(name).is_some());
     names.retain(|name| batch::read(&fs::read(log.join(name)).expect("a segment")).is_ok());
     names.sort_unstable();
     names
@@ -195,7 +195,7 @@ fn a_key_file_whose_slots_are_out_of_order_is_refused() {
     let log = home.path().join("shard-0");
     let open = || Store::open(RealDisk::open(&log).expect("ours"), SMALL).map(drop);
     open().expect("it is whole");
-    let keyed = segments(&log).into_iter().filter_map(|name| names::number(&name));
+    let keyed = segments(&log).into_iter().filter_map(|name| names::segment_number(&name));
     let file = keyed.map(names::key_file).find(|name| log.join(name).exists()).expect("a key file");
     let bytes = fs::read(log.join(&file)).expect("a file");
     let mut document = MetaFiles::unseal(&bytes).expect("it is whole").to_vec();
@@ -340,7 +340,7 @@ fn a_broken_batch_costs_all_its_keys_unless_there_is_a_key_file() {
 #[test]
 fn a_changed_byte_anywhere_in_a_backup_is_found() {
     let home = tempfile::tempdir().expect("a directory");
-    let BackedUp { dir, manifest, .. } = backed_up(home.path());
+    let BackupSummary { dir, manifest, .. } = backed_up(home.path());
     let check = || check(&dir, &["node"], 1).expect("it can be read");
     assert_eq!((check().damage, check().logs), (vec![], manifest.logs.clone()));
     assert_eq!(check().keys, KEYS);
@@ -394,7 +394,7 @@ fn a_backup_has_its_name_when_it_is_complete_and_replaces_nothing() {
 #[test]
 fn a_restore_that_fails_leaves_nothing() {
     let home = tempfile::tempdir().expect("a directory");
-    let BackedUp { dir, manifest, .. } = backed_up(home.path());
+    let BackupSummary { dir, manifest, .. } = backed_up(home.path());
     let (new, empty) = (home.path().join("new"), home.path().join("empty"));
     fs::create_dir(&empty).expect("new");
     let put_back = |data: &Path| restore(&dir, &manifest, data, ("node", b"another note"));

@@ -2,7 +2,7 @@
 //!
 //! Not here: the records in which they are written (`record`).
 
-use super::Ticket;
+use super::ReadTicket;
 use crate::causality::{Delta, Value};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
@@ -91,5 +91,5 @@ pub enum ReadResult {
     /// The value.
     Now(Value),
     /// It comes later: the bytes of a completed ticket go through [`Store::decode`](super::Store::decode).
-    Later(Ticket),
+    Later(ReadTicket),
 }

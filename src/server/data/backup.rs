@@ -21,8 +21,8 @@ use rand::rngs::SysRng;
 use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, halves};
 use crate::control::ControlState;
 use crate::storage::{
-    BackedUp, BackupError, BackupWriter, Checked, Damage, Examined, MANIFEST, Manifest, MetaFiles,
-    Origin, examine, require_empty, restore_with,
+    BackupError, BackupSummary, BackupWriter, CheckReport, Damage, DetailedCheckReport, MANIFEST,
+    Manifest, MetaFiles, Origin, examine, require_empty, restore_with,
 };
 
 /// How much of its cluster's data a backup holds.
@@ -36,7 +36,7 @@ pub struct Coverage {
 }
 
 /// Copies the data directory `data` into `dir`, which must be missing or empty.
-pub fn back_up(data: &Path, dir: &Path) -> Result<BackedUp, BackupError> {
+pub fn back_up(data: &Path, dir: &Path) -> Result<BackupSummary, BackupError> {
     let before = decode_node(&note(data, NODE)?).map_err(foreign(data))?;
     let mut writer = BackupWriter::begin(dir, origin(data)?)?;
     for shard in 0..before.shards {
@@ -50,14 +50,14 @@ pub fn back_up(data: &Path, dir: &Path) -> Result<BackedUp, BackupError> {
 }
 
 /// Checks a data directory or a backup. A node may run on it.
-pub fn verify(dir: &Path) -> Result<Checked, BackupError> {
+pub fn verify(dir: &Path) -> Result<CheckReport, BackupError> {
     examine_directory(dir).map(|examined| examined.checked)
 }
 
 /// Checks a backup, and tells how much of its cluster's data it holds. That is `None` if the backup is damaged.
-pub fn verify_backup(backup: &Path) -> Result<(Checked, Option<Coverage>), BackupError> {
+pub fn verify_backup(backup: &Path) -> Result<(CheckReport, Option<Coverage>), BackupError> {
     require_manifest(backup)?;
-    let Examined { checked, recovering, .. } = examine_directory(backup)?;
+    let DetailedCheckReport { checked, recovering, .. } = examine_directory(backup)?;
     if !checked.damage.is_empty() {
         return Ok((checked, None));
     }
@@ -73,7 +73,7 @@ pub fn is_backup(dir: &Path) -> bool {
     node.is_some_and(|node| node.backup) || !was_used && dir.join("shard-0").is_dir()
 }
 
-fn examine_directory(dir: &Path) -> Result<Examined, BackupError> {
+fn examine_directory(dir: &Path) -> Result<DetailedCheckReport, BackupError> {
     let notes = [NODE, CONTROL];
     // The check names notes that are damaged. Those of a later release are whole, and no node of this one starts on them.
     if let Ok(Some(control)) = MetaFiles::read(dir, CONTROL) {
@@ -103,7 +103,7 @@ fn examine_directory(dir: &Path) -> Result<Examined, BackupError> {
 }
 
 /// The logs that end before the batches that their node had reached.
-fn short_logs(checked: &Checked, reached: &[u64]) -> Vec<Damage> {
+fn short_logs(checked: &CheckReport, reached: &[u64]) -> Vec<Damage> {
     let ends = checked.logs.iter().map(|end| end.batch.0);
     let short = ends.zip(reached).enumerate().filter(|(_, (end, reached))| end < *reached);
     let short = short.map(|(shard, (end, reached))| {
@@ -119,7 +119,7 @@ fn damage(file: String, why: String) -> Damage {
 
 /// Checks a backup, and copies it into the data directory `data`, which must be missing or empty. If the backup is
 /// damaged, nothing is written. Otherwise the number of written bytes is returned, too.
-pub fn restore(backup: &Path, data: &Path) -> Result<(Checked, Option<u64>), BackupError> {
+pub fn restore(backup: &Path, data: &Path) -> Result<(CheckReport, Option<u64>), BackupError> {
     let (checked, restored) = put_back(backup, data, |node| {
         let node = NodeNote { restored: true, backup: false, ..node };
         Ok(vec![(NODE, encode_node(&node))])
@@ -132,7 +132,7 @@ pub fn restore(backup: &Path, data: &Path) -> Result<(Checked, Option<u64>), Bac
 pub fn restore_detached(
     backup: &Path,
     data: &Path,
-) -> Result<(Checked, Option<(u64, Coverage)>), BackupError> {
+) -> Result<(CheckReport, Option<(u64, Coverage)>), BackupError> {
     put_back(backup, data, |NodeNote { format, shards, .. }| {
         let mut random = UnwrapErr(SysRng);
         let state = control_state(backup)?.detached(&mut random);
@@ -148,7 +148,7 @@ fn put_back(
     backup: &Path,
     data: &Path,
     notes: impl FnOnce(NodeNote) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError>,
-) -> Result<(Checked, Option<(u64, Coverage)>), BackupError> {
+) -> Result<(CheckReport, Option<(u64, Coverage)>), BackupError> {
     // Both are known at once, while a check may take minutes.
     require_manifest(backup)?;
     require_empty(data)?;

@@ -30,8 +30,8 @@ use super::node_note::{
 use crate::control::ControlState;
 use crate::ring::NodeId;
 use crate::storage::{
-    Batch, Life, LogEnd, MANIFEST, MetaFiles, RealDisk, RestoreFile, RestoreFileError, RunEnd,
-    note_end,
+    Batch, LogEnd, MANIFEST, MetaFiles, NonceChoice, RealDisk, RestoreFile, RestoreFileError,
+    RunEnd, note_end,
 };
 
 /// The space that is taken from a log for notes: the spare file, and a few small notes.
@@ -307,10 +307,12 @@ impl DataDirectory {
         };
         let drawn = draw()?;
         let last = self.last_actor_nonce().filter(|_| member);
-        let actor_nonce = Life::after(last, written.as_ref(), ends, || drawn);
+        let actor_nonce = NonceChoice::after(last, written.as_ref(), ends, || drawn);
         match actor_nonce {
-            Life::Kept(_) => log::info!("nothing written before is missing: the actor ID is kept"),
-            Life::Drawn(_) => log::info!("a new actor ID is drawn"),
+            NonceChoice::Kept(_) => {
+                log::info!("nothing written before is missing: the actor ID is kept")
+            }
+            NonceChoice::Drawn(_) => log::info!("a new actor ID is drawn"),
         }
         if self.note.starts > 0 && actor_nonce.actor_nonce() != self.note.actor_nonce {
             let end = self.last_end(ends);
@@ -332,7 +334,7 @@ impl DataDirectory {
         self.notes.save(NODE, &encode_node(&self.note)).map_err(unwritten)?;
         if let Some(mut restore_file) = restore_file {
             let begun = restore_file.begin(actor_nonce.actor_nonce(), ends);
-            match begun.and_then(|()| restore_file.controlled(self.control(), self.control())) {
+            match begun.and_then(|()| restore_file.record_control(self.control(), self.control())) {
                 Ok(()) => self.restore_file = Some(restore_file),
                 Err(why) => {
                     without_restore_file(restore_file.path(), why, pages_named)?;
@@ -389,7 +391,7 @@ impl DataDirectory {
         let bytes = state.encode();
         let next = crc32c::crc32c(&bytes);
         if let Some(restore_file) = &self.restore_file {
-            restore_file.controlled(self.control(), next)?;
+            restore_file.record_control(self.control(), next)?;
             // Without this copy, a restore of all members at once needs an operator's decision.
             if let Err(why) = restore_file.keep_state(&bytes) {
                 log::warn!(

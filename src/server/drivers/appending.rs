@@ -145,7 +145,7 @@ impl<D: Disk> Appending<D> {
         {
             let failed =
                 |error| io::Error::other(format!("{}: {error}", restore_file.path().display()));
-            restore_file.ended(self.context.number, end).map_err(failed)?;
+            restore_file.record_log_end(self.context.number, end).map_err(failed)?;
             self.told_end = end;
         }
         Ok(())

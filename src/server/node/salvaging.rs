@@ -16,7 +16,7 @@ use crate::server::data::config::StartError;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::shared::notices::Notices;
 use crate::shell;
-use crate::storage::{Options, RealDisk, Salvaged, StoreError, lacks_room, salvage};
+use crate::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage};
 
 /// How long a start waits for the other replicas, unless its options say otherwise.
 pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(3);
@@ -116,7 +116,7 @@ pub(super) fn salvage_shard(
 }
 
 /// Copies what is readable of the log in `dir` to its spare.
-fn copy_readable(dir: &Path, shard: u16, options: Options) -> Result<Salvaged, StartError> {
+fn copy_readable(dir: &Path, shard: u16, options: Options) -> Result<SalvageReport, StartError> {
     let (mut damaged, spare) = (RealDisk::open(dir)?, RealDisk::open_spare(dir)?);
     salvage(&mut damaged, spare, options).map_err(|why| StartError::Store { shard, why })
 }

@@ -8,7 +8,8 @@ use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, RetiredActors,
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
-    Body, Disk, HintId, MemoryDisk, ReadResult, RealDisk, Store, StoreError, Ticket, ValuePointer,
+    Body, Disk, HintId, MemoryDisk, ReadResult, ReadTicket, RealDisk, Store, StoreError,
+    ValuePointer,
 };
 
 /// A key's values and residual context.
@@ -29,17 +30,17 @@ pub struct State {
 /// A disk that may make reads wait.
 pub trait TestDisk: Disk {
     /// The reads that are due, with their results.
-    fn due(&mut self) -> Vec<(Ticket, Result<Vec<u8>, String>)>;
+    fn due(&mut self) -> Vec<(ReadTicket, Result<Vec<u8>, String>)>;
 }
 
 impl TestDisk for MemoryDisk {
-    fn due(&mut self) -> Vec<(Ticket, Result<Vec<u8>, String>)> {
+    fn due(&mut self) -> Vec<(ReadTicket, Result<Vec<u8>, String>)> {
         self.take_due_reads()
     }
 }
 
 impl TestDisk for RealDisk {
-    fn due(&mut self) -> Vec<(Ticket, Result<Vec<u8>, String>)> {
+    fn due(&mut self) -> Vec<(ReadTicket, Result<Vec<u8>, String>)> {
         Vec::new()
     }
 }

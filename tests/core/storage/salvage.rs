@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use ringdove::causality::{Dot, DotSet, Value};
-use ringdove::storage::{MemoryDisk, Salvaged, Store, salvage};
+use ringdove::storage::{MemoryDisk, SalvageReport, Store, salvage};
 
 use crate::histories::{self, some_of};
 use crate::oracle::{State, Writer, state};
@@ -70,7 +70,7 @@ impl Log {
 }
 
 /// Salvages a copy of a log with one bit flipped in each of these batches.
-fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, Salvaged) {
+fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, SalvageReport) {
     let mut damaged = log.disk.copy(0);
     let batches = log.batches();
     for batch in lost {

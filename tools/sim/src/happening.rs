@@ -9,7 +9,7 @@ use std::time::Duration;
 use ringdove::causality::Actor;
 use ringdove::ring::MemberNumber;
 use ringdove::shard::Origin;
-use ringdove::storage::{MemoryMake, MemorySync, SegmentJob, SyncJob, Ticket};
+use ringdove::storage::{MemoryMake, MemorySync, ReadTicket, SegmentJob, SyncJob};
 use ringdove::wire::{Frame, Message, PeerMessage};
 
 use crate::history::OpId;
@@ -40,7 +40,13 @@ pub(crate) enum Happening {
     /// A sync is done, if the disk lets it.
     Synced { node: usize, start: u64, shard: usize, job: SyncJob<MemorySync> },
     /// A late read is done.
-    Read { node: usize, start: u64, shard: usize, ticket: Ticket, result: Result<Vec<u8>, String> },
+    Read {
+        node: usize,
+        start: u64,
+        shard: usize,
+        ticket: ReadTicket,
+        result: Result<Vec<u8>, String>,
+    },
     /// A node checks which members are up.
     Detect { node: usize },
     /// The next segment of a shard's log is made, if the disk lets it.

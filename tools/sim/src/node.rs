@@ -13,8 +13,8 @@ use ringdove::key::Key;
 use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
 use ringdove::shard::{Now, Shard, ShardConfig};
 use ringdove::storage::{
-    Life, LogEnd, MemoryDisk, MemorySync, Options, ReadResult, Store, StoreError, SyncJob,
-    ValuePointer, Written,
+    LogEnd, MemoryDisk, MemorySync, NonceChoice, Options, PreviousRun, ReadResult, Store,
+    StoreError, SyncJob, ValuePointer,
 };
 
 use crate::happening::Happening;
@@ -51,7 +51,7 @@ pub(crate) struct Node {
     /// The random part of its last actor ID, from its directory.
     pub(crate) last_actor_nonce: Option<u64>,
     /// The restore-detection file of the last process, as long as there is power.
-    pub(crate) restore_file: Option<Written>,
+    pub(crate) restore_file: Option<PreviousRun>,
     /// Whether its disks went back in time since it ran, and only that file shows it.
     pub(crate) restore_file_knows: bool,
     /// Whether they were put back to a time when it was another member.
@@ -91,7 +91,7 @@ pub(crate) struct Original {
     /// Its disks.
     pub(crate) copy: Copy,
     /// Its restore-detection file, until its power fails.
-    pub(crate) restore_file: Option<Written>,
+    pub(crate) restore_file: Option<PreviousRun>,
 }
 
 /// A running node.
@@ -179,12 +179,12 @@ impl Node {
 
     /// What the restore-detection file says of the running process. In this driver frames leave before the append, so
     /// the file is invalid in between.
-    fn written(&self) -> Option<Written> {
+    fn written(&self) -> Option<PreviousRun> {
         let process = self.process.as_ref()?;
         let stores = || process.shards.iter().map(|running| running.shard.store());
         let whole = stores().all(|store| !store.unwritten() && store.poisoned().is_none());
         let ends = stores().map(Store::end).collect();
-        whole.then(|| Written { actor_nonce: process.actor.nonce(), ends })
+        whole.then(|| PreviousRun { actor_nonce: process.actor.nonce(), ends })
     }
 
     /// Ends its process at once, and leaves what a killed one leaves. Returns whether there was one.
@@ -230,7 +230,7 @@ impl Node {
     }
 
     /// Starts a process on the disks as they are. Returns its `Life`, or `Err` when a store does not open.
-    pub(crate) fn start(&mut self, start: &Start) -> Result<Life, StoreError> {
+    pub(crate) fn start(&mut self, start: &Start) -> Result<NonceChoice, StoreError> {
         assert!(self.process.is_none(), "a node runs once at a time");
         self.starts += 1;
         let shards = self.disks.len() as u16;
@@ -255,7 +255,8 @@ impl Node {
         let ends: Vec<LogEnd> = ends(&stores);
         // A node that has not joined yet has written nothing under its new number.
         let last = self.last_actor_nonce.filter(|_| self.joined);
-        let actor_nonce = Life::after(last, self.restore_file.as_ref(), &ends, || start.drawn);
+        let actor_nonce =
+            NonceChoice::after(last, self.restore_file.as_ref(), &ends, || start.drawn);
         self.last_actor_nonce = Some(actor_nonce.actor_nonce());
         let mut running = Vec::new();
         for (index, store) in stores.into_iter().enumerate() {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::causality::{Dot, Value};
-use crate::storage::{Disk, ReadResult, Store, Ticket, ValuePointer};
+use crate::storage::{Disk, ReadResult, ReadTicket, Store, ValuePointer};
 
 /// The values that a load brought, by dot.
 pub(in crate::shard) type Values = BTreeMap<Dot, Value>;
@@ -26,7 +26,7 @@ pub(in crate::shard) struct Load<T> {
 #[derive(Debug)]
 pub(in crate::shard) struct Loads<T> {
     in_flight: BTreeMap<u64, Load<T>>,
-    tickets: BTreeMap<Ticket, (u64, Dot)>,
+    tickets: BTreeMap<ReadTicket, (u64, Dot)>,
     next: u64,
 }
 
@@ -75,7 +75,7 @@ impl<T> Loads<T> {
     pub(in crate::shard) fn on_read<D: Disk>(
         &mut self,
         store: &Store<D>,
-        ticket: Ticket,
+        ticket: ReadTicket,
         result: Result<Vec<u8>, String>,
     ) -> Option<Load<T>> {
         let (id, dot) = self.tickets.remove(&ticket)?;

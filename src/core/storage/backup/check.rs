@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::manifest::{MANIFEST, Manifest, Sum};
+use super::manifest::{FileChecksum, MANIFEST, Manifest};
 use super::scan::Damage;
 use super::verify::{CheckedLog, check_log};
 use super::writer::{BackupError, failed};
@@ -18,7 +18,7 @@ use crate::storage::{Batch, LogEnd, MetaFiles, StoreError};
 
 /// What a check of a directory found.
 #[derive(Debug, Default)]
-pub struct Checked {
+pub struct CheckReport {
     /// The manifest, if the directory is a backup.
     pub manifest: Option<Manifest>,
     /// The ends of the logs, by shard.
@@ -32,21 +32,25 @@ pub struct Checked {
 /// What a check found, with the state of the logs.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Examined {
+pub struct DetailedCheckReport {
     /// The keys and the damage.
-    pub checked: Checked,
+    pub checked: CheckReport,
     /// Whether a log says that its node had lost synced data, and had not caught up yet.
     pub recovering: bool,
 }
 
 /// Checks a directory with these notes and this number of shards.
-pub fn check(dir: &Path, notes: &[&str], shards: u16) -> Result<Checked, BackupError> {
+pub fn check(dir: &Path, notes: &[&str], shards: u16) -> Result<CheckReport, BackupError> {
     examine(dir, notes, shards).map(|examined| examined.checked)
 }
 
 /// Like [`check`], and also tells the state of the logs.
-pub fn examine(dir: &Path, notes: &[&str], shards: u16) -> Result<Examined, BackupError> {
-    let (mut checked, mut recovering) = (Checked::default(), false);
+pub fn examine(
+    dir: &Path,
+    notes: &[&str],
+    shards: u16,
+) -> Result<DetailedCheckReport, BackupError> {
+    let (mut checked, mut recovering) = (CheckReport::default(), false);
     match Manifest::load(dir) {
         Ok(manifest) => checked.manifest = manifest,
         Err(why) if why.kind() == ErrorKind::InvalidData => {
@@ -56,26 +60,26 @@ pub fn examine(dir: &Path, notes: &[&str], shards: u16) -> Result<Examined, Back
     }
     let mut sums = BTreeMap::new();
     for name in notes {
-        check_note(dir, &note_file(name), &mut checked.damage, &mut sums, true)?;
+        check_meta_file(dir, &note_file(name), &mut checked.damage, &mut sums, true)?;
     }
     for shard in 0..shards {
         let name = format!("shard-{shard}");
         for note in NAMES.map(note_file) {
             let path = format!("{name}/{note}");
-            check_note(dir, &path, &mut checked.damage, &mut sums, false)?;
+            check_meta_file(dir, &path, &mut checked.damage, &mut sums, false)?;
         }
         recovering |= check_shard(dir, shard, &mut checked, &mut sums)?;
     }
     compare(&mut checked, &sums);
-    Ok(Examined { checked, recovering })
+    Ok(DetailedCheckReport { checked, recovering })
 }
 
 /// Checks one note's own checksum.
-fn check_note(
+fn check_meta_file(
     dir: &Path,
     file: &str,
     damage: &mut Vec<Damage>,
-    sums: &mut BTreeMap<String, Sum>,
+    sums: &mut BTreeMap<String, FileChecksum>,
     required: bool,
 ) -> Result<(), BackupError> {
     let path = dir.join(file);
@@ -91,7 +95,7 @@ fn check_note(
     if let Err(why) = MetaFiles::unseal(&bytes) {
         damage.push(Damage::new(file, 0, format!("it {why}")));
     }
-    sums.insert(file.to_owned(), Sum::of(&bytes));
+    sums.insert(file.to_owned(), FileChecksum::of(&bytes));
     Ok(())
 }
 
@@ -99,8 +103,8 @@ fn check_note(
 fn check_shard(
     dir: &Path,
     shard: u16,
-    checked: &mut Checked,
-    sums: &mut BTreeMap<String, Sum>,
+    checked: &mut CheckReport,
+    sums: &mut BTreeMap<String, FileChecksum>,
 ) -> Result<bool, BackupError> {
     let name = format!("shard-{shard}");
     let path = dir.join(&name);
@@ -136,7 +140,7 @@ fn is_missing(path: &Path, why: &io::Error) -> bool {
 }
 
 /// Compares the files with the manifest. Files that are damaged already are not named again.
-fn compare(checked: &mut Checked, sums: &BTreeMap<String, Sum>) {
+fn compare(checked: &mut CheckReport, sums: &BTreeMap<String, FileChecksum>) {
     let Some(manifest) = &checked.manifest else { return };
     let mut differ = Vec::new();
     let mut differs = |file: &String, why: &str| {

@@ -25,7 +25,7 @@ use std::path::Path;
 
 use thiserror::Error;
 
-use super::manifest::Sum;
+use super::manifest::FileChecksum;
 use super::scan::{Damage, End, Scan};
 use super::snapshot::{Snapshot, with_snapshot};
 use crate::storage::files::names::file_name;
@@ -41,7 +41,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 pub(in crate::storage) struct LogCopy {
     /// The last batch.
     pub(in crate::storage) end: LogEnd,
-    pub(in crate::storage) files: BTreeMap<FileName, Sum>,
+    pub(in crate::storage) files: BTreeMap<FileName, FileChecksum>,
     /// The length of the segments that the copy shares with the log.
     pub(in crate::storage) linked: u64,
     /// The length of all others.
@@ -51,21 +51,21 @@ pub(in crate::storage) struct LogCopy {
 /// Marks an error as one of the copy's own files: people must free space there, and not where the log is.
 #[derive(Debug, Error)]
 #[error("{0}")]
-pub(in crate::storage) struct OfCopy(io::Error);
+pub(in crate::storage) struct TargetError(io::Error);
 
-impl OfCopy {
+impl TargetError {
     fn mark(why: io::Error) -> io::Error {
-        io::Error::new(why.kind(), OfCopy(why))
+        io::Error::new(why.kind(), TargetError(why))
     }
 
     pub(in crate::storage) fn is(why: &io::Error) -> bool {
-        why.get_ref().is_some_and(|why| why.is::<OfCopy>())
+        why.get_ref().is_some_and(|why| why.is::<TargetError>())
     }
 }
 
 /// A segment in the copy.
-struct Kept {
-    sum: Sum,
+struct CopiedSegment {
+    sum: FileChecksum,
     linked: bool,
     /// Where the log ends up to here, if all of that is whole.
     end: Option<End>,
@@ -87,7 +87,7 @@ fn copy(
     snapshot: &Snapshot,
     to: &Path,
     least: Batch,
-    kept: &mut BTreeMap<u32, Kept>,
+    kept: &mut BTreeMap<u32, CopiedSegment>,
 ) -> Result<LogCopy, StoreError> {
     let removed = &snapshot.start.removed;
     for gone in kept.keys().filter(|segment| removed.contains(**segment)) {
@@ -106,9 +106,12 @@ fn copy(
         } else if let Some(end) = kept.get(&segment).and_then(|kept| kept.end) {
             scan.skip_to(end);
         } else if snapshot.segments.binary_search(&segment).is_ok() {
-            let (bytes, linked) = place(snapshot, segment, &to.join(file_name(segment)))?;
+            let (bytes, linked) = link_or_copy(snapshot, segment, &to.join(file_name(segment)))?;
             scan.segment(segment, &bytes, || false)?;
-            kept.insert(segment, Kept { sum: Sum::of(&bytes), linked, end: scan.whole_end() });
+            kept.insert(
+                segment,
+                CopiedSegment { sum: FileChecksum::of(&bytes), linked, end: scan.whole_end() },
+            );
         } else {
             scan.missing(segment);
         }
@@ -118,13 +121,13 @@ fn copy(
         return Err(StoreError::Damaged { file, offset, why });
     }
     if last.is_some() {
-        cut(snapshot, end, to, kept)?;
+        copy_last_segment(snapshot, end, to, kept)?;
     }
     finished(snapshot, end, to, kept)
 }
 
 /// Puts a complete segment into the copy. Returns its contents, and whether it is linked.
-fn place(snapshot: &Snapshot, segment: u32, to: &Path) -> io::Result<(Vec<u8>, bool)> {
+fn link_or_copy(snapshot: &Snapshot, segment: u32, to: &Path) -> io::Result<(Vec<u8>, bool)> {
     remove(to)?;
     // Fails on another file system, and for a user who may only read the file.
     if fs::hard_link(snapshot.path(segment), to).is_ok() {
@@ -137,7 +140,12 @@ fn place(snapshot: &Snapshot, segment: u32, to: &Path) -> io::Result<(Vec<u8>, b
 }
 
 /// Copies the segment in which the log ends, up to there: the node may write to it. Later ones are left out.
-fn cut(snapshot: &Snapshot, end: End, to: &Path, kept: &mut BTreeMap<u32, Kept>) -> io::Result<()> {
+fn copy_last_segment(
+    snapshot: &Snapshot,
+    end: End,
+    to: &Path,
+    kept: &mut BTreeMap<u32, CopiedSegment>,
+) -> io::Result<()> {
     for later in kept.split_off(&(end.segment + 1)).keys() {
         remove(&to.join(file_name(*later)))?;
     }
@@ -147,7 +155,7 @@ fn cut(snapshot: &Snapshot, end: End, to: &Path, kept: &mut BTreeMap<u32, Kept>)
     remove(&path)?;
     write(&path, &bytes)?;
     snapshot.file(end.segment)?.sync_all()?;
-    let kept_end = Kept { sum: Sum::of(&bytes), linked: false, end: None };
+    let kept_end = CopiedSegment { sum: FileChecksum::of(&bytes), linked: false, end: None };
     kept.insert(end.segment, kept_end);
     Ok(())
 }
@@ -156,10 +164,10 @@ fn finished(
     snapshot: &Snapshot,
     end: End,
     to: &Path,
-    kept: &BTreeMap<u32, Kept>,
+    kept: &BTreeMap<u32, CopiedSegment>,
 ) -> Result<LogCopy, StoreError> {
     let mut copy = LogCopy { end: end.last, ..LogCopy::default() };
-    for (segment, Kept { sum, linked, .. }) in kept {
+    for (segment, CopiedSegment { sum, linked, .. }) in kept {
         copy.files.insert(file_name(*segment), *sum);
         let bytes = if *linked { &mut copy.linked } else { &mut copy.copied };
         *bytes += sum.len;
@@ -169,7 +177,7 @@ fn finished(
             remove(&to.join(&name))?;
             write(&to.join(&name), &bytes)?;
             copy.copied += bytes.len() as u64;
-            copy.files.insert(name, Sum::of(&bytes));
+            copy.files.insert(name, FileChecksum::of(&bytes));
         }
     }
     Ok(copy)
@@ -184,7 +192,7 @@ fn remove(path: &Path) -> io::Result<()> {
 
 /// Makes a file with these contents, and syncs it. Long runs of zeros take no space.
 pub(in crate::storage) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    fill(path, bytes).map_err(OfCopy::mark)
+    fill(path, bytes).map_err(TargetError::mark)
 }
 
 fn fill(path: &Path, bytes: &[u8]) -> io::Result<()> {

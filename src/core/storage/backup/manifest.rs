@@ -45,14 +45,14 @@ pub struct Origin {
 
 /// A file's length and CRC-32C.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::storage) struct Sum {
+pub(in crate::storage) struct FileChecksum {
     pub(in crate::storage) len: u64,
     pub(in crate::storage) crc: u32,
 }
 
-impl Sum {
+impl FileChecksum {
     pub(in crate::storage) fn of(bytes: &[u8]) -> Self {
-        Sum { len: bytes.len() as u64, crc: crc32c::crc32c(bytes) }
+        FileChecksum { len: bytes.len() as u64, crc: crc32c::crc32c(bytes) }
     }
 }
 
@@ -64,7 +64,7 @@ pub struct Manifest {
     /// The ends of the logs, by shard.
     pub logs: Vec<LogEnd>,
     /// The files, by path below the backup.
-    pub(in crate::storage) files: BTreeMap<String, Sum>,
+    pub(in crate::storage) files: BTreeMap<String, FileChecksum>,
 }
 
 impl Manifest {
@@ -92,7 +92,7 @@ impl Manifest {
         for (shard, end) in logs.iter().enumerate() {
             let _ = writeln!(text, "log {shard} {} {:08x}", end.batch.0, end.link);
         }
-        for (path, Sum { len, crc }) in files {
+        for (path, FileChecksum { len, crc }) in files {
             let _ = writeln!(text, "file {crc:08x} {len} {path}");
         }
         let crc = crc32c::crc32c(text.as_bytes());
@@ -120,7 +120,7 @@ impl Manifest {
                     let mut fields = rest.splitn(3, ' ');
                     let (crc, len) = (hexadecimal(fields.next()?)?, number(fields.next()?)?);
                     let path = fields.next().filter(|path| is_below(path))?;
-                    manifest.files.insert(path.to_owned(), Sum { len, crc });
+                    manifest.files.insert(path.to_owned(), FileChecksum { len, crc });
                 }
                 _ => {}
             }
@@ -155,7 +155,7 @@ mod tests {
             time: 1_798_291_200_000,
         };
         let files = [("node.note", b"n"), ("shard-0/00000001.seg", b"s")];
-        let files = files.map(|(path, bytes)| (path.to_owned(), Sum::of(bytes)));
+        let files = files.map(|(path, bytes)| (path.to_owned(), FileChecksum::of(bytes)));
         let logs = vec![LogEnd { batch: Batch(7), link: 10 }, LogEnd::default()];
         Manifest { origin, logs, files: files.into() }
     }

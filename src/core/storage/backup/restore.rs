@@ -10,8 +10,8 @@ use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use super::manifest::{Manifest, Sum};
-use super::writer::{BackupError, failed, keep_replica, require_empty, sync};
+use super::manifest::{FileChecksum, Manifest};
+use super::writer::{BackupError, failed, fsync_directory, keep_replica, require_empty};
 use crate::storage::MetaFiles;
 use crate::storage::files::directory::Directory;
 use crate::storage::files::notes::note_file;
@@ -60,16 +60,16 @@ fn copy(
     for shard in 0..manifest.logs.len() {
         let dir = data.join(format!("shard-{shard}"));
         private::make_directory(&dir).map_err(failed(&dir))?;
-        sync(data)?;
+        fsync_directory(data)?;
     }
     let is_replaced = |file: &str| notes.iter().any(|(name, _)| note_file(name) == file);
     // Those of the shards come first.
-    let mut files: Vec<(&String, &Sum)> =
+    let mut files: Vec<(&String, &FileChecksum)> =
         manifest.files.iter().filter(|(file, _)| !is_replaced(file)).collect();
     files.sort_by_key(|(file, _)| !file.contains('/'));
     for (file, sum) in files {
         let bytes = fs::read(backup.join(file)).map_err(failed(&backup.join(file)))?;
-        if Sum::of(&bytes) != *sum {
+        if FileChecksum::of(&bytes) != *sum {
             let why = "it changed while it was restored, or the disk is failing";
             let why = io::Error::new(ErrorKind::InvalidData, why);
             return Err(failed(&backup.join(file))(why));
@@ -78,15 +78,15 @@ fn copy(
         written += sum.len;
     }
     for shard in 0..manifest.logs.len() {
-        sync(&data.join(format!("shard-{shard}")))?;
+        fsync_directory(&data.join(format!("shard-{shard}")))?;
     }
     keep_replica(backup, data).map_err(failed(data))?;
-    sync(data)?;
+    fsync_directory(data)?;
     for (name, document) in notes {
         let (path, bytes) = (data.join(note_file(name)), MetaFiles::seal(document));
         write(&path, &bytes)?;
         keep_replica(backup, &path).map_err(failed(&path))?;
-        sync(data)?;
+        fsync_directory(data)?;
         written += bytes.len() as u64;
     }
     Ok(written)

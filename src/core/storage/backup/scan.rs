@@ -61,7 +61,7 @@ pub(in crate::storage) struct Scan {
     /// Whether a segment, or its rest, was left out since `end`, which is among the damage.
     lacks_segment: bool,
     /// Places without a whole batch that no later header has called synced yet.
-    open: Vec<Damage>,
+    unconfirmed: Vec<Damage>,
     damage: Vec<Damage>,
 }
 
@@ -77,7 +77,7 @@ impl Scan {
             whole: end,
             gap: None,
             lacks_segment: false,
-            open,
+            unconfirmed: open,
             damage,
         }
     }
@@ -89,7 +89,7 @@ impl Scan {
 
     /// The end, if everything so far is whole.
     pub(in crate::storage) fn whole_end(&self) -> Option<End> {
-        let whole = self.gap.is_none() && self.open.is_empty() && self.damage.is_empty();
+        let whole = self.gap.is_none() && self.unconfirmed.is_empty() && self.damage.is_empty();
         whole.then_some(self.end)
     }
 
@@ -100,11 +100,11 @@ impl Scan {
 
     /// Goes on behind segments that a compaction removed. All batches before them were synced.
     pub(in crate::storage) fn skip_removed(&mut self, run: RemovedRun) {
-        let end = if self.open.is_empty() { self.end } else { self.whole };
+        let end = if self.unconfirmed.is_empty() { self.end } else { self.whole };
         if end.last.batch < run.before.batch {
             self.ends_early(end, run.before.batch);
         }
-        self.open.clear();
+        self.unconfirmed.clear();
         (self.gap, self.lacks_segment) = (None, false);
         self.skip_to(End { last: run.last, segment: run.next, offset: 0 });
     }
@@ -188,7 +188,7 @@ impl Scan {
         let End { last, .. } = self.end;
         let follows = (header.batch.0, header.previous) == (last.batch.0 + 1, last.link);
         let (gap, known) = (self.gap.take(), std::mem::take(&mut self.lacks_segment));
-        if self.open.is_empty() {
+        if self.unconfirmed.is_empty() {
             self.whole = self.end;
         }
         if !follows && !known {
@@ -200,11 +200,11 @@ impl Scan {
                     header.batch.0 - 1
                 ),
             };
-            self.open.push(gap.unwrap_or_else(|| Damage::new(name, at, missing())));
+            self.unconfirmed.push(gap.unwrap_or_else(|| Damage::new(name, at, missing())));
         }
-        self.open.extend(broken);
+        self.unconfirmed.extend(broken);
         if header.synced > self.whole.last.batch {
-            self.damage.append(&mut self.open);
+            self.damage.append(&mut self.unconfirmed);
         }
         let offset = at + header.stride();
         let last = LogEnd { batch: header.batch, link: header.link };
@@ -214,7 +214,7 @@ impl Scan {
 
     /// The end of the log, and all damage.
     pub(in crate::storage) fn finish(mut self) -> (End, Vec<Damage>) {
-        let end = if self.open.is_empty() { self.end } else { self.whole };
+        let end = if self.unconfirmed.is_empty() { self.end } else { self.whole };
         if end.last.batch < self.must_reach {
             self.ends_early(end, self.must_reach);
         }
@@ -223,12 +223,12 @@ impl Scan {
 
     /// The whole batches end before one that was synced. A segment that was left out is among the damage already.
     fn ends_early(&mut self, end: End, synced: Batch) {
-        if self.open.is_empty() && !self.lacks_segment {
+        if self.unconfirmed.is_empty() && !self.lacks_segment {
             let why = format!("the log ends here and should go on to batch {}", synced.0);
             let here = || Damage::new(file_name(end.segment), end.offset, why);
-            self.open.push(self.gap.take().unwrap_or_else(here));
+            self.unconfirmed.push(self.gap.take().unwrap_or_else(here));
         }
-        self.damage.append(&mut self.open);
+        self.damage.append(&mut self.unconfirmed);
     }
 }
 

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::storage::files::names::{file_name, key_file, number};
+use crate::storage::files::names::{file_name, key_file, segment_number};
 use crate::storage::files::zeros;
 use crate::storage::log::batch;
 use crate::storage::log::checkpoint::Checkpoint;
@@ -30,7 +30,7 @@ use crate::storage::{
 };
 
 /// The most times that a log is read anew because a compaction removed segments meanwhile.
-const TRIES: u32 = 20;
+const MAX_SNAPSHOT_ATTEMPTS: u32 = 20;
 /// The most segments that are kept open: half of the fewest files that common systems let a process open.
 const OPEN_MAX: usize = 128;
 /// The most times that a batch that is not whole is read again, and the pause before each.
@@ -46,7 +46,7 @@ pub(in crate::storage) struct Snapshot {
     /// The segments, ascending: all that exist from the first that counts up to the last with data.
     pub(in crate::storage) segments: Vec<u32>,
     /// The files whose contents are kept: the last segment, and the checkpoint.
-    held: BTreeMap<FileName, Vec<u8>>,
+    buffered: BTreeMap<FileName, Vec<u8>>,
     /// The newest segments, which stay readable if they are removed.
     pub(in crate::storage) open: BTreeMap<FileName, Arc<File>>,
 }
@@ -56,7 +56,7 @@ pub(in crate::storage) fn with_snapshot<T>(
     dir: &Path,
     mut read: impl FnMut(&mut Snapshot) -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
-    for _ in 0..TRIES {
+    for _ in 0..MAX_SNAPSHOT_ATTEMPTS {
         let mut snapshot = Snapshot::take(dir)?;
         if !snapshot.is_unbroken() && snapshot.later_start()?.is_some() {
             continue;
@@ -67,7 +67,7 @@ pub(in crate::storage) fn with_snapshot<T>(
         }
     }
     let why = format!(
-        "the node removed old segments of {} during each of {TRIES} attempts to read them; try again when it \
+        "the node removed old segments of {} during each of {MAX_SNAPSHOT_ATTEMPTS} attempts to read them; try again when it \
          has less to write",
         dir.display()
     );
@@ -78,11 +78,11 @@ impl Snapshot {
     fn take(dir: &Path) -> Result<Self, StoreError> {
         let mut snapshot = Snapshot { dir: dir.to_owned(), ..Snapshot::default() };
         if let Some((start, _)) = Checkpoint::load(&mut &mut snapshot)? {
-            snapshot.held.extend(start.files());
+            snapshot.buffered.extend(start.files());
             snapshot.start = start;
         }
         let mut segments: Vec<u32> =
-            snapshot.names()?.iter().filter_map(|name| number(name)).collect();
+            snapshot.names()?.iter().filter_map(|name| segment_number(name)).collect();
         segments.retain(|segment| !snapshot.start.removed.contains(*segment));
         segments.sort_unstable();
         for name in segments.iter().rev().take(OPEN_MAX).copied().map(file_name) {
@@ -92,10 +92,10 @@ impl Snapshot {
         }
         while let Some(last) = segments.last() {
             let name = file_name(*last);
-            let bytes = settled(&dir.join(&name))?;
+            let bytes = read_active_segment(&dir.join(&name))?;
             let must_exist = segments.len() == 1 || snapshot.start.removed.before(*last).is_some();
             if must_exist || zeros::written(&bytes).is_some() {
-                snapshot.held.insert(name, bytes);
+                snapshot.buffered.insert(name, bytes);
                 break;
             }
             segments.pop();
@@ -138,7 +138,7 @@ impl Snapshot {
 
     /// The contents of a segment.
     pub(in crate::storage) fn read_segment(&self, segment: u32) -> io::Result<Vec<u8>> {
-        match self.held.get(&file_name(segment)) {
+        match self.buffered.get(&file_name(segment)) {
             Some(bytes) => Ok(bytes.clone()),
             None => {
                 let file = self.file(segment)?;
@@ -163,9 +163,9 @@ impl Snapshot {
 }
 
 /// The contents of a segment to which a node may be writing. Data behind the last whole batch are a torn tail, or damage.
-fn settled(path: &Path) -> io::Result<Vec<u8>> {
+fn read_active_segment(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = fs::read(path)?;
-    let end = whole(&bytes);
+    let end = intact_prefix_len(&bytes);
     for _ in 0..SETTLING_TRIES {
         if zeros::written(&bytes[end..]).is_none() {
             break;
@@ -186,7 +186,7 @@ fn settled(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Where the run of whole batches at the front ends.
-fn whole(bytes: &[u8]) -> usize {
+fn intact_prefix_len(bytes: &[u8]) -> usize {
     let (mut end, mut before) = (0, None);
     while let Ok((header, _)) = batch::read(&bytes[end..])
         && before.is_none_or(|before| before == (header.batch.0, header.previous))
@@ -199,15 +199,15 @@ fn whole(bytes: &[u8]) -> usize {
 
 /// Refuses every change, as a full disk does.
 #[derive(Debug)]
-pub(in crate::storage) struct NoChange;
+pub(in crate::storage) struct ReadOnlyHandle;
 
-impl NoChange {
+impl ReadOnlyHandle {
     fn refused() -> io::Error {
         io::Error::new(ErrorKind::StorageFull, "this log is only read")
     }
 }
 
-impl SyncHandle for NoChange {
+impl SyncHandle for ReadOnlyHandle {
     fn sync(&self) -> io::Result<()> {
         Err(Self::refused())
     }
@@ -217,53 +217,53 @@ impl SyncHandle for NoChange {
     }
 }
 
-impl MakeHandle for NoChange {
+impl MakeHandle for ReadOnlyHandle {
     fn make(&self) -> io::Result<()> {
         Err(Self::refused())
     }
 }
 
 impl Disk for &mut Snapshot {
-    type Sync = NoChange;
-    type Make = NoChange;
+    type Sync = ReadOnlyHandle;
+    type Make = ReadOnlyHandle;
 
     fn list(&mut self) -> io::Result<Vec<FileName>> {
         if self.segments.is_empty() {
             return self.names();
         }
-        let held = self.held.keys().filter(|name| number(name).is_none()).cloned();
+        let held = self.buffered.keys().filter(|name| segment_number(name).is_none()).cloned();
         Ok(held.chain(self.segments.iter().copied().map(file_name)).collect())
     }
 
     fn len(&mut self, name: &str) -> io::Result<u64> {
-        match self.held.get(name) {
+        match self.buffered.get(name) {
             Some(bytes) => Ok(bytes.len() as u64),
             None => Ok(self.named(name)?.metadata()?.len()),
         }
     }
 
-    fn make_handle(&mut self, _: &str, _: u64, _: u64) -> NoChange {
-        NoChange
+    fn make_handle(&mut self, _: &str, _: u64, _: u64) -> ReadOnlyHandle {
+        ReadOnlyHandle
     }
 
-    fn room_handle(&mut self, _: u64) -> NoChange {
-        NoChange
+    fn room_handle(&mut self, _: u64) -> ReadOnlyHandle {
+        ReadOnlyHandle
     }
 
-    fn read_ahead_handle(&mut self, _: Vec<FileName>, _: Arc<dyn Examine>) -> NoChange {
-        NoChange
+    fn read_ahead_handle(&mut self, _: Vec<FileName>, _: Arc<dyn Examine>) -> ReadOnlyHandle {
+        ReadOnlyHandle
     }
 
-    fn trim_handle(&mut self, _: Vec<(FileName, Vec<u8>)>, _: Vec<FileName>) -> NoChange {
-        NoChange
+    fn trim_handle(&mut self, _: Vec<(FileName, Vec<u8>)>, _: Vec<FileName>) -> ReadOnlyHandle {
+        ReadOnlyHandle
     }
 
-    fn extract_handle(&mut self, _: &str, _: &str, _: Arc<dyn Extract>) -> NoChange {
-        NoChange
+    fn extract_handle(&mut self, _: &str, _: &str, _: Arc<dyn Extract>) -> ReadOnlyHandle {
+        ReadOnlyHandle
     }
 
     fn write(&mut self, _: &str, _: u64, _: &[u8]) -> io::Result<()> {
-        Err(NoChange::refused())
+        Err(ReadOnlyHandle::refused())
     }
 
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
@@ -271,7 +271,7 @@ impl Disk for &mut Snapshot {
     }
 
     fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
-        if let Some(held) = self.held.get(name) {
+        if let Some(held) = self.buffered.get(name) {
             let range = offset as usize..offset as usize + bytes.len();
             bytes.copy_from_slice(held.get(range).ok_or(ErrorKind::UnexpectedEof)?);
             return Ok(());
@@ -279,7 +279,7 @@ impl Disk for &mut Snapshot {
         self.named(name)?.read_exact_at(bytes, offset)
     }
 
-    fn sync_handle(&mut self, _: &str) -> io::Result<NoChange> {
-        Err(NoChange::refused())
+    fn sync_handle(&mut self, _: &str) -> io::Result<ReadOnlyHandle> {
+        Err(ReadOnlyHandle::refused())
     }
 }

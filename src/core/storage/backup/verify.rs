@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::manifest::Sum;
+use super::manifest::FileChecksum;
 use super::scan::{Damage, Scan};
 use super::snapshot::{Snapshot, with_snapshot};
 use crate::causality::Entry;
@@ -31,7 +31,7 @@ pub struct CheckedLog {
     /// Whether the node had lost synced data, and had not caught up yet.
     pub(in crate::storage) recovering: bool,
     /// The length and CRC-32C of each segment.
-    pub(in crate::storage) sums: BTreeMap<FileName, Sum>,
+    pub(in crate::storage) sums: BTreeMap<FileName, FileChecksum>,
 }
 
 /// Checks the log in a shard's directory. It is damaged, too, if it ends before the batch `least`.
@@ -115,7 +115,7 @@ pub(in crate::storage) fn read(
             }
             read => read?,
         };
-        sums.insert(file_name(segment), Sum::of(&bytes));
+        sums.insert(file_name(segment), FileChecksum::of(&bytes));
         scan.segment(segment, &bytes, || snapshot.has_keys(segment))?;
         let from = places.partition_point(|place| place.segment < segment);
         let here = places[from..].iter().take_while(|place| place.segment == segment);

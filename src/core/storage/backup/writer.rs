@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use super::log_copy::{LogCopy, OfCopy, copy_log, write};
-use super::manifest::{MANIFEST, Manifest, Origin, Sum};
+use super::log_copy::{LogCopy, TargetError, copy_log, write};
+use super::manifest::{FileChecksum, MANIFEST, Manifest, Origin};
 use crate::storage::files::directory::{Directory, DirectoryError};
 use crate::storage::files::notes::note_file;
 use crate::storage::files::private;
@@ -86,7 +86,7 @@ pub(in crate::storage) fn failed(path: &Path) -> impl Fn(io::Error) -> BackupErr
 
 /// A finished backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BackedUp {
+pub struct BackupSummary {
     /// Where it is.
     pub dir: PathBuf,
     /// Its manifest.
@@ -123,10 +123,10 @@ impl BackupWriter {
         let inside = dir.join(INSIDE);
         // A rename would fail on a symbolic link, and on a directory with the remains of a crash.
         let held = if dir.is_dir() && (dir.is_symlink() || inside.exists()) {
-            hold(&inside)?
+            lock_unfinished(&inside)?
         } else {
-            match hold(&dir.with_file_name(name)) {
-                Err(why) if is_forbidden(&why) && dir.is_dir() => hold(&inside)?,
+            match lock_unfinished(&dir.with_file_name(name)) {
+                Err(why) if is_forbidden(&why) && dir.is_dir() => lock_unfinished(&inside)?,
                 held => held?,
             }
         };
@@ -163,7 +163,7 @@ impl BackupWriter {
         private::make_directory(&to).map_err(failed(&to))?;
         let copied = copy_log(from, &to, synced);
         let copied = copied.map_err(|why| match why {
-            StoreError::Io(why) if OfCopy::is(&why) => failed(&self.dir)(why),
+            StoreError::Io(why) if TargetError::is(&why) => failed(&self.dir)(why),
             why => BackupError::Log { dir: from.to_owned(), why },
         })?;
         let LogCopy { end, files, linked, copied } = copied;
@@ -173,7 +173,7 @@ impl BackupWriter {
         self.linked += linked;
         self.copied += copied;
         self.source = Some(from.to_owned());
-        sync(&to)
+        fsync_directory(&to)
     }
 
     /// Adds a note.
@@ -182,12 +182,12 @@ impl BackupWriter {
         let path = self.unfinished.join(&file);
         write(&path, &bytes).map_err(failed(&path))?;
         self.copied += bytes.len() as u64;
-        self.manifest.files.insert(file, Sum::of(&bytes));
+        self.manifest.files.insert(file, FileChecksum::of(&bytes));
         Ok(())
     }
 
     /// Makes the backup durable, and gives it its name.
-    pub fn finish(mut self) -> Result<BackedUp, BackupError> {
+    pub fn finish(mut self) -> Result<BackupSummary, BackupError> {
         let path = self.unfinished.join(MANIFEST);
         write(&path, self.manifest.encode().as_bytes()).map_err(failed(&path))?;
         let lock = self.unfinished.join(LOCK);
@@ -195,17 +195,17 @@ impl BackupWriter {
         if let Some(source) = &self.source {
             keep_replica(source, &self.unfinished).map_err(failed(&self.unfinished))?;
         }
-        sync(&self.unfinished)?;
+        fsync_directory(&self.unfinished)?;
         if self.unfinished.starts_with(&self.dir) {
             self.move_up()?;
             self.held = None;
         } else {
             fs::rename(&self.unfinished, &self.dir).map_err(failed(&self.dir))?;
             self.held = None;
-            sync(self.dir.parent().unwrap_or(Path::new("/")))?;
+            fsync_directory(self.dir.parent().unwrap_or(Path::new("/")))?;
         }
         let (dir, manifest) = (self.dir.clone(), std::mem::take(&mut self.manifest));
-        Ok(BackedUp { dir, manifest, linked: self.linked, copied: self.copied })
+        Ok(BackupSummary { dir, manifest, linked: self.linked, copied: self.copied })
     }
 
     /// Moves the files of a backup that was made inside its target to their final place.
@@ -218,15 +218,15 @@ impl BackupWriter {
         };
         shards.chain(files).try_for_each(|name| move_up(&name))?;
         // The manifest says that the backup is complete, so all else must be durable before it.
-        sync(&self.dir)?;
+        fsync_directory(&self.dir)?;
         move_up(MANIFEST)?;
         fs::remove_dir(&self.unfinished).map_err(failed(&self.unfinished))?;
-        sync(&self.dir)
+        fsync_directory(&self.dir)
     }
 }
 
 /// Makes and locks the directory of an incomplete backup.
-fn hold(unfinished: &Path) -> Result<Directory, BackupError> {
+fn lock_unfinished(unfinished: &Path) -> Result<Directory, BackupError> {
     // One without a lock is another program's.
     if !unfinished.join(LOCK).exists() {
         require_empty(unfinished)?;
@@ -298,6 +298,6 @@ fn is_mounted(dir: &Path) -> bool {
 }
 
 /// Makes the names in a directory durable.
-pub(in crate::storage) fn sync(dir: &Path) -> Result<(), BackupError> {
+pub(in crate::storage) fn fsync_directory(dir: &Path) -> Result<(), BackupError> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed(dir))
 }

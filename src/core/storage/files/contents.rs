@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
 use super::disk::{another_length, nearly_full};
-use crate::storage::{FileName, Ticket};
+use crate::storage::{FileName, ReadTicket};
 
 /// The unit that a disk writes wholly or not at all.
 const SECTOR_BYTES: usize = 512;
@@ -74,7 +74,7 @@ pub(super) struct Shared {
     pub(super) writes: u64,
     pub(super) tickets: u64,
     /// Reads that will complete later.
-    pub(super) waiting: Vec<(Ticket, FileName, u64, u32)>,
+    pub(super) waiting: Vec<(ReadTicket, FileName, u64, u32)>,
     pub(super) later: f64,
     pub(super) calls: u64,
     pub(super) fault: Option<(u64, Fault)>,
@@ -85,7 +85,7 @@ pub(super) struct Shared {
     /// The most bytes that all files together may have.
     pub(super) capacity: Option<u64>,
     /// Whether overwriting needs new space, and there is none.
-    pub(super) cramped: bool,
+    pub(super) refuses_overwrites: bool,
 }
 
 impl Shared {
@@ -179,7 +179,7 @@ impl Shared {
 
 impl Shared {
     /// Fails if fewer than so many bytes are free.
-    pub(super) fn look_for_room(&self, bytes: u64) -> io::Result<()> {
+    pub(super) fn check_free_space(&self, bytes: u64) -> io::Result<()> {
         match self.capacity.map(|most| most.saturating_sub(self.used())) {
             Some(free) if free < bytes => Err(nearly_full(free, bytes)),
             Some(_) | None => Ok(()),

@@ -19,7 +19,7 @@ pub(super) const LOCK_FILE: &str = "lock";
 const UNFINISHED: &str = ".new";
 pub(in crate::storage) const NOTE: &str = ".note";
 /// The suffixes of the files that a store makes.
-const OURS: [&str; 3] = [".seg", ".keys", NOTE];
+const OWN_SUFFIXES: [&str; 3] = [".seg", ".keys", NOTE];
 
 /// The reason why a directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
@@ -101,7 +101,7 @@ impl Directory {
 
     fn remove_unfinished(&self) -> io::Result<()> {
         for name in self.names()? {
-            let ours = |whole: &str| OURS.iter().any(|ending| whole.ends_with(ending));
+            let ours = |whole: &str| OWN_SUFFIXES.iter().any(|ending| whole.ends_with(ending));
             if name.strip_suffix(UNFINISHED).is_some_and(ours) {
                 fs::remove_file(self.path.join(name))?;
             }
@@ -111,7 +111,7 @@ impl Directory {
 
     /// Makes a file complete and durable before it gets its name. Replaces an existing file of that name. After an
     /// error the file may exist all the same: complete, and perhaps not durable.
-    pub(in crate::storage) fn place(
+    pub(in crate::storage) fn write_atomically(
         &self,
         name: &str,
         fill: impl FnOnce(&mut File) -> io::Result<()>,

@@ -18,7 +18,7 @@ pub type FileName = String;
 
 /// Names a read that is not done yet. Never reused by the same disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
+pub struct ReadTicket(pub u64);
 
 /// The result of a read: the bytes, or a ticket for them.
 #[derive(Debug)]
@@ -26,12 +26,12 @@ pub enum DiskRead {
     /// The bytes.
     Now(Vec<u8>),
     /// The bytes come later, with this ticket, as an event to the shard.
-    Later(Ticket),
+    Later(ReadTicket),
 }
 
 /// A file that is read from its start.
 #[derive(Debug)]
-pub struct Wanted<'a> {
+pub struct FileRead<'a> {
     /// Its name.
     pub name: FileName,
     /// The room for its bytes.
@@ -81,7 +81,7 @@ pub trait Disk {
     /// Fills `bytes`, now. For recovery and tools.
     fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
     /// Reads the files that are not read yet, side by side if the disk can.
-    fn fill_all(&mut self, files: &mut [Wanted<'_>]) {
+    fn fill_all(&mut self, files: &mut [FileRead<'_>]) {
         for file in files.iter_mut().filter(|file| !file.is_read) {
             file.is_read = self.fill(&file.name, 0, file.bytes).is_ok();
         }

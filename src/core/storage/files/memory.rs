@@ -20,7 +20,9 @@ use rand::{RngExt, SeedableRng};
 
 use super::contents::{DiskCall, Fault, File, Shared, no_space};
 use super::disk::FileChange;
-use crate::storage::{Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle, Ticket};
+use crate::storage::{
+    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, ReadTicket, SyncHandle,
+};
 
 /// A directory of files in memory.
 #[derive(Debug, Clone)]
@@ -60,7 +62,7 @@ impl MemoryDisk {
             armed: BTreeSet::new(),
             disarmed: BTreeMap::new(),
             capacity: None,
-            cramped: false,
+            refuses_overwrites: false,
         };
         MemoryDisk { shared: Arc::new(Mutex::new(shared)) }
     }
@@ -75,7 +77,7 @@ impl MemoryDisk {
     }
 
     /// Completes the waiting reads in random order: returns their tickets and results.
-    pub fn take_due_reads(&self) -> Vec<(Ticket, Result<Vec<u8>, String>)> {
+    pub fn take_due_reads(&self) -> Vec<(ReadTicket, Result<Vec<u8>, String>)> {
         let mut shared = self.shared();
         let mut waiting = std::mem::take(&mut shared.waiting);
         let mut due = Vec::with_capacity(waiting.len());
@@ -128,13 +130,13 @@ impl MemoryDisk {
     pub fn make_room(&self) {
         let mut shared = self.shared();
         shared.capacity = None;
-        shared.cramped = false;
+        shared.refuses_overwrites = false;
     }
 
     /// Makes every write fail for lack of space until [`MemoryDisk::make_room`], after a part of it was written. A full
     /// copy-on-write file system does the same: it needs new blocks even to overwrite data.
     pub fn refuse_overwrites(&self) {
-        self.shared().cramped = true;
+        self.shared().refuses_overwrites = true;
     }
 
     /// The size of all files together.
@@ -271,7 +273,7 @@ impl Disk for MemoryDisk {
             shared.write(name, offset, &bytes[..part])?;
             return Err(fault);
         }
-        if shared.cramped {
+        if shared.refuses_overwrites {
             let part = shared.rng.random_range(0..=bytes.len());
             shared.write(name, offset, &bytes[..part])?;
             return Err(no_space());
@@ -286,7 +288,7 @@ impl Disk for MemoryDisk {
         if later {
             shared.count()?;
             shared.tickets += 1;
-            let ticket = Ticket(shared.tickets);
+            let ticket = ReadTicket(shared.tickets);
             shared.waiting.push((ticket, name.to_owned(), offset, len));
             return Ok(DiskRead::Later(ticket));
         }
@@ -325,11 +327,11 @@ impl MakeHandle for MemoryMake {
         match &self.change {
             FileChange::Zeros { name, len, spare } => {
                 if *spare > 0 && !shared.files.contains_key(name) {
-                    shared.look_for_room(len + spare)?;
+                    shared.check_free_space(len + spare)?;
                 }
                 shared.make_zeros(name, *len)?;
             }
-            FileChange::Room(bytes) => shared.look_for_room(*bytes)?,
+            FileChange::Room(bytes) => shared.check_free_space(*bytes)?,
             FileChange::ReadAhead(names, reader) => {
                 for name in names {
                     reader.examine(name, &shared.file(name)?.seen);

@@ -10,7 +10,7 @@ pub(super) mod lock;
 pub(super) mod memory;
 pub(super) mod names;
 pub(super) mod notes;
-pub(super) mod open;
+pub(super) mod open_files;
 pub(super) mod private;
 pub(super) mod real;
 pub(super) mod zeros;

@@ -8,7 +8,7 @@ pub(in crate::storage) fn file_name(segment: u32) -> FileName {
 }
 
 /// The segment number in a file's name, if it is a segment.
-pub(in crate::storage) fn number(name: &str) -> Option<u32> {
+pub(in crate::storage) fn segment_number(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(".seg")?;
     let number = digits.parse().ok()?;
     (number > 0 && file_name(number) == name).then_some(number)

@@ -122,7 +122,7 @@ impl MetaFiles {
 
     /// Replaces a note's file by these bytes, durably.
     pub(in crate::storage) fn put(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
-        let place = || self.directory.place(file, |file| file.write_all(bytes));
+        let place = || self.directory.write_atomically(file, |file| file.write_all(bytes));
         let mut placed = place();
         if placed.as_ref().is_err_and(lacks_room) {
             // First tries to use the spare file's space. A copy-on-write disk has room only once the spare is removed.

@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::directory::{Directory, DirectoryError, sync_directory};
 use super::disk::{FileChange, another_length, nearly_full};
-use super::open::OpenFiles;
+use super::open_files::OpenFiles;
 use super::zeros::ZEROS;
 use crate::storage::{
-    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, MetaFiles, SyncHandle, Wanted,
+    Disk, DiskRead, Examine, Extract, FileName, FileRead, MakeHandle, MetaFiles, SyncHandle,
     free_bytes,
 };
 
@@ -88,7 +88,7 @@ impl RealDisk {
     pub fn shorten(dir: &Path, bytes: u64) -> io::Result<bool> {
         let names =
             fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let last = names.filter_map(|name| super::names::number(&name)).max();
+        let last = names.filter_map(|name| super::names::segment_number(&name)).max();
         let Some(last) = last.map(super::names::file_name) else { return Ok(false) };
         let file = OpenOptions::new().read(true).write(true).open(dir.join(last))?;
         let Some(left) = file.metadata()?.len().checked_sub(bytes) else { return Ok(false) };
@@ -215,12 +215,12 @@ impl Disk for RealDisk {
         self.file(name)?.read_exact_at(bytes, offset)
     }
 
-    fn fill_all(&mut self, files: &mut [Wanted<'_>]) {
+    fn fill_all(&mut self, files: &mut [FileRead<'_>]) {
         let readers = READERS.min(files.iter().filter(|file| !file.is_read).count());
         let files = Mutex::new(files.iter_mut().filter(|file| !file.is_read));
         let next = || files.lock().unwrap_or_else(PoisonError::into_inner).next();
         let read = || {
-            while let Some(Wanted { name, bytes, is_read }) = next() {
+            while let Some(FileRead { name, bytes, is_read }) = next() {
                 let file = File::open(self.directory.path.join(name));
                 *is_read = file.and_then(|file| file.read_exact_at(bytes, 0)).is_ok();
             }
@@ -261,11 +261,11 @@ impl MakeHandle for RealMake {
                 let _one_at_a_time = making.unwrap_or_else(PoisonError::into_inner);
                 self.directory.make_zeros(name, *len, *spare)
             }
-            FileChange::Room(bytes) => self.directory.look_for_room(*bytes),
+            FileChange::Room(bytes) => self.directory.check_free_space(*bytes),
             FileChange::ReadAhead(names, reader) => self.directory.read_ahead(names, &**reader),
             FileChange::Extract { from, to, how } => {
                 let bytes = how.extract(&fs::read(self.directory.path.join(from))?)?;
-                self.directory.place(to, |file| file.write_all(&bytes))
+                self.directory.write_atomically(to, |file| file.write_all(&bytes))
             }
             FileChange::Trim { saved, gone } => self.directory.trim(saved, gone),
         }
@@ -273,7 +273,7 @@ impl MakeHandle for RealMake {
 }
 
 impl Directory {
-    fn look_for_room(&self, bytes: u64) -> io::Result<()> {
+    fn check_free_space(&self, bytes: u64) -> io::Result<()> {
         match free_bytes(&self.path) {
             Some(free) if free < bytes => Err(nearly_full(free, bytes)),
             Some(_) | None => Ok(()),
@@ -288,11 +288,11 @@ impl Directory {
             Err(error) => return Err(error),
         }
         if spare > 0 {
-            self.look_for_room(len + spare)?;
+            self.check_free_space(len + spare)?;
         }
         // About as much was written since the last one was made. Before the first, nothing is known.
         let syncs = self.syncs.swap(0, Ordering::Relaxed);
-        self.place(name, |file| {
+        self.write_atomically(name, |file| {
             if (self.reserves || are_few(syncs, len)) && reserve(file, len)? {
                 return Ok(());
             }
@@ -350,7 +350,7 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use super::super::directory::LOCK_FILE;
-    use super::super::open::OPEN_MAX;
+    use super::super::open_files::OPEN_MAX;
     use super::*;
     use crate::storage::lacks_room;
 

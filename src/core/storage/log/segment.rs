@@ -13,7 +13,7 @@ use std::io;
 
 use super::key_file::SegmentSpan;
 use super::removed::RemovedSegments;
-use crate::storage::files::names::{file_name, key_file, key_number, number};
+use crate::storage::files::names::{file_name, key_file, key_number, segment_number};
 use crate::storage::{Batch, Disk, FileName, LogEnd, StoreError, VictimSegments};
 
 /// The length of the first two segments, and of those that are made on a full disk. A log with little data takes little space.
@@ -74,7 +74,7 @@ impl Segments {
     ) -> Result<(Self, Vec<FileName>), StoreError> {
         let names = disk.list()?;
         let keyed: BTreeSet<u32> = names.iter().filter_map(|name| key_number(name)).collect();
-        let mut numbers: Vec<u32> = names.iter().filter_map(|name| number(name)).collect();
+        let mut numbers: Vec<u32> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
         let (left, numbers): (Vec<u32>, Vec<u32>) =
             numbers.into_iter().partition(|number| removed.contains(*number));

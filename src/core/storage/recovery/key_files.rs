@@ -3,7 +3,7 @@
 //! Invariant: one that is missing, damaged or of another segment is left out. Not here: their form (`keys`), and applying their
 //! records (`replay`).
 
-use crate::storage::files::disk::Wanted;
+use crate::storage::files::disk::FileRead;
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::batch::{self, HEADER_BYTES};
 use crate::storage::log::key_file::{KeyFile, SegmentSpan};
@@ -33,10 +33,10 @@ pub(super) fn read<'a, D: Disk>(
     let (mut rest, mut wanted) = (buffer.as_mut_slice(), Vec::new());
     for (file, len) in segments.iter().zip(lens) {
         let bytes = rest.split_off_mut(..len).expect("it has room for all");
-        wanted.push(Wanted { name: key_file(file.number), bytes, is_read: len == 0 });
+        wanted.push(FileRead { name: key_file(file.number), bytes, is_read: len == 0 });
     }
     disk.fill_all(&mut wanted);
-    let checked = |(wanted, file): (Wanted<'a>, &SegmentFile)| {
+    let checked = |(wanted, file): (FileRead<'a>, &SegmentFile)| {
         let document = MetaFiles::unseal(wanted.bytes).ok().filter(|_| wanted.is_read)?;
         KeyFile::decode(document).ok().filter(|keys| belongs_to(disk, keys, file))
     };

@@ -29,7 +29,7 @@ pub fn dump(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
     if names::key_number(name).is_some() || name.ends_with(NOTE) {
         return dump_note(name, bytes, out);
     }
-    match names::number(name) {
+    match names::segment_number(name) {
         Some(number) => writeln!(out, "{name}: segment {number}, {} bytes", bytes.len())?,
         None => writeln!(
             out,
@@ -54,7 +54,7 @@ pub fn dump(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
 /// Whether neither the name nor the bytes are those of a file in a data directory.
 pub fn is_foreign(name: &str, bytes: &[u8]) -> bool {
     let is_named =
-        names::number(name).or(names::key_number(name)).is_some() || name.ends_with(NOTE);
+        names::segment_number(name).or(names::key_number(name)).is_some() || name.ends_with(NOTE);
     let begins = |at: usize| {
         !matches!(batch::read(&bytes[at..]), Err(BatchError::Nothing | BatchError::Header))
     };

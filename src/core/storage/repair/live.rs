@@ -19,7 +19,7 @@ use crate::storage::{Disk, HintId, Store, StoreError};
 
 /// A live record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Live {
+pub struct LiveRecord {
     /// The key that it names.
     pub key: Key,
     /// The kind of reference to it.
@@ -27,7 +27,7 @@ pub struct Live {
 }
 
 /// A record that names a key.
-struct Named {
+struct KeyRecord {
     slot: Slot,
     key: Key,
     values: Vec<(Dot, Stored)>,
@@ -36,16 +36,16 @@ struct Named {
     hint: Option<HintId>,
 }
 
-impl Named {
+impl KeyRecord {
     fn of(record: Record) -> Option<Self> {
         match record {
             Record::Entry { slot, key, deletes, entry, .. } => {
                 let values = entry.values().to_vec();
-                Some(Named { slot, key, values, deletes, hint: None })
+                Some(KeyRecord { slot, key, values, deletes, hint: None })
             }
             Record::Hint { id, slot, key, delta, .. } => {
                 let (values, deletes) = (delta.values, Vec::new());
-                Some(Named { slot, key, values, deletes, hint: Some(id) })
+                Some(KeyRecord { slot, key, values, deletes, hint: Some(id) })
             }
             Record::Clock { .. }
             | Record::HintDone { .. }
@@ -61,20 +61,20 @@ impl Named {
 impl<D: Disk> Store<D> {
     /// The live records of the log, oldest first. Reads all of it, and blocks: for checking a store, not for serving
     /// from it. Staged data that are not appended yet are not included.
-    pub fn live(&mut self) -> Result<Vec<Live>, StoreError> {
+    pub fn live(&mut self) -> Result<Vec<LiveRecord>, StoreError> {
         let records = self.named()?;
         let entries = records.iter().enumerate().filter(|(_, record)| record.hint.is_none());
         let last: BTreeMap<Key, usize> =
             entries.map(|(at, record)| (record.key.clone(), at)).collect();
         let live = records.into_iter().enumerate().filter_map(|(at, record)| {
             let kept_for = self.kept_for(&record, last.get(&record.key) == Some(&at))?;
-            Some(Live { key: record.key, kept_for })
+            Some(LiveRecord { key: record.key, kept_for })
         });
         Ok(live.collect())
     }
 
     /// The kind of reference to a record, if there is one.
-    fn kept_for(&self, record: &Named, is_last: bool) -> Option<&'static str> {
+    fn kept_for(&self, record: &KeyRecord, is_last: bool) -> Option<&'static str> {
         let entry = self.entry(record.slot, &record.key);
         let held = |(dot, stored): &(Dot, Stored)| match stored {
             Stored::Here(place) => {
@@ -96,7 +96,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// All records that name a key, oldest first.
-    fn named(&mut self) -> Result<Vec<Named>, StoreError> {
+    fn named(&mut self) -> Result<Vec<KeyRecord>, StoreError> {
         let mut named = Vec::new();
         for SegmentFile { number: segment, name, len, .. } in self.segments.all().to_vec() {
             let bytes = self.disk_mut().read_now(&name, 0, len)?;
@@ -105,7 +105,7 @@ impl<D: Disk> Store<D> {
             for (at, header, body) in batch::run(&bytes, last) {
                 // These batches were written here, or checked when the log was opened: all their records are valid.
                 let records = Records::new(body, segment, (at + HEADER_BYTES) as u32);
-                named.extend(records.flatten().filter_map(Named::of));
+                named.extend(records.flatten().filter_map(KeyRecord::of));
                 (last, offset) = (header.end(), (at + header.stride()) as u64);
             }
             if last.batch < stretch.last.batch {

@@ -22,7 +22,7 @@ use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value}
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
-use crate::storage::files::names::{file_name, number};
+use crate::storage::files::names::{file_name, segment_number};
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
@@ -38,7 +38,7 @@ const ENTRIES_PER_BATCH: usize = 1024;
 
 /// The counts of salvaged and lost data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Salvaged {
+pub struct SalvageReport {
     /// Whole batches found.
     pub batches: u64,
     /// Places where at least one batch is missing.
@@ -53,9 +53,9 @@ pub struct Salvaged {
     pub hints_lost: u64,
 }
 
-impl fmt::Display for Salvaged {
+impl fmt::Display for SalvageReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Salvaged { batches, gaps, keys, keys_lost, hints, hints_lost } = self;
+        let SalvageReport { batches, gaps, keys, keys_lost, hints, hints_lost } = self;
         write!(
             f,
             "{batches} whole batches with {gaps} gaps between them: {keys} keys and {hints} hints are \
@@ -66,46 +66,51 @@ impl fmt::Display for Salvaged {
 }
 
 /// A key's state after its last intact record.
-struct Piece {
+struct SalvagedKey {
     entry: Entry<ValuePointer>,
     /// The slot's clock at a time when the key was in this state. `None` while nothing was lost since.
-    then: Option<Rc<DotSet>>,
+    clock_then: Option<Rc<DotSet>>,
 }
 
-type At = (Slot, Token, Key);
+type KeyId = (Slot, Token, Key);
 
 /// The data that were read so far.
 #[derive(Default)]
-struct Pieces {
+struct SalvageState {
     /// The last batch before the checkpoint was made, and the checkpoint's clocks and marks until it is reached.
     made_after: Batch,
     later: Vec<Record>,
     last: Batch,
     link: u32,
     clocks: BTreeMap<Slot, DotSet>,
-    keys: BTreeMap<At, Piece>,
+    keys: BTreeMap<KeyId, SalvagedKey>,
     /// Keys with a record since the last gap.
-    fresh: BTreeSet<At>,
+    fresh: BTreeSet<KeyId>,
     /// Those of them that removed segments followed. Their state may be out of date until the checkpoint is reached.
-    doubted: BTreeSet<At>,
+    doubted: BTreeSet<KeyId>,
     /// The key of each delete in the delete log.
-    deletes: BTreeMap<(Slot, Dot), At>,
-    dead: RetiredActors,
+    deletes: BTreeMap<(Slot, Dot), KeyId>,
+    retired: RetiredActors,
     refused: BTreeSet<Actor>,
     hints: BTreeMap<HintId, HintHead>,
-    salvaged: Salvaged,
+    salvaged: SalvageReport,
 }
 
 /// Reads the intact parts of a log, and writes them as a new log into an empty directory, durably.
-pub fn salvage<D: Disk>(from: &mut D, into: D, options: Options) -> Result<Salvaged, StoreError> {
+pub fn salvage<D: Disk>(
+    from: &mut D,
+    into: D,
+    options: Options,
+) -> Result<SalvageReport, StoreError> {
     // Without a readable checkpoint, clocks and actors are known only as far as the segments name them.
     let start = match Checkpoint::load(from) {
         Ok(found) => found.map(|(start, _)| start).unwrap_or_default(),
         Err(StoreError::Damaged { .. }) => Checkpoint::default(),
         Err(error) => return Err(error),
     };
-    let mut pieces = Pieces::after(&start);
-    let mut segments: Vec<u32> = from.list()?.iter().filter_map(|name| number(name)).collect();
+    let mut pieces = SalvageState::after(&start);
+    let mut segments: Vec<u32> =
+        from.list()?.iter().filter_map(|name| segment_number(name)).collect();
     segments.retain(|segment| !start.removed.contains(*segment));
     segments.sort_unstable();
     let mut runs = start.removed.inner().iter().peekable();
@@ -113,16 +118,16 @@ pub fn salvage<D: Disk>(from: &mut D, into: D, options: Options) -> Result<Salva
         while let Some(run) = runs.next_if(|run| run.from < segment) {
             pieces.skip(run);
         }
-        let bytes = read_what_can_be(from, segment)?;
+        let bytes = read_skipping_errors(from, segment)?;
         pieces.segment(segment, &bytes)?;
     }
     pieces.reached(pieces.last);
-    pieces.settle();
+    pieces.bind_to_clocks();
     write(from, into, options, pieces)
 }
 
 /// A segment's bytes, with zeros where the disk cannot read them.
-fn read_what_can_be<D: Disk>(disk: &mut D, segment: u32) -> Result<Vec<u8>, StoreError> {
+fn read_skipping_errors<D: Disk>(disk: &mut D, segment: u32) -> Result<Vec<u8>, StoreError> {
     let name = file_name(segment);
     let len = disk.len(&name)?;
     let mut bytes = Vec::with_capacity(len as usize);
@@ -137,11 +142,12 @@ fn read_what_can_be<D: Disk>(disk: &mut D, segment: u32) -> Result<Vec<u8>, Stor
     Ok(bytes)
 }
 
-impl Pieces {
+impl SalvageState {
     /// Begins behind a checkpoint. Its clocks are of a later time than the first records, so they join only then.
     fn after(start: &Checkpoint) -> Self {
         let LogEnd { batch: last, link } = start.removed.start().1;
-        let mut pieces = Pieces { last, link, made_after: start.made_after, ..Pieces::default() };
+        let mut pieces =
+            SalvageState { last, link, made_after: start.made_after, ..SalvageState::default() };
         for record in start.records().flatten() {
             if matches!(record, Record::Clock { .. } | Record::Mark { .. }) {
                 pieces.later.push(record);
@@ -158,7 +164,7 @@ impl Pieces {
             self.gap();
         }
         self.doubted.extend(self.fresh.iter().cloned());
-        self.settle();
+        self.bind_to_clocks();
         (self.last, self.link) = (run.last.batch, run.last.link);
     }
 
@@ -227,7 +233,7 @@ impl Pieces {
 
     /// Applies a record. `false` when it counts retired actors whose list was lost in a gap.
     fn record(&mut self, mut record: Record) -> bool {
-        if record.resolve(&self.dead).is_err() {
+        if record.resolve(&self.retired).is_err() {
             return false;
         }
         match record {
@@ -239,7 +245,7 @@ impl Pieces {
                 self.deletes.extend(logged);
                 self.fresh.insert(at.clone());
                 let entry = entry.map(|_, stored| stored.place());
-                self.keys.insert(at, Piece { entry, then: None });
+                self.keys.insert(at, SalvagedKey { entry, clock_then: None });
             }
             Record::Clock { slot, clock } => self.clocks.entry(slot).or_default().union(&clock),
             Record::Hint { id, owed_to, slot, key, delta } => {
@@ -252,21 +258,21 @@ impl Pieces {
             Record::Mark { slot, mark } => {
                 self.deletes.retain(|(other, dot), _| *other != slot || !mark.contains(*dot));
             }
-            Record::Retired { before, actors } if self.dead.continues(before, &actors) => {}
-            Record::Retired { before, actors } => match self.dead.and(actors) {
-                Ok(longer) if before == self.dead.count() => self.dead = longer,
+            Record::Retired { before, actors } if self.retired.continues(before, &actors) => {}
+            Record::Retired { before, actors } => match self.retired.and(actors) {
+                Ok(longer) if before == self.retired.count() => self.retired = longer,
                 Ok(_) | Err(_) => return false,
             },
             Record::Refused { actor } => {
                 self.refused.insert(actor);
             }
-            Record::SlotReset { slot } => self.start_over(slot),
+            Record::SlotReset { slot } => self.reset_slot(slot),
             Record::Recovering { .. } => {}
         }
         true
     }
 
-    fn start_over(&mut self, slot: Slot) {
+    fn reset_slot(&mut self, slot: Slot) {
         self.clocks.remove(&slot);
         self.keys.retain(|(other, ..), _| *other != slot);
         self.doubted.retain(|(other, ..)| *other != slot);
@@ -277,11 +283,11 @@ impl Pieces {
     fn gap(&mut self) {
         self.salvaged.gaps += 1;
         self.doubted.clear();
-        self.settle();
+        self.bind_to_clocks();
     }
 
     /// Binds all keys with a record since the last gap to the present clocks, under which their state is valid.
-    fn settle(&mut self) {
+    fn bind_to_clocks(&mut self) {
         let mut clocks: BTreeMap<Slot, Rc<DotSet>> = BTreeMap::new();
         for at in std::mem::take(&mut self.fresh) {
             let known = &self.clocks;
@@ -289,7 +295,7 @@ impl Pieces {
                 .entry(at.0)
                 .or_insert_with(|| Rc::new(known.get(&at.0).cloned().unwrap_or_default()));
             let piece = self.keys.get_mut(&at).expect("what is fresh is there");
-            piece.then = Some(Rc::clone(clock));
+            piece.clock_then = Some(Rc::clone(clock));
         }
     }
 }
@@ -298,10 +304,11 @@ fn write<D: Disk>(
     from: &mut D,
     into: D,
     options: Options,
-    pieces: Pieces,
-) -> Result<Salvaged, StoreError> {
-    let Pieces { clocks, keys, deletes, dead, refused, hints, mut salvaged, .. } = pieces;
-    let deleted: BTreeSet<At> = deletes.into_values().collect();
+    pieces: SalvageState,
+) -> Result<SalvageReport, StoreError> {
+    let SalvageState { clocks, keys, deletes, retired: dead, refused, hints, mut salvaged, .. } =
+        pieces;
+    let deleted: BTreeSet<KeyId> = deletes.into_values().collect();
     let (mut store, opened) = Store::open(into, options)?;
     assert_eq!(opened.batches, 0, "what is saved goes into an empty directory");
     store.stage_recovering(true);
@@ -323,7 +330,7 @@ fn write<D: Disk>(
         salvaged.keys += u64::from(!values.is_empty());
         let mut residual = piece.entry.residual().clone();
         if holds(Rule::SalvageSeen) {
-            residual.union(piece.then.as_deref().unwrap_or(&DotSet::EMPTY));
+            residual.union(piece.clock_then.as_deref().unwrap_or(&DotSet::EMPTY));
             // The records of the clock may be lost, too. But a value replaced everything that its writer had seen.
             values.iter().for_each(|(_, value)| residual.union(&value.meta.context));
         }

@@ -61,7 +61,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The file's record of the process that held it last.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
+pub struct PreviousRun {
     /// The random part of its actor ID.
     pub actor_nonce: u64,
     /// The ends of its logs, by shard.
@@ -70,22 +70,22 @@ pub struct Written {
 
 /// The random part of the actor ID under which a process continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Life {
+pub enum NonceChoice {
     /// The previous process's: none of its data are missing, so the same actor continues.
     Kept(u64),
     /// A new one, because the past is in doubt. It must be saved durably before anything is written under it.
     Drawn(u64),
 }
 
-impl Life {
+impl NonceChoice {
     /// Chooses it: `last` is the value in the directory, `page` the contents of its restore-detection file, `ends` the
     /// present ends of its logs, and `draw` returns 48 random bits.
     pub fn after(
         last: Option<u64>,
-        restore_file: Option<&Written>,
+        restore_file: Option<&PreviousRun>,
         ends: &[LogEnd],
         draw: impl FnOnce() -> u64,
-    ) -> Life {
+    ) -> NonceChoice {
         let whole = |actor_nonce: &u64| {
             restore_file.is_some_and(|restore_file| {
                 restore_file.actor_nonce == *actor_nonce && restore_file.ends == ends
@@ -93,22 +93,22 @@ impl Life {
         };
         match last {
             Some(actor_nonce) if whole(&actor_nonce) || !holds(Rule::NewActor) => {
-                Life::Kept(actor_nonce)
+                NonceChoice::Kept(actor_nonce)
             }
-            Some(actor_nonce) if !holds(Rule::FreshActor) => Life::Drawn(actor_nonce + 1),
-            Some(_) | None => Life::Drawn(draw() & ((1 << Actor::NONCE_BITS) - 1)),
+            Some(actor_nonce) if !holds(Rule::FreshActor) => NonceChoice::Drawn(actor_nonce + 1),
+            Some(_) | None => NonceChoice::Drawn(draw() & ((1 << Actor::NONCE_BITS) - 1)),
         }
     }
 
     /// The value, kept or drawn.
     pub fn actor_nonce(self) -> u64 {
         match self {
-            Life::Kept(actor_nonce) | Life::Drawn(actor_nonce) => actor_nonce,
+            NonceChoice::Kept(actor_nonce) | NonceChoice::Drawn(actor_nonce) => actor_nonce,
         }
     }
 }
 
-impl Written {
+impl PreviousRun {
     /// Whether synced data may be missing from logs with these ends: one of them is shorter than it was when the
     /// process that wrote the file had last written to it.
     pub fn reaches_beyond(&self, ends: &[LogEnd]) -> bool {
@@ -161,7 +161,7 @@ impl RestoreFile {
 
     /// The record of the previous process, if it ran in this boot with this number of shards, and left nothing in
     /// doubt.
-    pub fn written(&self, shards: u16) -> io::Result<Option<Written>> {
+    pub fn written(&self, shards: u16) -> io::Result<Option<PreviousRun>> {
         let len = LINES_AT + LINE_BYTES * usize::from(shards);
         let mut bytes = vec![0; len];
         match self.file.read_exact_at(&mut bytes, 0) {
@@ -184,7 +184,7 @@ impl RestoreFile {
             })
         });
         let ends: Option<Vec<LogEnd>> = lines.collect();
-        Ok(ends.map(|ends| Written { actor_nonce, ends }))
+        Ok(ends.map(|ends| PreviousRun { actor_nonce, ends }))
     }
 
     /// The checksums of the control states that the last process may have left, if it noted them in this boot.
@@ -254,7 +254,7 @@ impl RestoreFile {
     }
 
     /// Notes that the state with the second checksum will replace that with the first. After an error it must not.
-    pub fn controlled(&self, before: u32, next: u32) -> io::Result<()> {
+    pub fn record_control(&self, before: u32, next: u32) -> io::Result<()> {
         let mut said = Vec::with_capacity(LINES_AT - CONTROL_AT);
         said.put_u32_le(before);
         said.put_u32_le(next);
@@ -273,7 +273,7 @@ impl RestoreFile {
         }
         self.header = self.header_of(shards, actor_nonce);
         for (shard, end) in (0..).zip(ends) {
-            self.ended(shard, Some(*end))?;
+            self.record_log_end(shard, Some(*end))?;
         }
         let mut header = self.header.to_vec();
         header.put_u32_le(crc32c::crc32c(&self.header));
@@ -282,7 +282,7 @@ impl RestoreFile {
 
     /// Records the present end of a shard's log. `None` means that data that left the process may not be in the log.
     /// After an error nothing may leave.
-    pub fn ended(&self, shard: u16, end: Option<LogEnd>) -> io::Result<()> {
+    pub fn record_log_end(&self, shard: u16, end: Option<LogEnd>) -> io::Result<()> {
         let mut line = Vec::with_capacity(LINE_USED);
         match end {
             None => line.resize(LINE_USED, 0),
@@ -341,14 +341,14 @@ mod tests {
         let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
         assert_eq!(restore_file.written(2).unwrap(), None, "a new one");
         restore_file.begin(9, &[end(3, 5), end(0, 0)]).unwrap();
-        restore_file.ended(1, Some(end(1, 8))).unwrap();
+        restore_file.record_log_end(1, Some(end(1, 8))).unwrap();
         let other = RestoreFile::open(pages.path(), 8).unwrap();
         assert_eq!(other.written(2).unwrap(), None, "another directory's");
         let refused = RestoreFile::open(pages.path(), 7);
         assert!(matches!(refused, Err(RestoreFileError::InUse(_))), "{refused:?}");
         drop(restore_file);
         let restore_file = RestoreFile::open(pages.path(), 7).unwrap();
-        let written = Written { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
+        let written = PreviousRun { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
         assert_eq!(restore_file.written(2).unwrap(), Some(written.clone()));
         assert_eq!(restore_file.written(4).unwrap(), None, "of another number of shards");
         let mut later = restore_file.clone();
@@ -365,7 +365,7 @@ mod tests {
         }
         restore_file.file.write_all_at(&whole, 0).unwrap();
         assert_eq!(restore_file.written(2).unwrap(), Some(written));
-        restore_file.ended(0, None).unwrap();
+        restore_file.record_log_end(0, None).unwrap();
         assert_eq!(restore_file.written(2).unwrap(), None, "in doubt");
     }
 
@@ -376,7 +376,7 @@ mod tests {
         assert_eq!(restore_file.control(1).unwrap(), None, "a new one");
         restore_file.begin(9, &[end(3, 5)]).unwrap();
         assert_eq!(restore_file.control(1).unwrap(), None, "nothing was said");
-        restore_file.controlled(4, 6).unwrap();
+        restore_file.record_control(4, 6).unwrap();
         assert_eq!(restore_file.control(1).unwrap(), Some([4, 6]));
         assert_eq!(restore_file.control(2).unwrap(), None, "of another number of shards");
         assert!(restore_file.written(1).unwrap().is_some());
@@ -408,31 +408,40 @@ mod tests {
     #[test]
     fn a_life_is_kept_only_by_who_ends_where_it_ended() {
         let ends = [end(3, 5), end(1, 8)];
-        let restore_file = Written { actor_nonce: 9, ends: ends.to_vec() };
+        let restore_file = PreviousRun { actor_nonce: 9, ends: ends.to_vec() };
         let draw = || u64::MAX;
-        let drawn = Life::Drawn((1 << 48) - 1);
-        assert_eq!(Life::after(Some(9), Some(&restore_file), &ends, draw), Life::Kept(9));
+        let drawn = NonceChoice::Drawn((1 << 48) - 1);
         assert_eq!(
-            Life::after(None, Some(&restore_file), &ends, draw),
+            NonceChoice::after(Some(9), Some(&restore_file), &ends, draw),
+            NonceChoice::Kept(9)
+        );
+        assert_eq!(
+            NonceChoice::after(None, Some(&restore_file), &ends, draw),
             drawn,
             "the directory names none"
         );
-        assert_eq!(Life::after(Some(8), Some(&restore_file), &ends, draw), drawn, "... or another");
-        assert_eq!(Life::after(Some(9), None, &ends, draw), drawn, "no page: a reboot");
+        assert_eq!(
+            NonceChoice::after(Some(8), Some(&restore_file), &ends, draw),
+            drawn,
+            "... or another"
+        );
+        assert_eq!(NonceChoice::after(Some(9), None, &ends, draw), drawn, "no page: a reboot");
         for other in [end(2, 5), end(4, 5), end(3, 6)] {
             let ends = [other, ends[1]];
             assert_eq!(
-                Life::after(Some(9), Some(&restore_file), &ends, draw),
+                NonceChoice::after(Some(9), Some(&restore_file), &ends, draw),
                 drawn,
                 "an old copy"
             );
         }
         let old = [end(2, 4), ends[1]];
-        let broken =
-            without(Rule::NewActor, || Life::after(Some(9), Some(&restore_file), &old, draw));
-        assert_eq!(broken, Life::Kept(9));
-        let broken =
-            without(Rule::FreshActor, || Life::after(Some(9), Some(&restore_file), &old, draw));
-        assert_eq!(broken, Life::Drawn(10));
+        let broken = without(Rule::NewActor, || {
+            NonceChoice::after(Some(9), Some(&restore_file), &old, draw)
+        });
+        assert_eq!(broken, NonceChoice::Kept(9));
+        let broken = without(Rule::FreshActor, || {
+            NonceChoice::after(Some(9), Some(&restore_file), &old, draw)
+        });
+        assert_eq!(broken, NonceChoice::Drawn(10));
     }
 }

@@ -4,4 +4,4 @@
 //! (`server`).
 
 pub(super) mod file;
-pub(super) mod past;
+pub(super) mod rollback;

@@ -6,7 +6,7 @@ use std::path::Path;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove::storage::{LogEnd, RealDisk, Store, StoreError, ValuePointer, Written};
+use ringdove::storage::{LogEnd, PreviousRun, RealDisk, Store, StoreError, ValuePointer};
 
 use super::Outcome;
 use super::check;
@@ -150,7 +150,7 @@ impl Whole {
         if let Some(what) = found.differs_from(&expected) {
             return Err(format!("{what} is wrong, and nothing says so"));
         }
-        let written = Written { actor_nonce: 1, ends: vec![self.end] };
+        let written = PreviousRun { actor_nonce: 1, ends: vec![self.end] };
         let shorter = written.reaches_beyond(&[store.end()]);
         if opened.batches < self.journal.acknowledged() && !shorter {
             return Err("acknowledged writes are missing, and nothing says so".to_owned());

@@ -126,7 +126,7 @@ impl<D: Disk> Driver<D> {
     fn append(&mut self) -> Result<(), StoreError> {
         let flushed = self.store.flush();
         let whole = flushed.is_ok() && !self.store.unwritten();
-        let noted = self.file.ended(0, whole.then(|| self.store.end()));
+        let noted = self.file.record_log_end(0, whole.then(|| self.store.end()));
         self.syncs.extend(flushed?);
         noted.map_err(StoreError::Io)
     }

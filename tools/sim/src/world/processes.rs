@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use ringdove::shard::Event;
 use ringdove::storage::{
-    DiskCall, Life, MemoryDisk, MemoryMake, MemorySync, Options, SegmentJob, StoreError, SyncJob,
+    DiskCall, MemoryDisk, MemoryMake, MemorySync, NonceChoice, Options, SegmentJob, StoreError,
+    SyncJob,
 };
 
 use crate::happening::Happening;
@@ -54,7 +55,7 @@ impl World {
         }
         self.closing.starts(node);
         self.cluster.counts.restarts += u64::from(again);
-        self.cluster.counts.lives_kept += u64::from(matches!(actor_nonce, Life::Kept(_)));
+        self.cluster.counts.lives_kept += u64::from(matches!(actor_nonce, NonceChoice::Kept(_)));
         self.cluster.counts.recoveries += u64::from(self.cluster.nodes[node].recovers());
         self.cluster
             .trace

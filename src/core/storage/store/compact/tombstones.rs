@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::key::Key;
 use crate::ring::Slot;
-use crate::storage::files::names::number;
+use crate::storage::files::names::segment_number;
 use crate::storage::log::key_file::{ScannedRecord, SegmentSpan};
 use crate::storage::log::record::Record;
 use crate::storage::{Examine, HintId};
@@ -57,7 +57,7 @@ impl TombstoneSearch {
 
 impl Examine for TombstoneSearch {
     fn examine(&self, name: &str, bytes: &[u8]) {
-        let is_it = |stretch: &&SegmentSpan| Some(stretch.segment) == number(name);
+        let is_it = |stretch: &&SegmentSpan| Some(stretch.segment) == segment_number(name);
         let Some(stretch) = self.wanted.iter().find(is_it) else { return };
         let (segment, mut cancels, mut starts_over) = (stretch.segment, Vec::new(), false);
         let read = stretch.read(bytes, |met| match met {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::LogEnd;
 
 /// The most batch numbers that a directory keeps for earlier actor IDs: the oldest IDs are dropped first.
-const KEPT_ENDS: usize = 4096;
+const MAX_KEPT_LOG_ENDS: usize = 4096;
 /// The least number of earlier actor IDs that it keeps, however many shards it has.
 const MAX_RUNS_KEPT: usize = 256;
 
@@ -68,7 +68,7 @@ impl Witness {
 
 /// Notes the end of an actor ID, and drops the oldest ones when there are too many.
 pub fn note_end(ends: &mut Vec<RunEnd>, end: RunEnd) {
-    let most = (KEPT_ENDS / end.ends.len().max(1)).max(MAX_RUNS_KEPT);
+    let most = (MAX_KEPT_LOG_ENDS / end.ends.len().max(1)).max(MAX_RUNS_KEPT);
     ends.retain(|other| other.actor_nonce != end.actor_nonce);
     ends.push(end);
     ends.drain(..ends.len().saturating_sub(most));
