@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Options, Settings, Step, get, newest, read, value, written};
+use super::step::{Options, Settings, Step, StepResult, get, newest, read, value, written};
 use super::times::{Expiry, ExpiryOption, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
@@ -50,7 +50,7 @@ pub fn last_to_expire(got: &GetReply) -> Result<Option<&Meta>, Reply> {
 }
 
 /// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
-pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let get = settings.get(&arguments[1])?;
     let unit = Unit::of_command(&arguments[0]);
     Ok(Step::Ask(
@@ -67,14 +67,14 @@ pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
-pub fn expire(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
     let at = Unit::of_command(name).deadline(&arguments[2], name, settings.now_ms)?;
     change(settings, settings.key(&arguments[1])?, Expiry::At(at), conditions)
 }
 
 /// `PERSIST key`
-pub fn persist(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let conditions = Conditions { with_ttl: true, ..Conditions::default() };
     change(settings, settings.key(&arguments[1])?, Expiry::Never, conditions)
 }
@@ -89,7 +89,7 @@ fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
 }
 
 /// Gives a key a new expiry if the conditions hold. The reply is 1, or 0 if nothing changes.
-fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditions) -> Begun {
+fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditions) -> StepResult {
     let new = deadline(expiry, settings.now_ms);
     let renew = Renew { conditions, ..Renew::new(new, settings.read) };
     if settings.renews_here(&key) {
@@ -121,7 +121,7 @@ fn ask_for(
     settings: &mut Settings,
     key: Key,
     reply: impl FnOnce(PutReply) -> Reply + Send + 'static,
-) -> Begun {
+) -> StepResult {
     let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
     Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(reply).map(Step::Done))))
 }
@@ -142,7 +142,7 @@ fn rewrite(
     got: GetReply,
     expiry: Expiry,
     reply: Reply,
-) -> Begun {
+) -> StepResult {
     let is_over = expiry.is_past(settings.now_ms);
     let newest = newest(&got)?.map(|(_, value)| value.bytes.clone());
     // Two clients that rewrite a value at once leave two copies. Writing both again would double them each time.
@@ -167,7 +167,7 @@ fn rewrite(
 }
 
 /// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
-pub fn getex(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut options = Options::from(arguments, 2);
     let mut chosen = None;
     while let Some(option) = options.next() {

@@ -3,27 +3,27 @@
 //! Invariant: a field has the meaning that it has in Redis, or is left out. Only `expires` is always 0, because programs expect
 //! it beside `keys`, and no node counts the keys that expire. Not here: where the figures come from (`server`).
 
-use super::about::{COMPATIBLE, status};
-use super::figures::Figures;
+use super::connection::{COMPATIBLE, status};
+use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Settings, Step};
+use super::step::{Settings, Step, StepResult};
 use crate::wire::{Message, Question, Status};
 
 /// `INFO [section ...]`
-pub fn info(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let lower = |section: &bytes::Bytes| String::from_utf8_lossy(section).to_ascii_lowercase();
     let sections: Vec<String> = arguments[1..].iter().map(lower).collect();
     let figures = settings.figures;
     Ok(Step::Ask(
         Message::Question(Question::Status),
         Box::new(move |answer, _| {
-            Ok(Step::Done(Reply::text(told(&status(answer)?, figures, &sections))))
+            Ok(Step::Done(Reply::text(render(&status(answer)?, figures, &sections))))
         }),
     ))
 }
 
-fn told(status: &Status, figures: Figures, wanted: &[String]) -> String {
+fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> String {
     let all = ["all", "default", "everything"];
     let is_wanted = |name: &str| {
         let named = |section: &String| {
@@ -31,7 +31,7 @@ fn told(status: &Status, figures: Figures, wanted: &[String]) -> String {
         };
         wanted.is_empty() || wanted.iter().any(named)
     };
-    let Figures { uptime, memory, clients, connections, commands } = figures;
+    let NodeStats { uptime, memory, clients, connections, commands } = figures;
     let health = status.health.clone();
     let count = |number: u64| number.to_string();
     let sections: [(&str, Vec<(&str, String)>); 8] = [

@@ -9,13 +9,13 @@ use foldhash::HashSet;
 use super::expiry::{last_to_expire, with_expiry};
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Options, Settings, Step, newest, read, value, written, wrong_arity};
+use super::step::{Options, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
 use super::times::{Expiry, ExpiryOption, Unit};
 use crate::key::Key;
 use crate::wire::{Basis, GetReply, Message};
 
 /// `MGET key [key ...]`
-pub fn mget(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let gets = gets(settings, &arguments[1..])?;
     let then = |answers: Vec<Message>| {
         let values = answers.into_iter().map(|answer| value(&read(answer)?));
@@ -29,7 +29,7 @@ fn gets(settings: &Settings, keys: &[Bytes]) -> Result<Vec<Message>, Reply> {
 }
 
 /// `STRLEN key`
-pub fn strlen(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn strlen(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let get = settings.get(&arguments[1])?;
     let len = |got: &GetReply| {
         Ok::<_, Reply>(newest(got)?.map_or(0, |(_, value)| value.bytes.len() as i64))
@@ -41,7 +41,7 @@ pub fn strlen(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `TYPE key`
-pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let get = settings.get(&arguments[1])?;
     Ok(Step::Ask(
         get,
@@ -53,7 +53,7 @@ pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `EXISTS key [key ...]`; a key that is named twice counts twice.
-pub fn exists(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn exists(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let gets = gets(settings, &arguments[1..])?;
     Ok(Step::Inspect(
         gets,
@@ -66,7 +66,7 @@ pub fn exists(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `SET key value [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
-pub fn set(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (mut chosen, mut get) = (None, false);
     let mut options = Options::from(arguments, 3);
     while let Some(option) = options.next() {
@@ -133,12 +133,12 @@ pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
 }
 
 /// The reply to a write.
-pub fn ok(answer: Message) -> Begun {
+pub fn ok(answer: Message) -> StepResult {
     written(answer).map(|_| Step::Done(Reply::OK))
 }
 
 /// `SETEX key seconds value` and `PSETEX key milliseconds value`
-pub fn setex(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn setex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let name = &arguments[0];
     let expiry = Unit::of_command(name).expiry(&arguments[2], name, settings.now_ms)?;
     let key = settings.key(&arguments[1])?;
@@ -150,14 +150,14 @@ pub fn setex(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `GETSET key value`
-pub fn getset(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn getset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut as_set = arguments.clone();
     as_set.push(Bytes::from_static(b"GET"));
     set(settings, &as_set)
 }
 
 /// `MSET key value [key value ...]`. Each key is a write of its own: after `UNKNOWN`, some may be written.
-pub fn mset(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let pairs = arguments[1..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
         return Err(wrong_arity("mset"));
@@ -180,7 +180,7 @@ pub fn mset(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `DEL key [key ...]` and `UNLINK`. The reply counts the keys that had a value.
-pub fn del(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut names = arguments[1..].to_vec();
     // A key that is named twice is deleted once.
     names.sort_unstable();
@@ -220,7 +220,7 @@ fn seen(got: &GetReply) -> Basis {
 }
 
 /// `GETDEL key`
-pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let key = settings.key(&arguments[1])?;
     let get = settings.get(&arguments[1])?;
     Ok(Step::Ask(

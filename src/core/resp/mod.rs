@@ -12,18 +12,17 @@
 //! Invariant: nothing here waits, and nothing here decides about data: every command becomes the same requests that all
 //! clients send. Not here: sockets (`server`).
 
-mod about;
+mod connection;
 mod expiry;
-mod figures;
+mod extensions;
 mod glob;
-mod group;
 mod info;
 mod keys;
 mod locks;
 mod login;
-mod own;
+mod multi;
+mod node_stats;
 mod parse;
-mod refused;
 mod reply;
 mod running;
 mod scan;
@@ -31,9 +30,10 @@ mod session;
 mod step;
 mod table;
 mod times;
+mod unsupported;
 
-pub use figures::Figures;
 pub use login::{Change, Login};
+pub use node_stats::NodeStats;
 pub use parse::{Arguments, COMMAND_BYTES_MAX, Parsed, Parser, ProtocolError};
 pub use session::{Request, Session};
 pub use step::Settings;

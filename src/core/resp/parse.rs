@@ -55,7 +55,7 @@ impl Parser {
         match bytes.first() {
             None => return Ok(Parsed::Needs(1)),
             Some(b'*') => {}
-            Some(_) => return typed(bytes),
+            Some(_) => return inline_command(bytes),
         }
         let left = match self.left {
             Some(left) => left,
@@ -183,7 +183,7 @@ fn number(line: &[u8]) -> Option<i64> {
 }
 
 /// A command that a person typed: words with spaces between them, quoted where they have some.
-fn typed(bytes: &[u8]) -> Result<Parsed, ProtocolError> {
+fn inline_command(bytes: &[u8]) -> Result<Parsed, ProtocolError> {
     let Some((line, next)) = line(bytes, 0, "inline request")? else {
         return Ok(Parsed::Needs(bytes.len() + 1));
     };

@@ -9,7 +9,7 @@ use std::vec::IntoIter;
 use bytes::Bytes;
 
 use super::reply::Reply;
-use super::step::{Begun, Settings, Step, Then};
+use super::step::{Continuation, Settings, Step, StepResult};
 use crate::wire::{Failure, Message, Outcome};
 
 /// The most requests of one command that are in flight at a time.
@@ -29,7 +29,7 @@ pub struct Running {
 
 /// The answers that the next step needs.
 enum Awaited {
-    One(Then<Message>),
+    One(Continuation<Message>),
     Many(Box<Many>),
 }
 
@@ -43,7 +43,7 @@ struct Many {
     reads: bool,
     /// Whether the next step needs the bytes of the values.
     keeps_values: bool,
-    then: Then<Vec<Message>>,
+    then: Continuation<Vec<Message>>,
 }
 
 /// Where the requests of a command go.
@@ -71,13 +71,13 @@ impl Running {
     /// Carries out a step, and those after it that need no answer.
     pub fn step(
         &mut self,
-        step: Begun,
+        step: StepResult,
         settings: &mut Settings,
         sender: &mut Sender<'_>,
     ) -> Option<Finished> {
         let (requests, then, keeps_values) = match step.unwrap_or_else(Step::Done) {
             Step::Done(reply) => {
-                return Some(Finished { reply: self.honest(reply), closes: false });
+                return Some(Finished { reply: self.with_unknown_outcome(reply), closes: false });
             }
             Step::Close(reply) => return Some(Finished { reply, closes: true }),
             Step::Ask(request, then) => {
@@ -164,7 +164,7 @@ impl Running {
     }
 
     /// A refusal says that nothing was written, which is true only of its own request.
-    fn honest(&self, reply: Reply) -> Reply {
+    fn with_unknown_outcome(&self, reply: Reply) -> Reply {
         match (&reply, &self.refusal) {
             (Reply::Error(_), Some(refusal)) if self.writes > 0 => Reply::Error(format!(
                 "UNKNOWN the command was done only in part: up to {} of its writes took effect, and \

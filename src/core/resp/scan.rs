@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::glob;
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Options, Settings, Step, number, refusal, syntax};
+use super::step::{Options, Settings, Step, StepResult, number, refusal, syntax};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::wire::{Answer, KeyPage, Message, Question};
@@ -21,7 +21,7 @@ const KEYS_MAX: usize = 100_000;
 const KEYS_PAGE: u32 = 1_000;
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
-pub fn scan(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let cursor = std::str::from_utf8(&arguments[1]).ok().and_then(|text| text.parse::<u64>().ok());
     let cursor = cursor.filter(|cursor| cursor.leading_zeros() >= LEFT_OUT);
     let cursor = cursor.ok_or_else(|| Reply::error("invalid cursor"))?;
@@ -56,12 +56,15 @@ struct Scan {
 }
 
 impl Scan {
-    fn ask(self, settings: &Settings, after: String) -> Begun {
+    fn ask(self, settings: &Settings, after: String) -> StepResult {
         let page = page(settings, &self.pattern, after, self.limit);
-        Ok(Step::Ask(page, Box::new(move |answer, settings| self.go_on(settings, listed(answer)?))))
+        Ok(Step::Ask(
+            page,
+            Box::new(move |answer, settings| self.on_page(settings, listed(answer)?)),
+        ))
     }
 
-    fn go_on(mut self, settings: &Settings, page: KeyPage) -> Begun {
+    fn on_page(mut self, settings: &Settings, page: KeyPage) -> StepResult {
         for line in page.keys {
             if self.strings && glob::matches(&self.pattern, &line.key) {
                 let key = Key::new(&line.bucket, &line.key).map_err(Reply::error)?;
@@ -82,12 +85,12 @@ impl Scan {
 }
 
 /// `KEYS pattern`
-pub fn keys(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn keys(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     more(settings, arguments[1].clone(), String::new(), Vec::new())
 }
 
 /// Asks for the next page of `KEYS`, until there is none.
-fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply>) -> Begun {
+fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply>) -> StepResult {
     Ok(Step::Ask(
         page(settings, &pattern, after, KEYS_PAGE),
         Box::new(move |answer, settings| {

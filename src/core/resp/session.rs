@@ -13,11 +13,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::figures::Figures;
-use super::group::Group;
 use super::keys::supersedes;
 use super::locks::Locks;
 use super::login::Login;
+use super::multi::MultiBlock;
+use super::node_stats::NodeStats;
 use super::parse::{Arguments, ProtocolError, first_argument};
 use super::reply::Reply;
 use super::running::{Finished, Running, Sender, value_bytes};
@@ -28,7 +28,7 @@ use crate::ring::{Feature, Token, View};
 use crate::wire::Message;
 
 /// A request's number is its command's number and, in these low bits, its place within the command.
-const PLACE_BITS: u32 = 24;
+const REQUEST_INDEX_BITS: u32 = 24;
 /// The session takes no more commands while the unfinished ones name so many keys, ...
 const KEYS_MAX: usize = 256;
 /// ... or have arguments of so many bytes, ...
@@ -45,7 +45,7 @@ const COMMANDS_KEPT: usize = 64;
 /// One connection's state.
 pub struct Session {
     settings: Settings,
-    group: Group,
+    group: MultiBlock,
     locks: Locks,
     /// The commands whose reply has not left, the oldest first.
     commands: VecDeque<Command>,
@@ -115,7 +115,7 @@ impl Session {
     pub fn new(settings: Settings) -> Self {
         Session {
             settings,
-            group: Group::default(),
+            group: MultiBlock::default(),
             locks: Locks::default(),
             commands: VecDeque::new(),
             first: 0,
@@ -146,7 +146,7 @@ impl Session {
     }
 
     /// For the next command that tells them.
-    pub fn set_figures(&mut self, figures: Figures) {
+    pub fn set_node_stats(&mut self, figures: NodeStats) {
         self.settings.figures = figures;
     }
 
@@ -223,7 +223,7 @@ impl Session {
         self.settings.now_ms = now_ms;
         if !self.settings.login.is_in() {
             // Its commands are refused anyway, and an open group would refuse its `AUTH`.
-            self.group = Group::default();
+            self.group = MultiBlock::default();
         } else if let Some(reply) = self.group.refuse(name) {
             return self.reply_at_once(Finished { reply, closes: false }, out);
         }
@@ -269,7 +269,8 @@ impl Session {
         ask: &mut Vec<Request>,
         out: &mut Vec<u8>,
     ) {
-        let (number, place) = (request >> PLACE_BITS, (request % (1 << PLACE_BITS)) as usize);
+        let (number, place) =
+            (request >> REQUEST_INDEX_BITS, (request % (1 << REQUEST_INDEX_BITS)) as usize);
         self.settings.now_ms = now_ms;
         if matches!(answer, Message::GetReply(_)) {
             let bytes = value_bytes(&answer);
@@ -307,7 +308,8 @@ impl Session {
     ) {
         let at = (number - self.first) as usize;
         let (command, settings) = (&mut self.commands[at], &mut self.settings);
-        let send = &mut |place, message| ask.push((number << PLACE_BITS | place as u64, message));
+        let send =
+            &mut |place, message| ask.push((number << REQUEST_INDEX_BITS | place as u64, message));
         let reads_max = (EXPECTED_BYTES_MAX / self.answer_bytes).max(1);
         let sender = &mut Sender { send, reads_max };
         let mut load = command.load;

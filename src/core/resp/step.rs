@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::figures::Figures;
 use super::login::Login;
+use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use crate::causality::{Dot, Value};
@@ -26,19 +26,19 @@ pub enum Step {
     /// It is done, and so is the connection.
     Close(Reply),
     /// It needs an answer.
-    Ask(Message, Then<Message>),
+    Ask(Message, Continuation<Message>),
     /// It needs several answers, which come in the order of the requests. Once one has failed, the
     /// requests that are not sent yet are dropped.
-    AskAll(Vec<Message>, Then<Vec<Message>>),
+    AskAll(Vec<Message>, Continuation<Vec<Message>>),
     /// Like `AskAll`, for reads whose values come without their bytes, so that they take no memory.
-    Inspect(Vec<Message>, Then<Vec<Message>>),
+    Inspect(Vec<Message>, Continuation<Vec<Message>>),
 }
 
 /// What follows from an answer.
-pub type Then<A> = Box<dyn FnOnce(A, &mut Settings) -> Result<Step, Reply> + Send>;
+pub type Continuation<A> = Box<dyn FnOnce(A, &mut Settings) -> Result<Step, Reply> + Send>;
 
 /// The first step of a command. An error is its reply.
-pub type Begun = Result<Step, Reply>;
+pub type StepResult = Result<Step, Reply>;
 
 /// A connection's settings, which commands read and change.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub struct Settings {
     /// The ring and this node's number in it, once the cluster changes TTLs by renewals.
     pub switched_ring: Option<(Arc<Ring>, MemberNumber)>,
     /// What the node tells of itself.
-    pub figures: Figures,
+    pub figures: NodeStats,
     /// Whether the client must log in.
     pub login: Login,
     /// The operation ID of the last write: random bits, then a counter.
@@ -86,7 +86,7 @@ impl Settings {
             strict: false,
             now_ms: 0,
             switched_ring: None,
-            figures: Figures::default(),
+            figures: NodeStats::default(),
             login: Login::default(),
             operation,
         }
@@ -187,7 +187,7 @@ pub fn newest(reply: &GetReply) -> Result<Option<&(Dot, Value)>, Reply> {
 }
 
 /// `GET key`
-pub fn get(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let get = settings.get(&arguments[1])?;
     Ok(Step::Ask(get, Box::new(|answer, _| Ok(Step::Done(value(&read(answer)?)?)))))
 }

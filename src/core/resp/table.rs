@@ -1,11 +1,13 @@
 //! Every command: its name, how many arguments it takes, which of them are keys, and the function that begins it.
 
 use super::parse::Arguments;
-use super::refused::reason;
 use super::reply::Reply;
 use super::running::REQUESTS_MAX;
-use super::step::{Begun, EXCERPT_BYTES, Settings, Step, excerpt, unknown_subcommand, wrong_arity};
-use super::{about, expiry, info, keys, own, scan, step};
+use super::step::{
+    EXCERPT_BYTES, Settings, Step, StepResult, excerpt, unknown_subcommand, wrong_arity,
+};
+use super::unsupported::reason;
+use super::{connection, expiry, extensions, info, keys, scan, step};
 use crate::ring::Token;
 
 /// A command.
@@ -17,7 +19,7 @@ pub struct Command {
     /// The places of its first and last key, and the step between keys. A last place of -1 is that of the last argument.
     keys: (i64, i64, i64),
     kind: Kind,
-    begin: fn(&mut Settings, &Arguments) -> Begun,
+    begin: fn(&mut Settings, &Arguments) -> StepResult,
 }
 
 /// What a command does. One that reads or writes and names no keys concerns all keys.
@@ -43,7 +45,7 @@ impl Command {
         arity: i64,
         keys: (i64, i64, i64),
         kind: Kind,
-        begin: fn(&mut Settings, &Arguments) -> Begun,
+        begin: fn(&mut Settings, &Arguments) -> StepResult,
     ) -> Self {
         Command { name, arity, keys, kind, begin }
     }
@@ -104,29 +106,29 @@ pub const COMMANDS: [Command; 45] = [
     Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl),
     Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
     Command::new("KEYS", 2, NONE, Kind::Reads, scan::keys),
-    Command::new("DBSIZE", 1, NONE, Kind::Reads, about::dbsize),
-    Command::new("RD.GET", -2, ONE, Kind::Reads, own::get),
-    Command::new("RD.SET", -3, ONE, Kind::Writes, own::set),
-    Command::new("RD.DEL", -2, ONE, Kind::Writes, own::del),
-    Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, own::siblings),
-    Command::new("RD.LEVEL", -1, NONE, Kind::Connection, own::levels),
-    Command::new("RD.BUCKET", -1, NONE, Kind::Connection, own::bucket),
-    Command::new("PING", -1, NONE, Kind::Other, about::ping),
-    Command::new("ECHO", 2, NONE, Kind::Other, about::echo),
-    Command::new("HELLO", -1, NONE, Kind::Connection, about::hello),
-    Command::new("AUTH", -2, NONE, Kind::Connection, about::auth),
-    Command::new("CLIENT", -2, NONE, Kind::Connection, about::client),
+    Command::new("DBSIZE", 1, NONE, Kind::Reads, connection::dbsize),
+    Command::new("RD.GET", -2, ONE, Kind::Reads, extensions::get),
+    Command::new("RD.SET", -3, ONE, Kind::Writes, extensions::set),
+    Command::new("RD.DEL", -2, ONE, Kind::Writes, extensions::del),
+    Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, extensions::siblings),
+    Command::new("RD.LEVEL", -1, NONE, Kind::Connection, extensions::levels),
+    Command::new("RD.BUCKET", -1, NONE, Kind::Connection, extensions::bucket),
+    Command::new("PING", -1, NONE, Kind::Other, connection::ping),
+    Command::new("ECHO", 2, NONE, Kind::Other, connection::echo),
+    Command::new("HELLO", -1, NONE, Kind::Connection, connection::hello),
+    Command::new("AUTH", -2, NONE, Kind::Connection, connection::auth),
+    Command::new("CLIENT", -2, NONE, Kind::Connection, connection::client),
     Command::new("COMMAND", -1, NONE, Kind::Other, command),
-    Command::new("CONFIG", -2, NONE, Kind::Other, about::config),
+    Command::new("CONFIG", -2, NONE, Kind::Other, connection::config),
     Command::new("INFO", -1, NONE, Kind::Connection, info::info),
-    Command::new("SELECT", 2, NONE, Kind::Connection, about::select),
-    Command::new("TIME", 1, NONE, Kind::Other, about::time),
-    Command::new("RESET", 1, NONE, Kind::Connection, about::reset),
-    Command::new("QUIT", -1, NONE, Kind::Other, about::quit),
+    Command::new("SELECT", 2, NONE, Kind::Connection, connection::select),
+    Command::new("TIME", 1, NONE, Kind::Other, connection::time),
+    Command::new("RESET", 1, NONE, Kind::Connection, connection::reset),
+    Command::new("QUIT", -1, NONE, Kind::Other, connection::quit),
 ];
 
 /// `COMMAND [COUNT | DOCS | INFO | LIST]`
-fn command(_: &mut Settings, arguments: &Arguments) -> Begun {
+fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
     let named = |arguments: &Arguments| -> Vec<Reply> {
         let names = arguments[2..].iter().map(|name| name.to_ascii_uppercase());
         names
@@ -156,7 +158,7 @@ fn command(_: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// Begins a command.
-pub fn begin(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let Some(command) = find(&arguments[0]) else {
         settings.login.check("")?;
         let name = String::from_utf8_lossy(&arguments[0]).to_ascii_uppercase();

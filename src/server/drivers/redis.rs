@@ -13,7 +13,7 @@ use super::driver::Driver;
 use super::frames::READS_A_ROUND;
 use super::in_flight::InFlight;
 use super::redis_client::ReadAhead;
-use crate::resp::{Arguments, Change, Figures, Login, Parsed, ProtocolError, Settings};
+use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Settings};
 use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::metrics::memory;
@@ -33,11 +33,11 @@ const COMMANDS_AHEAD: usize = 16;
 const STRANGER_BYTES: usize = 4 * 1024;
 
 /// What the node tells of itself.
-fn figures(context: &DriverContext, uptime: Duration) -> Figures {
+fn figures(context: &DriverContext, uptime: Duration) -> NodeStats {
     let sum = |count: fn(&Counters) -> u64| -> u64 {
         context.drivers.iter().map(|driver| count(driver.counters())).sum()
     };
-    Figures {
+    NodeStats {
         uptime,
         memory: memory::of_process(),
         clients: context.clients.load(Ordering::Relaxed) as u64,
@@ -196,8 +196,8 @@ impl<D: Disk> Driver<D> {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
-        if Figures::are_asked_for(&arguments) {
-            redis.session.set_figures(figures(&self.context, self.now.elapsed));
+        if NodeStats::are_asked_for(&arguments) {
+            redis.session.set_node_stats(figures(&self.context, self.now.elapsed));
         }
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();

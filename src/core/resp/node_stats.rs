@@ -6,7 +6,7 @@ use super::parse::Arguments;
 
 /// What only the node itself knows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct NodeStats {
     /// The time since it started.
     pub uptime: Duration,
     /// The memory that its process uses, in bytes.
@@ -19,7 +19,7 @@ pub struct Figures {
     pub commands: u64,
 }
 
-impl Figures {
+impl NodeStats {
     /// Whether a command tells them.
     pub fn are_asked_for(arguments: &Arguments) -> bool {
         arguments.first().is_some_and(|name| name.eq_ignore_ascii_case(b"INFO"))

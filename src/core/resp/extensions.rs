@@ -6,13 +6,15 @@ use data_encoding::BASE64URL_NOPAD;
 use super::expiry::with_expiry;
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Begun, Options, Settings, Step, number, read, refusal, syntax, text, written};
+use super::step::{
+    Options, Settings, Step, StepResult, number, read, refusal, syntax, text, written,
+};
 use super::times::{Expiry, ExpiryOption, signed};
 use crate::causality::{Dot, Value};
 use crate::wire::{Answer, Basis, GetReply, Level, Message, PutReply, Question};
 
 /// `RD.GET key [LEVEL level]`: all values, and the context with which a write replaces exactly these.
-pub fn get(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut get = settings.get(&arguments[1])?;
     let mut options = Options::from(arguments, 2);
     while let Some(option) = options.next() {
@@ -47,12 +49,12 @@ fn value_shown((dot, value): &(Dot, Value)) -> Reply {
 }
 
 /// `RD.SET key value [CONTEXT context | BLIND] [LEVEL level] [STRICT] [EX | PX | EXAT | PXAT time]`
-pub fn set(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     write(settings, arguments, Some(arguments[2].clone()), 3)
 }
 
 /// `RD.DEL key [CONTEXT context] [LEVEL level] [STRICT]`
-pub fn del(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     write(settings, arguments, None, 2)
 }
 
@@ -61,7 +63,7 @@ fn write(
     arguments: &Arguments,
     value: Option<Bytes>,
     from: usize,
-) -> Begun {
+) -> StepResult {
     let key = settings.key(&arguments[1])?;
     let mut put = settings.put(key, value, Basis::Overwrite);
     let mut expiry = Expiry::Never;
@@ -105,7 +107,7 @@ fn level(argument: &Bytes) -> Result<Level, Reply> {
 }
 
 /// `RD.SIBLINGS [LIMIT count]`: the keys of this bucket with several values, and how many each has.
-pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut options = Options::from(arguments, 1);
     let mut limit = 100;
     while let Some(option) = options.next() {
@@ -131,7 +133,7 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `RD.LEVEL [READ level] [WRITE level] [STRICT yes | no]`: sets the levels of this connection, and returns them.
-pub fn levels(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (mut read, mut write, mut strict) = (settings.read, settings.write, settings.strict);
     let mut options = Options::from(arguments, 1);
     while let Some(option) = options.next() {
@@ -158,7 +160,7 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `RD.BUCKET [name]`: chooses the bucket of this connection's keys, and returns it.
-pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if let Some(name) = arguments.get(1) {
         let name = text(name)?;
         // Any key will do: only the name is checked.

@@ -3,7 +3,7 @@
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::step::{
-    Begun, Settings, Step, number, refusal, syntax, unknown_subcommand, wrong_arity,
+    Settings, Step, StepResult, number, refusal, syntax, unknown_subcommand, wrong_arity,
 };
 use crate::wire::{Answer, Message, Question, Status};
 
@@ -14,7 +14,7 @@ pub(super) const COMPATIBLE: &str = "7.2.0";
 const CLIENT_NAME_BYTES: usize = 128;
 
 /// `PING [message]`
-pub fn ping(_: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn ping(_: &mut Settings, arguments: &Arguments) -> StepResult {
     if arguments.len() > 2 {
         return Err(wrong_arity("ping"));
     }
@@ -23,24 +23,24 @@ pub fn ping(_: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `ECHO message`
-pub fn echo(_: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn echo(_: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Done(Reply::Bulk(arguments[1].clone())))
 }
 
 /// `QUIT`
-pub fn quit(_: &mut Settings, _: &Arguments) -> Begun {
+pub fn quit(_: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Close(Reply::OK))
 }
 
 /// `RESET`
-pub fn reset(settings: &mut Settings, _: &Arguments) -> Begun {
+pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     let (login, now_ms) = (settings.login.clone(), settings.now_ms);
     *settings = Settings { login, now_ms, ..Settings::new(settings.id, settings.operation) };
     Ok(Step::Done(Reply::Simple("RESET")))
 }
 
 /// `SELECT index`. Buckets have names, so there is only database 0.
-pub fn select(_: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn select(_: &mut Settings, arguments: &Arguments) -> StepResult {
     match number(&arguments[1])? {
         0 => Ok(Step::Done(Reply::OK)),
         _ => Err(Reply::error("DB index is out of range")),
@@ -48,7 +48,7 @@ pub fn select(_: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `HELLO [version [AUTH name password] [SETNAME name]]`
-pub fn hello(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn hello(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let version = match arguments.get(1).map(|version| number(version)) {
         None => settings.version,
         Some(Ok(2)) => Version::Two,
@@ -103,7 +103,7 @@ pub fn hello(settings: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `AUTH [name] password`
-pub fn auth(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn auth(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if arguments.len() > 3 {
         return Err(syntax());
     }
@@ -125,7 +125,7 @@ fn client_name(name: &[u8]) -> Result<String, Reply> {
 }
 
 /// `CLIENT subcommand`
-pub fn client(settings: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
     let reply = match (what.as_str(), &arguments[2..]) {
         ("ID", []) => Reply::Number(settings.id as i64),
@@ -164,7 +164,7 @@ const CONFIG: [(&str, &str); 9] = [
 ];
 
 /// `CONFIG GET pattern [pattern ...]`
-pub fn config(_: &mut Settings, arguments: &Arguments) -> Begun {
+pub fn config(_: &mut Settings, arguments: &Arguments) -> StepResult {
     match arguments[1].to_ascii_uppercase().as_slice() {
         b"GET" if arguments.len() < 3 => return Err(wrong_arity("config|get")),
         b"GET" => {}
@@ -187,7 +187,7 @@ pub fn config(_: &mut Settings, arguments: &Arguments) -> Begun {
 }
 
 /// `TIME`
-pub fn time(settings: &mut Settings, _: &Arguments) -> Begun {
+pub fn time(settings: &mut Settings, _: &Arguments) -> StepResult {
     let (seconds, micros) = (settings.now_ms / 1000, settings.now_ms % 1000 * 1000);
     Ok(Step::Done(Reply::Array(vec![
         Reply::text(seconds.to_string()),
@@ -196,7 +196,7 @@ pub fn time(settings: &mut Settings, _: &Arguments) -> Begun {
 }
 
 /// `DBSIZE`: the keys of all buckets of the cluster.
-pub fn dbsize(_: &mut Settings, _: &Arguments) -> Begun {
+pub fn dbsize(_: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Ask(
         Message::Question(Question::Status),
         Box::new(|answer, _| Ok(Step::Done(Reply::Number(status(answer)?.keys as i64)))),

@@ -12,11 +12,11 @@ const ENDS: [&str; 4] = ["EXEC", "DISCARD", "RESET", "QUIT"];
 
 /// The group that was begun, if one was.
 #[derive(Debug, Default)]
-pub struct Group {
+pub struct MultiBlock {
     is_open: bool,
 }
 
-impl Group {
+impl MultiBlock {
     /// Whether a command with this name would be a part of a refused group.
     pub fn contains(&self, name: &[u8]) -> bool {
         self.is_open && !ENDS.iter().any(|end| name.eq_ignore_ascii_case(end.as_bytes()))
