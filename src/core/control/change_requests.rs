@@ -23,7 +23,7 @@ use super::planning::{basis, by_id, check_preconditions, ring_changes};
 use super::register::Output;
 use crate::ring::steps::{Refused, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
-use crate::wire::control::{ControlMessage, Wanted};
+use crate::wire::control::{ChangeRequest, ControlMessage};
 use crate::wire::{Changed, Proposed};
 
 /// How long a client waits at most. If a leader has just died, the others must notice, and the next one waits for it to
@@ -61,7 +61,7 @@ pub(super) struct ChangeRequests {
 struct PendingChange {
     /// The client that waits.
     client: u64,
-    wanted: Wanted,
+    wanted: ChangeRequest,
     since: Now,
     next_send: Now,
     /// The leader that was told last, with its boot counter.
@@ -75,7 +75,7 @@ struct PendingChange {
 #[derive(Debug)]
 struct QueuedChange {
     from: NodeId,
-    wanted: Wanted,
+    wanted: ChangeRequest,
     /// The hash of the ring that it would make, once that was proposed.
     proposed: Option<u64>,
     /// When it is forgotten, unless it is told again.
@@ -100,7 +100,7 @@ impl ChangeRequests {
         }
         let number = core.random.random();
         let (since, next_told) = (core.me.now, core.me.now);
-        let wanted = Wanted { number, basis, changes };
+        let wanted = ChangeRequest { number, basis, changes };
         let (told, moved, decided) = (None, false, None);
         let asked = PendingChange {
             client: waits,
@@ -155,7 +155,7 @@ impl ChangeRequests {
         // The next leader would grant a decided change again.
         let due = |asked: &&mut PendingChange| asked.decided.is_none() && now >= asked.next_send;
         let due = self.pending.values_mut().filter(due);
-        let told: Vec<Wanted> = due
+        let told: Vec<ChangeRequest> = due
             .map(|asked| {
                 asked.next_send = now + RESEND_INTERVAL;
                 let before = asked.sent_to.replace((leader, boot));
@@ -183,7 +183,7 @@ impl ChangeRequests {
     }
 
     /// A member, perhaps this one, wants a change decided.
-    pub(super) fn on_request(&mut self, core: &mut Core, from: NodeId, wanted: Wanted) {
+    pub(super) fn on_request(&mut self, core: &mut Core, from: NodeId, wanted: ChangeRequest) {
         let ended =
             self.outcomes.iter().find(|(by, number, _)| (*by, *number) == (from, wanted.number));
         if let Some((_, number, outcome)) = ended.cloned() {
@@ -370,7 +370,7 @@ fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<
 /// nothing.
 fn grant(
     ring: &Ring,
-    wanted: &Wanted,
+    wanted: &ChangeRequest,
     may_own: impl Fn(MemberNumber) -> bool,
 ) -> Result<Option<Ring>, String> {
     let now = basis(ring);

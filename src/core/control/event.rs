@@ -10,7 +10,7 @@ use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 use crate::wire::{Changed, Proposed};
 
 /// The secrets that protect a node.
@@ -62,7 +62,7 @@ pub enum Event {
     /// A client asks for something that takes a while, and waits under this number for [`Effect::Answer`].
     Asked(u64, Ask),
     /// Whether this shard's disk takes writes now.
-    Disk(u16, Disks),
+    Disk(u16, DiskState),
     /// How far each shard's log is synced. Never goes back, not even over restarts, unless the disk did.
     LogPosition(Vec<u64>),
     /// The process shuts down cleanly: others are told, and nothing is done afterwards.

@@ -13,7 +13,7 @@ use super::event::{Effect, Now};
 use super::ignored::RECENT;
 use super::membership::Membership;
 use super::problems::{Problem, Subject};
-use crate::wire::datagram::{Hello, Stage};
+use crate::wire::datagram::{FoundingStage, Hello};
 
 /// The most nodes that are remembered.
 const MAX_NODES: usize = 16;
@@ -82,7 +82,7 @@ impl ForeignNodes {
     /// A node introduces itself. If it should be in this node's cluster and is not, that is logged once.
     pub(super) fn on_hello(&mut self, core: &mut Core, hello: &Hello) {
         let Phase::Member(members) = &core.phase else { return };
-        let Stage::Founded { cluster, .. } = hello.stage else { return };
+        let FoundingStage::Founded { cluster, .. } = hello.stage else { return };
         let (now, at) = (core.me.now, hello.card.addr);
         let seeds = core.me.seeds.addrs();
         let other = if cluster != members.ring.cluster {

@@ -31,7 +31,7 @@ use super::proposal::{Proposal, seeds_hash};
 use super::state::ControlState;
 use crate::ring::{ClusterId, NodeId, Ring};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{Datagram, FounderInfo, Hello, Stage};
+use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
 
 /// How often all seeds are asked, with jitter of a quarter.
 const ROUND_INTERVAL: Duration = Duration::from_millis(400);
@@ -139,31 +139,33 @@ impl Founding {
 
     /// The stage of this node; `None` while it must be silent. Once it knows all votes it says that it is founded,
     /// before the ring is on the disk, so that no node that hears it has to give way.
-    fn stage(&self, me: &LocalNode) -> Option<Stage> {
+    fn stage(&self, me: &LocalNode) -> Option<FoundingStage> {
         if self.pending == Pending::NewId {
             return None;
         }
         let former = me.state.former.as_ref().filter(|_| me.state.ring.is_none());
         if former.is_some_and(|it| !it.offered || self.pending == Pending::Bound) {
             // It will replace its predecessor, or is about to say that it is ready; it founds no new cluster.
-            return Some(Stage::Doubting);
+            return Some(FoundingStage::Doubting);
         }
         let Some(VoteHashes { proposal, ring }) = self.ballot else {
             let bound = me.state.bound.filter(|_| self.pending != Pending::Bound);
-            return Some(bound.map_or(Stage::Gathering, |cluster| Stage::Ready { cluster }));
+            return Some(
+                bound.map_or(FoundingStage::Gathering, |cluster| FoundingStage::Ready { cluster }),
+            );
         };
         match (self.pending, &me.state.ring) {
             (Pending::NewId, _) => None,
             (Pending::Ring, Some(Ring { cluster, .. })) => {
-                Some(Stage::Founded { cluster: *cluster, proposal, ring })
+                Some(FoundingStage::Founded { cluster: *cluster, proposal, ring })
             }
             (Pending::Nothing | Pending::Vote | Pending::Ring | Pending::Bound, _)
                 if self.doubting_since.is_some() =>
             {
-                Some(Stage::Doubting)
+                Some(FoundingStage::Doubting)
             }
             (Pending::Nothing | Pending::Vote | Pending::Ring | Pending::Bound, _) => {
-                Some(Stage::Voted { proposal, ring })
+                Some(FoundingStage::Voted { proposal, ring })
             }
         }
     }
@@ -230,7 +232,7 @@ impl Founding {
             effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
         }
         self.note_founded(me, &hello);
-        if let (Stage::Founded { .. }, Some(leader)) = (hello.stage, hello.leader) {
+        if let (FoundingStage::Founded { .. }, Some(leader)) = (hello.stage, hello.leader) {
             self.leaders.retain(|known| *known != leader);
             self.leaders.push_back(leader);
             if self.leaders.len() > MAX_LEADERS {
@@ -253,7 +255,7 @@ impl Founding {
     fn note_founded(&mut self, me: &LocalNode, hello: &Hello) {
         let (Some(vote), Some(ballot)) = (&me.state.vote, self.ballot) else { return };
         match hello.stage {
-            Stage::Founded { proposal, ring, .. }
+            FoundingStage::Founded { proposal, ring, .. }
                 if proposal == ballot.proposal && vote.card(hello.card.id).is_some() =>
             {
                 if ring == ballot.ring {
@@ -262,11 +264,11 @@ impl Founding {
                     self.refusal = Some((me.now, other_table(&hello.card)));
                 }
             }
-            Stage::Founded { .. }
-            | Stage::Gathering
-            | Stage::Voted { .. }
-            | Stage::Doubting
-            | Stage::Ready { .. } => {}
+            FoundingStage::Founded { .. }
+            | FoundingStage::Gathering
+            | FoundingStage::Voted { .. }
+            | FoundingStage::Doubting
+            | FoundingStage::Ready { .. } => {}
         }
     }
 
@@ -294,8 +296,11 @@ impl Founding {
             .iter()
             .filter(|(at, answer)| seeds.contains(at) && answer.asked >= validity_cutoff(me.now));
         let cluster = |(_, answer): (&SocketAddr, &Answer)| match answer.hello.stage {
-            Stage::Founded { cluster, .. } => Some(cluster),
-            Stage::Gathering | Stage::Voted { .. } | Stage::Doubting | Stage::Ready { .. } => None,
+            FoundingStage::Founded { cluster, .. } => Some(cluster),
+            FoundingStage::Gathering
+            | FoundingStage::Voted { .. }
+            | FoundingStage::Doubting
+            | FoundingStage::Ready { .. } => None,
         };
         listed.filter_map(cluster).collect()
     }
@@ -303,8 +308,7 @@ impl Founding {
     /// Whether a member of this cluster answered lately.
     pub(super) fn hears_member(&self, me: &LocalNode, cluster: ClusterId) -> bool {
         let fresh = self.answers.values().filter(|answer| answer.asked >= validity_cutoff(me.now));
-        let is_member =
-            |stage| matches!(stage, Stage::Founded { cluster: theirs, .. } if theirs == cluster);
+        let is_member = |stage| matches!(stage, FoundingStage::Founded { cluster: theirs, .. } if theirs == cluster);
         fresh.map(|answer| answer.hello.stage).any(is_member)
     }
 
@@ -365,7 +369,7 @@ impl Founding {
                 || self.answers.values().any(|answer| {
                     answer.asked >= validity_cutoff(me.now)
                         && answer.hello.card.id == id
-                        && answer.hello.stage == Stage::Voted { proposal, ring }
+                        && answer.hello.stage == FoundingStage::Voted { proposal, ring }
                 })
         };
         vote.cards().iter().filter(|card| !given(card.id)).collect()
@@ -375,15 +379,15 @@ impl Founding {
     fn dissent(&self, me: &LocalNode) -> Option<String> {
         let ballot = self.ballot?;
         self.answers.values().find_map(|answer| match answer.hello.stage {
-            Stage::Voted { proposal, ring } if answer.asked >= validity_cutoff(me.now) => {
+            FoundingStage::Voted { proposal, ring } if answer.asked >= validity_cutoff(me.now) => {
                 let other = proposal == ballot.proposal && ring != ballot.ring;
                 other.then(|| other_table(&answer.hello.card))
             }
-            Stage::Voted { .. }
-            | Stage::Gathering
-            | Stage::Doubting
-            | Stage::Ready { .. }
-            | Stage::Founded { .. } => None,
+            FoundingStage::Voted { .. }
+            | FoundingStage::Gathering
+            | FoundingStage::Doubting
+            | FoundingStage::Ready { .. }
+            | FoundingStage::Founded { .. } => None,
         })
     }
 
@@ -395,17 +399,19 @@ impl Founding {
         for hello in gathered.others {
             let who = shown(&hello.card);
             match hello.stage {
-                Stage::Gathering => {}
-                Stage::Voted { proposal, ring } if proposal == ballot.proposal => {
+                FoundingStage::Gathering => {}
+                FoundingStage::Voted { proposal, ring } if proposal == ballot.proposal => {
                     if ring != ballot.ring {
                         obstacles.push(other_table(&hello.card));
                     }
                 }
-                Stage::Voted { .. } => {
+                FoundingStage::Voted { .. } => {
                     obstacles.push(format!("{who} has already voted for other founders"));
                 }
-                Stage::Doubting => obstacles.push(format!("{who} is about to take a new node ID")),
-                Stage::Founded { .. } | Stage::Ready { .. } => {
+                FoundingStage::Doubting => {
+                    obstacles.push(format!("{who} is about to take a new node ID"))
+                }
+                FoundingStage::Founded { .. } | FoundingStage::Ready { .. } => {
                     unreachable!("gathering refuses nodes that are in a cluster, or about to be")
                 }
             }

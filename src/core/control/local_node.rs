@@ -14,7 +14,7 @@ use super::state::{ControlConfig, ControlState};
 use crate::ring::Ring;
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;
-use crate::wire::datagram::{FounderInfo, Hello, MAX_SEEDS_SHOWN, Past, Stage};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory};
 use crate::wire::gossip::Protocols;
 
 /// The node, as its control machine knows it.
@@ -27,7 +27,7 @@ pub(super) struct LocalNode {
     pub run_id: u64,
     pub now: Now,
     /// What hellos say of its earlier IDs.
-    pub past: Option<Past>,
+    pub past: Option<NodeHistory>,
     /// Where silent nodes take connections, but do not have the same secret.
     pub locked_out: BTreeSet<SocketAddr>,
     /// Whether an operator has this node delay the switch to a newer protocol.
@@ -85,7 +85,7 @@ impl LocalNode {
         answer: bool,
         round: u64,
         at: SocketAddr,
-        stage: Stage,
+        stage: FoundingStage,
         leader: Option<SocketAddr>,
     ) -> Hello {
         let mut seeds = self.config.seeds.join(", ");
@@ -107,7 +107,7 @@ impl LocalNode {
             stage,
             seeds,
             leader,
-            past,
+            history: past,
             protocols,
             seeks: None,
             sighting: None,

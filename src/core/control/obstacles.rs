@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::wire::datagram::{FounderInfo, Hello, Stage};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello};
 
 /// A node, as sentences name it.
 pub(super) fn shown(card: &FounderInfo) -> String {
@@ -27,7 +27,7 @@ pub(super) fn other_table(card: &FounderInfo) -> String {
 
 /// Why this node cannot found a cluster with that one, if it cannot.
 pub(super) fn objection(mine: &FounderInfo, seed: &str, hello: &Hello) -> Option<String> {
-    if let Stage::Founded { cluster, .. } | Stage::Ready { cluster } = hello.stage {
+    if let FoundingStage::Founded { cluster, .. } | FoundingStage::Ready { cluster } = hello.stage {
         return Some(format!(
             "{seed} already belongs to cluster {cluster}; this node cannot join it while other seeds belong to another cluster, or \
              after it voted for other founders; start the wrong node with an empty --data directory"

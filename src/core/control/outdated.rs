@@ -14,7 +14,7 @@ use super::core::{Core, Phase};
 use super::event::{Effect, Now};
 use super::problems::{Found, Problem, Subject};
 use crate::ring::NodeId;
-use crate::wire::datagram::{Datagram, FounderInfo, Hello, Stage};
+use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
 
 /// The most nodes that are remembered.
 const MAX_NODES: usize = 64;
@@ -104,10 +104,10 @@ impl Refused {
 
 fn is_of_another_cluster(core: &Core, hello: &Hello) -> bool {
     match hello.stage {
-        Stage::Founded { cluster, .. } | Stage::Ready { cluster } => {
+        FoundingStage::Founded { cluster, .. } | FoundingStage::Ready { cluster } => {
             core.register.bound() != Some(cluster)
         }
-        Stage::Gathering | Stage::Voted { .. } | Stage::Doubting => false,
+        FoundingStage::Gathering | FoundingStage::Voted { .. } | FoundingStage::Doubting => false,
     }
 }
 
@@ -124,18 +124,18 @@ fn sender(core: &Core, datagram: &Datagram) -> Option<(String, SocketAddr)> {
 /// Answers a node that is too old, so that it shows the reason if it can.
 pub(super) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
     let is_member = matches!(core.phase, Phase::Member(_));
-    if !is_member || asked.answer || asked.stage != Stage::Gathering {
+    if !is_member || asked.answer || asked.stage != FoundingStage::Gathering {
         return core.on_hello(from, asked);
     }
     // If an old node heard of the cluster, it would wait for its admission for ever without saying why. The only text
     // of another node that it prints is a seed list that differs from its own, and that also keeps it from founding.
-    let hello = core.me.hello(true, asked.round, asked.at, Stage::Gathering, None);
+    let hello = core.me.hello(true, asked.round, asked.at, FoundingStage::Gathering, None);
     let seeds = format!(
         "none that this node can use. Its cluster has switched to protocol {}, and refuses the older release of this \
          node. Upgrade ringdove here, and start it again",
         core.protocol()
     );
     let card = FounderInfo { seeds: !asked.card.seeds, ..hello.card };
-    let refusal = Datagram::Hello(Hello { card, seeds, past: None, ..hello });
+    let refusal = Datagram::Hello(Hello { card, seeds, history: None, ..hello });
     core.effects.push(Effect::Datagram(from, refusal.encode()));
 }

@@ -10,7 +10,7 @@ use super::event::Now;
 use super::register::{highest, quorum};
 use crate::ring::{Epoch, Member, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FounderInfo, Hello, Past, Stage};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, NodeHistory};
 
 /// How long a successor counts as present after it was heard.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,7 +24,7 @@ const MAX_NODES: usize = 1024;
 #[derive(Debug)]
 pub(super) struct RecentNode {
     pub(super) card: FounderInfo,
-    pub(super) past: Past,
+    pub(super) past: NodeHistory,
     /// Whether it has a ring that names it.
     pub(super) member: bool,
     last_seen: Now,
@@ -54,16 +54,16 @@ pub(super) struct Successors {
     pub(super) missing: Vec<NodeId>,
 }
 
-pub(super) fn ring_order(past: &Past) -> (u16, Epoch, u64) {
+pub(super) fn ring_order(past: &NodeHistory) -> (u16, Epoch, u64) {
     (past.lineage, past.epoch, past.ring)
 }
 
 impl RecentNodes {
     /// A node says which members it was.
     pub(super) fn note(&mut self, core: &Core, hello: &Hello) {
-        let (Some(past), id) = (&hello.past, hello.card.id) else { return };
+        let (Some(past), id) = (&hello.history, hello.card.id) else { return };
         let is_ours = core.register.bound() == Some(past.cluster) && id != core.me.state.id;
-        let member = matches!(hello.stage, Stage::Founded { .. });
+        let member = matches!(hello.stage, FoundingStage::Founded { .. });
         let is_over = self.nodes.values().any(|other| other.past.ids.contains(&id));
         let is_mine = core.me.state.former.as_ref().is_some_and(|it| it.ids.contains(&id));
         if !is_ours || is_over || is_mine || !is_name(&hello.card.name) {
@@ -104,7 +104,7 @@ impl RecentNodes {
     pub(super) fn present<'a>(
         &'a self,
         core: &'a Core,
-    ) -> impl Iterator<Item = (NodeId, &'a Past, bool)> {
+    ) -> impl Iterator<Item = (NodeId, &'a NodeHistory, bool)> {
         let me = core
             .me
             .past
@@ -135,7 +135,8 @@ impl RecentNodes {
             && quorum(last, stays);
         // A founder that is a member already says that it is sure in any case.
         let is_sure = |founder: &Member| {
-            self.present(core).any(|(id, past, member)| id == founder.id && past.sure && !member)
+            self.present(core)
+                .any(|(id, past, member)| id == founder.id && past.is_complete && !member)
         };
         // They may also continue from a proposal that lost against the ring that this node has.
         let keeps = last.settings.revoked.iter().all(|it| next.settings.revoked.contains(it));

@@ -13,7 +13,7 @@ use super::event::Now;
 use super::state::{ControlState, Predecessor};
 use crate::causality::Secret;
 use crate::ring::{ClusterId, NodeId};
-use crate::wire::datagram::{Datagram, FounderInfo, Hello, Sighting, Sought, Stage};
+use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello, Sighting, SoughtMember};
 
 /// How long an answer counts. Members that no question reaches still say hello to their seeds every five seconds.
 const ANSWER_VALIDITY: Duration = Duration::from_secs(12);
@@ -95,7 +95,7 @@ impl RollCall {
         targets.retain(|addr| !addr.ip().is_unspecified() && addr.port() != 0);
         let seeks = self.sought.as_ref().map(|sought| {
             let name = if self.counts_replacements() { sought.name.clone() } else { String::new() };
-            Sought { id: sought.id, name }
+            SoughtMember { id: sought.id, name }
         });
         let question = |at| {
             let hello = Hello { seeks: seeks.clone(), ..Hello::anonymous(self.card.clone(), at) };
@@ -126,7 +126,8 @@ impl RollCall {
     pub(super) fn on_hello(&mut self, now: Now, hello: &Hello) {
         let FounderInfo { id, addr, .. } = hello.card;
         self.echoed |= id == self.card.id;
-        if !matches!(hello.stage, Stage::Founded { cluster, .. } if cluster == self.cluster) {
+        if !matches!(hello.stage, FoundingStage::Founded { cluster, .. } if cluster == self.cluster)
+        {
             return;
         }
         // Members call a process up for a while after it was killed. At this node's own address the question to that
@@ -150,7 +151,7 @@ impl RollCall {
     fn proves_running(&self, now: Now, hello: &Hello, sighting: Option<Sighting>) -> bool {
         let Some(sought) = &self.sought else { return false };
         let earlier =
-            hello.past.iter().filter(|_| self.counts_replacements()).flat_map(|past| &past.ids);
+            hello.history.iter().filter(|_| self.counts_replacements()).flat_map(|past| &past.ids);
         // Copies of a cluster of one are separate clusters, unless others have joined the original since.
         let is_sought =
             earlier.chain([&hello.card.id]).any(|id| *id == sought.id) && !self.sought_was_alone;

@@ -12,7 +12,7 @@ use super::membership::Ignored;
 use super::{Control, outdated, succession, upgrade};
 use crate::ring::{NodeId, Ring};
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::{Datagram, Hello, Stage};
+use crate::wire::datagram::{Datagram, FoundingStage, Hello};
 use crate::wire::gossip::Protocols;
 
 impl Control {
@@ -48,13 +48,16 @@ impl Control {
     /// Whether a node is a member of another cluster than this one.
     pub(super) fn is_foreign(&self, hello: &Hello) -> bool {
         match (&self.core.phase, hello.stage) {
-            (Phase::Member(members), Stage::Founded { cluster, .. }) => {
+            (Phase::Member(members), FoundingStage::Founded { cluster, .. }) => {
                 cluster != members.ring.cluster
             }
             (Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_), _)
             | (
                 Phase::Member(_),
-                Stage::Gathering | Stage::Voted { .. } | Stage::Doubting | Stage::Ready { .. },
+                FoundingStage::Gathering
+                | FoundingStage::Voted { .. }
+                | FoundingStage::Doubting
+                | FoundingStage::Ready { .. },
             ) => false,
         }
     }

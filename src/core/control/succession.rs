@@ -32,8 +32,8 @@ use super::register::{Founders, Output, Register, quorum, refound};
 use super::{Phase, member_names};
 use crate::ring::{Epoch, Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
-use crate::wire::datagram::{FounderInfo, Hello, MAX_IDS, Past, Stage};
+use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
 
 /// How often a node looks whether there is something to do.
 const TICK_INTERVAL: Duration = Duration::from_millis(200);
@@ -50,7 +50,7 @@ pub(super) struct Succession {
     pub(super) recent: RecentNodes,
     predecessor: PredecessorCheck,
     /// The newest ring that this node remembers, and the hash of the one that it voted to found.
-    marks: Option<(Option<Mark>, Option<u64>)>,
+    marks: Option<(Option<RingId>, Option<u64>)>,
     calls_for_founding: bool,
     /// The members that are left, by an operator's word.
     forced_members: Option<BTreeSet<NodeId>>,
@@ -80,25 +80,25 @@ impl Succession {
         core.me.past = self.past(core, leading);
     }
 
-    fn past(&mut self, core: &Core, leading: &Leadership) -> Option<Past> {
+    fn past(&mut self, core: &Core, leading: &Leadership) -> Option<NodeHistory> {
         let former = core.me.state.former.as_ref();
         let ids = former.map_or(&[][..], |former| &former.ids);
         if let (Phase::Member(_), Some(mark)) = (&core.phase, core.register.mark()) {
             let ids = ids.iter().copied().take(MAX_IDS).collect();
             let (free, sure) = (!leading.cannot_decide(), former.is_none_or(|it| it.sure));
-            let Mark { cluster, lineage, epoch, hash: ring } = mark;
+            let RingId { cluster, lineage, epoch, hash: ring } = mark;
             let (calls, vote) = (self.calls_for_founding, None);
             let retired = core.register.ring().map_or(0, |ring| ring.dead.count());
-            return Some(Past {
+            return Some(NodeHistory {
                 cluster,
                 lineage,
                 epoch,
                 ring,
                 ids,
                 retired,
-                free,
-                sure,
-                calls,
+                may_vote: free,
+                is_complete: sure,
+                calls_for_founding: calls,
                 vote,
                 original: false,
             });
@@ -110,7 +110,7 @@ impl Succession {
         // A vote is told once it is on the disk.
         if self.marks.is_none() && self.pending(core) == Some(Pending::Nothing) {
             let vote = former.vote.as_ref().map(Ring::hash);
-            self.marks = Some((former.newest().map(Mark::of), vote));
+            self.marks = Some((former.newest().map(RingId::of), vote));
         }
         let (mark, vote) = self.marks.unwrap_or_default();
         let (lineage, epoch, ring) =
@@ -123,16 +123,16 @@ impl Succession {
         let free = !former.offered && former.vote.is_none();
         let (sure, retired, calls) = (former.sure, former.retired, self.calls_for_founding);
         let original = former.original.is_some_and(|id| told.first() == Some(&id));
-        Some(Past {
+        Some(NodeHistory {
             cluster,
             lineage,
             epoch,
             ring,
             ids: told,
             retired,
-            free,
-            sure,
-            calls,
+            may_vote: free,
+            is_complete: sure,
+            calls_for_founding: calls,
             vote,
             original,
         })
@@ -141,9 +141,9 @@ impl Succession {
     /// A node says which members it was.
     pub(super) fn on_hello(&mut self, core: &Core, hello: &Hello) {
         self.predecessor.on_hello(core.me.now, hello);
-        let (Some(past), id) = (&hello.past, hello.card.id) else { return };
+        let (Some(past), id) = (&hello.history, hello.card.id) else { return };
         let is_ours = core.register.bound() == Some(past.cluster) && id != core.me.state.id;
-        let member = matches!(hello.stage, Stage::Founded { .. });
+        let member = matches!(hello.stage, FoundingStage::Founded { .. });
         let lineage = core.register.mark().map(|mark| mark.lineage);
         if is_ours && member && lineage.is_some_and(|mine| mine != past.lineage) {
             self.other = Some((hello.card.clone(), core.me.now));
@@ -181,7 +181,7 @@ impl Succession {
             return (founders.len() == left.len()).then_some(founders);
         }
         let sure = |id: &NodeId| {
-            self.recent.present(core).any(|(other, past, _)| other == *id && past.sure)
+            self.recent.present(core).any(|(other, past, _)| other == *id && past.is_complete)
         };
         let sure = founders.values().all(sure) || !holds(Rule::UnsureWaits);
         // Members that are a quorum admit the others instead.
@@ -200,8 +200,9 @@ impl Succession {
         self.calls_for_founding = founders.is_some();
         self.refresh_past(core, leading);
         let Some(mine) = core.me.past.clone() else { return };
-        let called =
-            |heard: &RecentNode| heard.past.calls && ring_order(&heard.past) >= ring_order(&mine);
+        let called = |heard: &RecentNode| {
+            heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(&mine)
+        };
         let others_call = self.recent.nodes.values().any(called);
         if !others_call && founders.is_none() {
             if self.recent.nodes.values().any(|heard| heard.member) || self.hears_old_member(core) {
@@ -209,20 +210,20 @@ impl Succession {
             }
             return;
         }
-        if !mine.free {
+        if !mine.may_vote {
             return self.give_up_id(core);
         }
         let Some(founders) = founders else { return };
         let drives = |(id, heard): (&NodeId, &RecentNode)| {
             !heard.member
-                && heard.past.calls
+                && heard.past.calls_for_founding
                 && ring_order(&heard.past) == ring_order(&mine)
                 && *id < core.me.state.id
         };
         let free = |id: &NodeId| {
             self.recent
                 .present(core)
-                .any(|(other, past, member)| other == *id && !member && past.free)
+                .any(|(other, past, member)| other == *id && !member && past.may_vote)
         };
         let another = self.recent.nodes.iter().any(drives) && self.forced_members.is_none();
         if !another && founders.values().all(free) {
@@ -332,10 +333,10 @@ impl Succession {
         if core.me.now >= self.next_vote_request {
             // In the lineage before: a founder that already has the ring answers with it. In the same one it would take
             // this for another ring of that epoch.
-            let after = Mark {
+            let after = RingId {
                 hash: ring.previous,
                 lineage: ring.lineage.saturating_sub(1),
-                ..Mark::of(ring)
+                ..RingId::of(ring)
             };
             let ballot = Ballot { round: 0, node: core.me.state.id, run_id: core.me.run_id };
             let silent = others().filter(|id| !voted(*id));
@@ -363,7 +364,7 @@ impl Succession {
     fn give_up_id_if_needed(&mut self, core: &mut Core) {
         self.calls_for_founding = false;
         let (Some(ring), Some(mine)) = (core.register.ring(), &core.me.past) else { return };
-        if mine.free
+        if mine.may_vote
             || core.register.kept().forgot
             || quorum(ring, |id| !self.recent.is_superseded(core, id))
         {
@@ -371,7 +372,7 @@ impl Succession {
         }
         let asks = |heard: &RecentNode| {
             let later = heard.member && heard.past.lineage > mine.lineage;
-            later || heard.past.calls && ring_order(&heard.past) >= ring_order(mine)
+            later || heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(mine)
         };
         let asked = self.recent.nodes.values().any(asks);
         if asked || self.recent.base(core).is_some_and(|base| self.founders(core, base).is_some()) {
@@ -468,7 +469,7 @@ impl Succession {
         }
         let cluster = core.me.state.bound?;
         let begins = format!("this node was restored and is ready to join cluster {cluster} anew");
-        if self.recent.nodes.values().any(|heard| heard.member && heard.past.free) {
+        if self.recent.nodes.values().any(|heard| heard.member && heard.past.may_vote) {
             return Some((format!("{begins}; waiting for the members to admit it"), String::new()));
         }
         let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
@@ -496,7 +497,7 @@ impl Succession {
         );
         if missing.is_empty() {
             let unsure = founders.values().any(|id| {
-                self.recent.present(core).any(|(other, past, _)| other == *id && !past.sure)
+                self.recent.present(core).any(|(other, past, _)| other == *id && !past.is_complete)
             });
             if !unsure {
                 return Some((

@@ -50,7 +50,7 @@ pub struct Ballot {
 
 /// A ring's identity. It also names the Paxos instance that decides on the next ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Mark {
+pub struct RingId {
     /// Its cluster.
     pub cluster: ClusterId,
     /// How often an operator had forced an epoch.
@@ -61,10 +61,15 @@ pub struct Mark {
     pub hash: u64,
 }
 
-impl Mark {
+impl RingId {
     /// The mark of a ring.
     pub fn of(ring: &Ring) -> Self {
-        Mark { cluster: ring.cluster, lineage: ring.lineage, epoch: ring.epoch, hash: ring.hash() }
+        RingId {
+            cluster: ring.cluster,
+            lineage: ring.lineage,
+            epoch: ring.epoch,
+            hash: ring.hash(),
+        }
     }
 }
 
@@ -83,14 +88,14 @@ pub enum ControlMessage {
     /// Vote for nothing older than this, and send me your last vote.
     Prepare {
         /// The ring that I have.
-        after: Mark,
+        after: RingId,
         /// My attempt.
         ballot: Ballot,
     },
     /// I promise.
     Promise {
         /// The ring that both have.
-        after: Mark,
+        after: RingId,
         /// The attempt.
         ballot: Ballot,
         /// My last vote.
@@ -99,14 +104,14 @@ pub enum ControlMessage {
     /// Vote for this ring.
     Accept {
         /// The ring that I have.
-        after: Mark,
+        after: RingId,
         /// My attempt, and the ring that should follow.
         vote: Vote,
     },
     /// Voted.
     Accepted {
         /// The ring that both have.
-        after: Mark,
+        after: RingId,
         /// The attempt.
         ballot: Ballot,
         /// The hash of that ring.
@@ -115,7 +120,7 @@ pub enum ControlMessage {
     /// Not in this attempt: I promised a higher one.
     Refused {
         /// The ring that both have.
-        after: Mark,
+        after: RingId,
         /// The attempt that was refused.
         ballot: Ballot,
         /// The one that I promised.
@@ -126,12 +131,12 @@ pub enum ControlMessage {
         /// The cluster.
         cluster: ClusterId,
         /// The ring that I have.
-        mine: Option<Mark>,
+        mine: Option<RingId>,
     },
     /// This ring was decided.
     Ring(Box<Ring>),
     /// I have this ring on my synced disk.
-    Have(Mark),
+    Have(RingId),
     /// My shards' progress on changing partitions.
     Reports(Vec<Report>),
     /// My clocks name these actors, and the ring does not list them.
@@ -146,7 +151,7 @@ pub enum ControlMessage {
         in_use: Vec<Actor>,
     },
     /// I was asked for this change: have it decided.
-    Change(Wanted),
+    Change(ChangeRequest),
     /// The outcome of the change of this number, or why it was refused.
     Changed(u64, Result<Changed, String>),
     /// I am a new member: send me your news of the others.
@@ -157,7 +162,7 @@ pub enum ControlMessage {
 
 /// A change that a member was asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct ChangeRequest {
     /// The member's own number for it.
     pub number: u64,
     /// The basis of its plan, if that matters: see [`PlanShown::basis`](super::PlanShown::basis).

@@ -26,7 +26,9 @@ use serde::{Deserialize, Serialize};
 
 use super::PROTOCOL_MAX;
 pub use super::bounds::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
-use super::gossip::{self, Beat, Digests, Gossip, Head, IndirectProbe, Protocols, Pull, Root};
+use super::gossip::{
+    self, BucketHashes, Digests, Gossip, GossipHeader, Heartbeat, IndirectProbe, Protocols, Pull,
+};
 use crate::causality::Secret;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};
@@ -42,9 +44,9 @@ pub enum Datagram {
     /// My identity, and my founding stage.
     Hello(Hello),
     /// I am here; are you?
-    Probe(Beat),
+    Probe(Heartbeat),
     /// I am here too.
-    Ack(Beat),
+    Ack(Heartbeat),
     /// Is this member up? I do not hear it.
     Ask(IndirectProbe),
     /// It is, or I do not hear it either.
@@ -52,7 +54,7 @@ pub enum Datagram {
     /// Pass it on.
     Rumours(Gossip),
     /// Our knowledge differs; where?
-    Root(Root),
+    Root(BucketHashes),
     /// Here.
     Digests(Digests),
     /// I have this, and want that.
@@ -82,7 +84,7 @@ pub struct FounderInfo {
 
 /// A node's progress in founding its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Stage {
+pub enum FoundingStage {
     /// It has not voted.
     Gathering,
     /// It has voted, durably, and will never vote for anything else.
@@ -127,7 +129,7 @@ pub struct Hello {
     /// Its card.
     pub card: FounderInfo,
     /// Its stage.
-    pub stage: Stage,
+    pub stage: FoundingStage,
     /// The beginning of its seed list, for people to read.
     pub seeds: String,
     /// The address of the member that admits new nodes, if the sender is in a cluster and not that member itself.
@@ -135,13 +137,14 @@ pub struct Hello {
     pub leader: Option<SocketAddr>,
     /// Its earlier IDs, and the ring it remembers. Earlier releases do not send this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub past: Option<Past>,
+    #[serde(rename = "past")]
+    pub history: Option<NodeHistory>,
     /// Its protocols. They are not in its card, because founders of all releases must compute one hash of the cards.
     #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
     /// A member about which the sender asks, because it has a copy of that member's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub seeks: Option<Sought>,
+    pub seeks: Option<SoughtMember>,
     /// A member's answer to that. Earlier releases do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sighting: Option<Sighting>,
@@ -157,10 +160,10 @@ impl Hello {
             boot: 0,
             run_id: 0,
             card,
-            stage: Stage::Doubting,
+            stage: FoundingStage::Doubting,
             seeds: String::new(),
             leader: None,
-            past: None,
+            history: None,
             protocols: Protocols { speaks: PROTOCOL_MAX, ..Protocols::default() },
             seeks: None,
             sighting: None,
@@ -170,7 +173,7 @@ impl Hello {
 
 /// A member that a node asks about.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sought {
+pub struct SoughtMember {
     /// Its node ID.
     pub id: NodeId,
     /// Its name. A member with this name counts, too, because it may have replaced that ID. May be empty.
@@ -198,7 +201,7 @@ pub enum Sighting {
 
 /// A node's memory of its earlier IDs. Successors of all members found the next ring with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Past {
+pub struct NodeHistory {
     /// Its cluster.
     pub cluster: ClusterId,
     /// The lineage of the newest ring that it had or voted for.
@@ -212,11 +215,14 @@ pub struct Past {
     /// How many retired actor IDs its data know of.
     pub retired: u32,
     /// Whether it may vote for a founding now; of a member, whether its ring can be changed.
-    pub free: bool,
+    #[serde(rename = "free")]
+    pub may_vote: bool,
     /// Whether it remembers all that it ever knew: its restore-detection file was there after every restore.
-    pub sure: bool,
+    #[serde(rename = "sure")]
+    pub is_complete: bool,
     /// Whether it sees that the next ring can be founded, and asks others to make themselves free.
-    pub calls: bool,
+    #[serde(rename = "calls")]
+    pub calls_for_founding: bool,
     /// The hash of the ring that it voted to found.
     pub vote: Option<u64>,
     /// Whether it runs on the very directory of the first of `ids`, not on a copy, so that this member cannot return.
@@ -277,7 +283,7 @@ impl Datagram {
                 if hello.seeds.len() > MAX_SEEDS_SHOWN {
                     return Err(Malformed("a seed list is too long"));
                 }
-                if hello.past.as_ref().is_some_and(|past| past.ids.len() > MAX_IDS) {
+                if hello.history.as_ref().is_some_and(|past| past.ids.len() > MAX_IDS) {
                     return Err(Malformed("more earlier ids than are told"));
                 }
                 if card.copies == 0 {
@@ -285,10 +291,10 @@ impl Datagram {
                 }
                 Ok(())
             }
-            Datagram::Probe(beat) | Datagram::Ack(beat) => gossip::check_beat(beat),
+            Datagram::Probe(beat) | Datagram::Ack(beat) => gossip::check_heartbeat(beat),
             Datagram::Ask(errand) | Datagram::Told(errand) => gossip::check_news(&errand.news),
             Datagram::Rumours(gossip) | Datagram::Facts(gossip) => gossip::check_news(&gossip.news),
-            Datagram::Root(root) => gossip::check_root(root),
+            Datagram::Root(root) => gossip::check_bucket_hashes(root),
             // The size of a datagram limits them.
             Datagram::Digests(_) => Ok(()),
             Datagram::Pull(pull) => gossip::check_news(&pull.news),
@@ -296,7 +302,7 @@ impl Datagram {
     }
 
     /// Its head, if it is about members.
-    pub fn head(&self) -> Option<&Head> {
+    pub fn head(&self) -> Option<&GossipHeader> {
         match self {
             Datagram::Hello(_) => None,
             Datagram::Probe(beat) | Datagram::Ack(beat) => Some(&beat.head),

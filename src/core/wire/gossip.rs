@@ -71,28 +71,29 @@ pub struct Claim {
     /// The subject's refutations since that boot.
     pub incarnation: u64,
     /// The claimed state.
-    pub rank: MemberState,
+    #[serde(rename = "rank")]
+    pub state: MemberState,
 }
 
 impl Claim {
     /// Claims that it is up.
     pub fn alive(boot: u64, incarnation: u64) -> Self {
-        Claim { boot, incarnation, rank: MemberState::Alive }
+        Claim { boot, incarnation, state: MemberState::Alive }
     }
 
     /// With another rank.
-    pub fn ranked(self, rank: MemberState) -> Self {
-        Claim { rank, ..self }
+    pub fn with_state(self, rank: MemberState) -> Self {
+        Claim { state: rank, ..self }
     }
 
-    fn weight(&self) -> (u64, bool, u64, MemberState) {
-        (self.boot, self.rank == MemberState::Left, self.incarnation, self.rank)
+    fn precedence(&self) -> (u64, bool, u64, MemberState) {
+        (self.boot, self.state == MemberState::Left, self.incarnation, self.state)
     }
 }
 
 impl Ord for Claim {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.weight().cmp(&other.weight())
+        self.precedence().cmp(&other.precedence())
     }
 }
 
@@ -104,19 +105,19 @@ impl PartialOrd for Claim {
 
 impl From<Claim> for (u64, u64, MemberState) {
     fn from(claim: Claim) -> Self {
-        (claim.boot, claim.incarnation, claim.rank)
+        (claim.boot, claim.incarnation, claim.state)
     }
 }
 
 impl From<(u64, u64, MemberState)> for Claim {
     fn from((boot, incarnation, rank): (u64, u64, MemberState)) -> Self {
-        Claim { boot, incarnation, rank }
+        Claim { boot, incarnation, state: rank }
     }
 }
 
 /// Orders the statements of a member about itself: by its boot, then by a count since then.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Stamp {
+pub struct FactVersion {
     /// The boot counter at the time.
     pub boot: u64,
     /// Version counter.
@@ -126,24 +127,24 @@ pub struct Stamp {
 /// The facts needed to send a member anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "(u64, u64, SocketAddr, u16)", from = "(u64, u64, SocketAddr, u16)")]
-pub struct Essentials {
+pub struct ContactInfo {
     /// Its version.
-    pub stamp: Stamp,
+    pub stamp: FactVersion,
     /// Its address.
     pub addr: SocketAddr,
     /// How many shards it has.
     pub shards: u16,
 }
 
-impl From<Essentials> for (u64, u64, SocketAddr, u16) {
-    fn from(it: Essentials) -> Self {
+impl From<ContactInfo> for (u64, u64, SocketAddr, u16) {
+    fn from(it: ContactInfo) -> Self {
         (it.stamp.boot, it.stamp.version, it.addr, it.shards)
     }
 }
 
-impl From<(u64, u64, SocketAddr, u16)> for Essentials {
+impl From<(u64, u64, SocketAddr, u16)> for ContactInfo {
     fn from((boot, version, addr, shards): (u64, u64, SocketAddr, u16)) -> Self {
-        Essentials { stamp: Stamp { boot, version }, addr, shards }
+        ContactInfo { stamp: FactVersion { boot, version }, addr, shards }
     }
 }
 
@@ -152,7 +153,7 @@ impl From<(u64, u64, SocketAddr, u16)> for Essentials {
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(into = "u8", try_from = "u8")]
-pub enum Disks {
+pub enum DiskState {
     /// They do.
     #[default]
     Fine,
@@ -162,17 +163,17 @@ pub enum Disks {
     Failed,
 }
 
-impl From<Disks> for u8 {
-    fn from(disks: Disks) -> u8 {
+impl From<DiskState> for u8 {
+    fn from(disks: DiskState) -> u8 {
         disks as u8
     }
 }
 
-impl TryFrom<u8> for Disks {
+impl TryFrom<u8> for DiskState {
     type Error = &'static str;
 
     fn try_from(number: u8) -> Result<Self, Self::Error> {
-        let all = [Disks::Fine, Disks::Full, Disks::Failed];
+        let all = [DiskState::Fine, DiskState::Full, DiskState::Failed];
         all.get(usize::from(number)).copied().ok_or("no state of disks")
     }
 }
@@ -180,9 +181,9 @@ impl TryFrom<u8> for Disks {
 /// Further facts about a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "PackedDetails", from = "PackedDetails")]
-pub struct Details {
+pub struct MemberDetails {
     /// Its version.
-    pub stamp: Stamp,
+    pub stamp: FactVersion,
     /// Its name for people.
     pub name: String,
     /// The epoch of its ring, a while ago: datagrams have the latest.
@@ -190,23 +191,31 @@ pub struct Details {
     /// The hash of that ring.
     pub ring: u64,
     /// Whether it takes writes.
-    pub disks: Disks,
+    pub disks: DiskState,
     /// Whether it has long been unable to have a ring decided: another must lead, even if this is the oldest.
-    pub unable: bool,
+    #[serde(rename = "unable")]
+    pub cannot_lead: bool,
 }
 
-type PackedDetails = (u64, u64, String, Epoch, u64, Disks, bool);
+type PackedDetails = (u64, u64, String, Epoch, u64, DiskState, bool);
 
-impl From<Details> for PackedDetails {
-    fn from(it: Details) -> Self {
-        let Stamp { boot, version } = it.stamp;
-        (boot, version, it.name, it.epoch, it.ring, it.disks, it.unable)
+impl From<MemberDetails> for PackedDetails {
+    fn from(it: MemberDetails) -> Self {
+        let FactVersion { boot, version } = it.stamp;
+        (boot, version, it.name, it.epoch, it.ring, it.disks, it.cannot_lead)
     }
 }
 
-impl From<PackedDetails> for Details {
+impl From<PackedDetails> for MemberDetails {
     fn from((boot, version, name, epoch, ring, disks, unable): PackedDetails) -> Self {
-        Details { stamp: Stamp { boot, version }, name, epoch, ring, disks, unable }
+        MemberDetails {
+            stamp: FactVersion { boot, version },
+            name,
+            epoch,
+            ring,
+            disks,
+            cannot_lead: unable,
+        }
     }
 }
 
@@ -221,22 +230,24 @@ pub struct News {
     /// Suspicion only: members that accuse.
     pub accusers: Vec<MemberNumber>,
     /// Its address, if that may be news.
-    pub essentials: Option<Essentials>,
+    #[serde(rename = "essentials")]
+    pub contact: Option<ContactInfo>,
     /// Its other facts, if they may be news.
-    pub details: Option<Details>,
+    pub details: Option<MemberDetails>,
 }
 
-type PackedNews = (MemberNumber, Claim, Vec<MemberNumber>, Option<Essentials>, Option<Details>);
+type PackedNews =
+    (MemberNumber, Claim, Vec<MemberNumber>, Option<ContactInfo>, Option<MemberDetails>);
 
 impl From<News> for PackedNews {
     fn from(it: News) -> Self {
-        (it.of, it.claim, it.accusers, it.essentials, it.details)
+        (it.of, it.claim, it.accusers, it.contact, it.details)
     }
 }
 
 impl From<PackedNews> for News {
-    fn from((of, claim, accusers, essentials, details): PackedNews) -> Self {
-        News { of, claim, accusers, essentials, details }
+    fn from((of, claim, accusers, contact, details): PackedNews) -> Self {
+        News { of, claim, accusers, contact, details }
     }
 }
 
@@ -251,7 +262,7 @@ fn bytes_of(number: u64) -> usize {
     }
 }
 
-fn bytes_of_stamp(stamp: Stamp) -> usize {
+fn bytes_of_stamp(stamp: FactVersion) -> usize {
     bytes_of(stamp.boot) + bytes_of(stamp.version)
 }
 
@@ -259,7 +270,7 @@ impl News {
     /// The most bytes of it.
     pub fn bytes(&self) -> usize {
         let claim = 2 + bytes_of(self.claim.boot) + bytes_of(self.claim.incarnation);
-        let essentials = self.essentials.map_or(1, |it| {
+        let contact = self.contact.map_or(1, |it| {
             let addr = if it.addr.is_ipv4() { 17 } else { 43 };
             1 + bytes_of_stamp(it.stamp) + addr + 3
         });
@@ -267,14 +278,14 @@ impl News {
             .details
             .as_ref()
             .map_or(1, |it| 1 + bytes_of_stamp(it.stamp) + 2 + it.name.len() + 5 + 9 + 2);
-        1 + 3 + claim + 1 + 3 * self.accusers.len() + essentials + details
+        1 + 3 + claim + 1 + 3 * self.accusers.len() + contact + details
     }
 
     fn check(&self) -> Result<(), Malformed> {
         if self.accusers.len() > MAX_ACCUSERS {
             return Err(Malformed("more accusers than are told"));
         }
-        if let Some(it) = &self.essentials
+        if let Some(it) = &self.contact
             && (it.shards == 0 || it.shards > MAX_SHARDS || !it.shards.is_power_of_two())
         {
             return Err(Malformed("the number of shards is no power of two up to 64"));
@@ -295,25 +306,26 @@ pub struct Digest {
     /// The claim; `None` when it was never heard of.
     pub claim: Option<Claim>,
     /// The known version of [`Essentials`].
-    pub essentials: Stamp,
+    #[serde(rename = "essentials")]
+    pub contact: FactVersion,
     /// The known version of [`Details`].
-    pub details: Stamp,
+    pub details: FactVersion,
 }
 
 type PackedDigest = (MemberNumber, Option<Claim>, u64, u64, u64, u64);
 
 impl From<Digest> for PackedDigest {
     fn from(it: Digest) -> Self {
-        let (essentials, details) = (it.essentials, it.details);
+        let (contact, details) = (it.contact, it.details);
         let (boot, version) = (details.boot, details.version);
-        (it.of, it.claim, essentials.boot, essentials.version, boot, version)
+        (it.of, it.claim, contact.boot, contact.version, boot, version)
     }
 }
 
 impl From<PackedDigest> for Digest {
     fn from((of, claim, a, b, c, d): PackedDigest) -> Self {
-        let essentials = Stamp { boot: a, version: b };
-        Digest { of, claim, essentials, details: Stamp { boot: c, version: d } }
+        let contact = FactVersion { boot: a, version: b };
+        Digest { of, claim, contact, details: FactVersion { boot: c, version: d } }
     }
 }
 
@@ -321,14 +333,14 @@ impl Digest {
     /// The most bytes of it.
     pub fn bytes(&self) -> usize {
         let claim = self.claim.map_or(1, |it| 2 + bytes_of(it.boot) + bytes_of(it.incarnation));
-        1 + 3 + claim + bytes_of_stamp(self.essentials) + bytes_of_stamp(self.details)
+        1 + 3 + claim + bytes_of_stamp(self.contact) + bytes_of_stamp(self.details)
     }
 }
 
 /// The sender, the receiver, and facts about the sender that all need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "PackedHead", from = "PackedHead")]
-pub struct Head {
+#[serde(into = "PackedHeader", from = "PackedHeader")]
+pub struct GossipHeader {
     /// The sender's cluster.
     pub cluster: ClusterId,
     /// The sender.
@@ -350,19 +362,20 @@ pub struct Head {
     pub fingerprint: u64,
 }
 
-type PackedHead = (ClusterId, NodeId, NodeId, u64, u64, u64, Epoch, u64, u64);
+type PackedHeader = (ClusterId, NodeId, NodeId, u64, u64, u64, Epoch, u64, u64);
 
-impl From<Head> for PackedHead {
-    fn from(it: Head) -> Self {
-        let Head { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint } = it;
+impl From<GossipHeader> for PackedHeader {
+    fn from(it: GossipHeader) -> Self {
+        let GossipHeader { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint } =
+            it;
         (cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint)
     }
 }
 
-impl From<PackedHead> for Head {
-    fn from(packed: PackedHead) -> Self {
+impl From<PackedHeader> for GossipHeader {
+    fn from(packed: PackedHeader) -> Self {
         let (cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint) = packed;
-        Head { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint }
+        GossipHeader { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint }
     }
 }
 
@@ -407,16 +420,16 @@ pub const MAX_NOTICES: usize = 4;
 pub const MAX_NOTICE_CODE: usize = 32;
 
 /// The most bytes of a heartbeat without its head and its news.
-pub fn beat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
+pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
     112 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beat {
+pub struct Heartbeat {
     /// Sender, receiver.
-    pub head: Head,
+    pub head: GossipHeader,
     /// The prober's number for this probe; the answer repeats it. A process numbers its probes upwards.
     pub seq: u64,
     /// How far each of the sender's shards' logs is synced.
@@ -448,7 +461,7 @@ pub struct Beat {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndirectProbe {
     /// Sender, receiver.
-    pub head: Head,
+    pub head: GossipHeader,
     /// The number of the probe that it is about, as the asker counts; the answer repeats it.
     pub seq: u64,
     /// The member to probe.
@@ -464,16 +477,16 @@ pub struct IndirectProbe {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gossip {
     /// Sender, receiver.
-    pub head: Head,
+    pub head: GossipHeader,
     /// The news.
     pub news: Vec<News>,
 }
 
 /// A hash of each bucket of members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Root {
+pub struct BucketHashes {
     /// Sender, receiver.
-    pub head: Head,
+    pub head: GossipHeader,
     /// One for each of the [`BUCKETS`].
     pub buckets: Vec<u32>,
 }
@@ -482,7 +495,7 @@ pub struct Root {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digests {
     /// Sender, receiver.
-    pub head: Head,
+    pub head: GossipHeader,
     /// As many as fit.
     pub digests: Vec<Digest>,
 }
@@ -491,7 +504,7 @@ pub struct Digests {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
     /// Sender, receiver.
-    pub head: Head,
+    pub head: GossipHeader,
     /// The members, and the sender's versions.
     pub want: Vec<Digest>,
     /// News for the receiver.
@@ -502,7 +515,7 @@ pub(super) fn check_news(news: &[News]) -> Result<(), Malformed> {
     news.iter().try_for_each(News::check)
 }
 
-pub(super) fn check_beat(beat: &Beat) -> Result<(), Malformed> {
+pub(super) fn check_heartbeat(beat: &Heartbeat) -> Result<(), Malformed> {
     if beat.log.len() > usize::from(MAX_SHARDS) {
         return Err(Malformed("more log positions than shards can be"));
     }
@@ -514,7 +527,7 @@ pub(super) fn check_beat(beat: &Beat) -> Result<(), Malformed> {
     check_news(&beat.news)
 }
 
-pub(super) fn check_root(root: &Root) -> Result<(), Malformed> {
+pub(super) fn check_bucket_hashes(root: &BucketHashes) -> Result<(), Malformed> {
     if root.buckets.len() == BUCKETS {
         Ok(())
     } else {
@@ -523,7 +536,7 @@ pub(super) fn check_root(root: &Root) -> Result<(), Malformed> {
 }
 
 /// Takes the first items that fit into a datagram beside a head and so many bytes.
-pub fn fit<T>(items: &mut Vec<T>, beside: usize, bytes: impl Fn(&T) -> usize) -> Vec<T> {
+pub fn take_fitting<T>(items: &mut Vec<T>, beside: usize, bytes: impl Fn(&T) -> usize) -> Vec<T> {
     let mut room = BODY_BYTES - beside;
     let fits = |item: &&T| {
         let bytes = bytes(item);

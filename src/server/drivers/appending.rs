@@ -18,7 +18,7 @@ use crate::server::shared::surroundings::DriverContext;
 use crate::shard::Shard;
 use crate::shard::event::Event;
 use crate::storage::{Batch, Disk, LogEnd, SegmentJobResult};
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 /// The pause between two key files while the log grows: many segments are overwritten and removed before a start needs
 /// theirs.
@@ -36,7 +36,7 @@ pub(in crate::server) struct Appending<D: Disk> {
     /// The time of the next try to append staged data for which there was no room.
     again: Option<Duration>,
     /// The last disk state that the node was told.
-    told_disk: Disks,
+    told_disk: DiskState,
     /// When the next key file may be written, ...
     next_keys: Duration,
     /// ... unless the log still ends where it ended at the last one.
@@ -67,7 +67,7 @@ impl<D: Disk> Appending<D> {
         let mailbox = context.drivers[usize::from(number)].clone();
         let done = move |made| mailbox.complete(Completion::Segment(made));
         let maker = SegmentWorker::start(format!("segments-{number}"), done)?;
-        let (told_end, told_disk) = (Some(end), Disks::Fine);
+        let (told_end, told_disk) = (Some(end), DiskState::Fine);
         let (again, next_keys, keyed_end) = (None, Duration::ZERO, None);
         Ok(Appending { context, syncer, maker, told_end, again, told_disk, next_keys, keyed_end })
     }
@@ -157,11 +157,11 @@ impl<D: Disk> Appending<D> {
         // At this point the reserve still takes deletes, and small values fit in front of it; soon neither will.
         let small = 2 * store.reserve();
         let disk = if store.poisoned().is_some() {
-            Disks::Failed
+            DiskState::Failed
         } else if store.low_space().is_some() || store.no_room_for(small).is_some() {
-            Disks::Full
+            DiskState::Full
         } else {
-            Disks::Fine
+            DiskState::Fine
         };
         if disk != self.told_disk {
             self.told_disk = disk;
@@ -171,7 +171,7 @@ impl<D: Disk> Appending<D> {
 
     /// Whether the disk takes writes.
     #[cfg(feature = "http")]
-    pub(in crate::server) fn disk(&self) -> Disks {
+    pub(in crate::server) fn disk(&self) -> DiskState {
         self.told_disk
     }
 

@@ -3,7 +3,7 @@
 //! Not here: counts that are published each round (`inbox::Books`), because those must cost next to nothing.
 
 use crate::shard::Metrics;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 /// The figures of one shard.
 #[derive(Debug, Clone, Copy)]
@@ -17,5 +17,5 @@ pub(in crate::server) struct Figures {
     /// The memory that they may take.
     pub(in crate::server) key_memory_max: u64,
     /// Whether its disk takes writes.
-    pub(in crate::server) disk: Disks,
+    pub(in crate::server) disk: DiskState,
 }

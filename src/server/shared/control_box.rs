@@ -11,7 +11,7 @@ use crate::ring::{MemberNumber, NodeId};
 use crate::security::Stream;
 use crate::shard::event::Origin;
 use crate::wire::control::ControlMessage;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 use crate::wire::{Frame, Recovering};
 
 /// Questions that may wait.
@@ -58,7 +58,7 @@ pub(in crate::server) enum News {
     Reported(u16, Report),
     Seen(u16, Vec<Actor>),
     Refused(u16, Vec<(Actor, Verdict)>),
-    Disk(u16, Disks),
+    Disk(u16, DiskState),
     Stop { orderly: bool },
 }
 
@@ -130,7 +130,7 @@ impl ControlBox {
     }
 
     /// A shard's disk has changed between writable, full and failed.
-    pub(in crate::server) fn disk(&self, shard: u16, disk: Disks) {
+    pub(in crate::server) fn disk(&self, shard: u16, disk: DiskState) {
         self.tell(News::Disk(shard, disk));
     }
 

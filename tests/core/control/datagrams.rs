@@ -15,13 +15,13 @@ use ringdove::causality::Secret;
 use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
 use ringdove::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 use ringdove::wire::datagram::{
-    Datagram, FounderInfo, Hello, MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS,
-    Past, Stage,
+    Datagram, FounderInfo, FoundingStage, Hello, MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN,
+    MAX_SHARDS, NodeHistory,
 };
 use ringdove::wire::gossip::{
-    BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Essentials, Gossip, Head, IndirectProbe,
-    MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES, MemberState, News, Protocols, Pull, Root, Stamp,
-    beat_bytes, fit,
+    BUCKETS, BucketHashes, Claim, ContactInfo, Digest, Digests, DiskState, FactVersion, Gossip,
+    GossipHeader, Heartbeat, IndirectProbe, MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES,
+    MemberDetails, MemberState, News, Protocols, Pull, heartbeat_bytes, take_fitting,
 };
 
 use super::net::{Net, addr, seconds};
@@ -38,7 +38,7 @@ fn card() -> FounderInfo {
     }
 }
 
-fn hello(stage: Stage) -> Datagram {
+fn hello(stage: FoundingStage) -> Datagram {
     let seeds = "10.0.0.1:7400, 10.0.0.2:7400".to_owned();
     let (answer, round, at, boot, run_id) = (false, 7, addr(1), 3, 0xfeed);
     let leader = None;
@@ -52,15 +52,15 @@ fn hello(stage: Stage) -> Datagram {
         stage,
         seeds,
         leader,
-        past: None,
+        history: None,
         seeks: None,
         sighting: None,
         protocols: Protocols::default(),
     })
 }
 
-fn head() -> Head {
-    Head {
+fn head() -> GossipHeader {
+    GossipHeader {
         cluster: ClusterId(0xc1),
         from: card().id,
         to: NodeId(2),
@@ -73,8 +73,8 @@ fn head() -> Head {
     }
 }
 
-fn beat() -> Beat {
-    Beat {
+fn beat() -> Heartbeat {
+    Heartbeat {
         head: head(),
         seq: 300,
         log: vec![70_000, 5],
@@ -89,31 +89,33 @@ fn beat() -> Beat {
 }
 
 fn news() -> Vec<News> {
-    let stamp = Stamp { boot: 3, version: 1 };
+    let stamp = FactVersion { boot: 3, version: 1 };
     let addr = "[2001:db8::1]:7400".parse().expect("an address");
-    let essentials = Essentials { stamp, addr, shards: 2 };
+    let essentials = ContactInfo { stamp, addr, shards: 2 };
     let (epoch, ring, name) = (Epoch(1), 0xdead_beef, "anna".to_owned());
-    let details = Details { stamp, name, epoch, ring, disks: Disks::Full, unable: false };
+    let details =
+        MemberDetails { stamp, name, epoch, ring, disks: DiskState::Full, cannot_lead: false };
     let full = News {
         of: MemberNumber(1),
         claim: Claim::alive(3, 1),
         accusers: Vec::new(),
-        essentials: Some(essentials),
+        contact: Some(essentials),
         details: Some(details),
     };
     let suspect = News {
         of: MemberNumber(300),
-        claim: Claim::alive(9, 0).ranked(MemberState::Suspect),
+        claim: Claim::alive(9, 0).with_state(MemberState::Suspect),
         accusers: vec![MemberNumber(1), MemberNumber(2)],
-        essentials: None,
+        contact: None,
         details: None,
     };
     vec![full, suspect]
 }
 
 fn digest() -> Digest {
-    let (essentials, details) = (Stamp { boot: 3, version: 1 }, Stamp { boot: 3, version: 4 });
-    Digest { of: MemberNumber(1), claim: Some(Claim::alive(3, 0)), essentials, details }
+    let (essentials, details) =
+        (FactVersion { boot: 3, version: 1 }, FactVersion { boot: 3, version: 4 });
+    Digest { of: MemberNumber(1), claim: Some(Claim::alive(3, 0)), contact: essentials, details }
 }
 
 /// All that gossip says of members.
@@ -123,15 +125,15 @@ fn gossip() -> Vec<(&'static str, Datagram)> {
     let unknown = Digest {
         of: MemberNumber(2),
         claim: None,
-        essentials: Stamp::default(),
-        details: Stamp::default(),
+        contact: FactVersion::default(),
+        details: FactVersion::default(),
     };
     let buckets = (0..BUCKETS as u32).map(|n| n * 0x0101_0101).collect();
     vec![
         ("ask", Datagram::Ask(errand(false, Vec::new()))),
         ("told", Datagram::Told(errand(true, news()))),
         ("rumours", Datagram::Rumours(Gossip { head, news: news() })),
-        ("root", Datagram::Root(Root { head, buckets })),
+        ("root", Datagram::Root(BucketHashes { head, buckets })),
         ("digests", Datagram::Digests(Digests { head, digests: vec![digest(), unknown] })),
         ("pull", Datagram::Pull(Pull { head, want: vec![unknown], news: news() })),
         ("facts", Datagram::Facts(Gossip { head, news: news() })),
@@ -141,22 +143,22 @@ fn gossip() -> Vec<(&'static str, Datagram)> {
 fn samples() -> Vec<(&'static str, Datagram)> {
     let (cluster, proposal, ring) = (ClusterId(0xc1), 0xabc, 0xdead_beef);
     let mut samples = vec![
-        ("hello-gathering", hello(Stage::Gathering)),
-        ("hello-voted", hello(Stage::Voted { proposal, ring })),
-        ("hello-doubting", hello(Stage::Doubting)),
-        ("hello-founded", hello(Stage::Founded { cluster, proposal, ring })),
-        ("hello-ready", hello(Stage::Ready { cluster })),
+        ("hello-gathering", hello(FoundingStage::Gathering)),
+        ("hello-voted", hello(FoundingStage::Voted { proposal, ring })),
+        ("hello-doubting", hello(FoundingStage::Doubting)),
+        ("hello-founded", hello(FoundingStage::Founded { cluster, proposal, ring })),
+        ("hello-ready", hello(FoundingStage::Ready { cluster })),
         ("probe", Datagram::Probe(beat())),
         (
             "ack-reporting",
-            Datagram::Ack(Beat {
+            Datagram::Ack(Heartbeat {
                 protocols: Protocols { speaks: 7, offers: 7, committed: 0, asks: 7 },
                 time_ms: 1_700_000_000_000,
                 notices: vec![(0, "log-salvaged".to_owned())],
                 ..beat()
             }),
         ),
-        ("ack", Datagram::Ack(Beat { log: Vec::new(), news: news(), ..beat() })),
+        ("ack", Datagram::Ack(Heartbeat { log: Vec::new(), news: news(), ..beat() })),
     ];
     samples.extend(gossip());
     samples
@@ -251,20 +253,20 @@ fn the_largest_datagrams_fit() {
         seeds: big,
         share: Secret([255; 16]),
     };
-    let stage = Stage::Founded { cluster: ClusterId(big), proposal: big, ring: big };
+    let stage = FoundingStage::Founded { cluster: ClusterId(big), proposal: big, ring: big };
     let seeds = "s".repeat(MAX_SEEDS_SHOWN);
     let (answer, round, at, boot, run_id) = (true, big, far, big, big);
     let leader = Some(far);
-    let past = Some(Past {
+    let past = Some(NodeHistory {
         cluster: ClusterId(big),
         lineage: u16::MAX,
         epoch: Epoch(u32::MAX),
         ring: big,
         ids: vec![id; MAX_IDS],
         retired: u32::MAX,
-        free: true,
-        sure: true,
-        calls: true,
+        may_vote: true,
+        is_complete: true,
+        calls_for_founding: true,
         vote: Some(big),
         original: true,
     });
@@ -279,13 +281,13 @@ fn the_largest_datagrams_fit() {
         stage,
         seeds,
         leader,
-        past,
+        history: past,
         protocols,
         seeks: None,
         sighting: None,
     };
     let hello = Datagram::Hello(hello);
-    let head = Head {
+    let head = GossipHeader {
         cluster: ClusterId(big),
         from: id,
         to: id,
@@ -296,33 +298,33 @@ fn the_largest_datagrams_fit() {
         ring: big,
         fingerprint: big,
     };
-    let (of, stamp) = (MemberNumber(u16::MAX), Stamp { boot: big, version: big });
-    let claim = Claim { boot: big, incarnation: big, rank: MemberState::Left };
+    let (of, stamp) = (MemberNumber(u16::MAX), FactVersion { boot: big, version: big });
+    let claim = Claim { boot: big, incarnation: big, state: MemberState::Left };
     let news = News {
         of,
         claim,
         accusers: vec![of; MAX_ACCUSERS],
-        essentials: Some(Essentials { stamp, addr: far, shards: MAX_SHARDS }),
-        details: Some(Details {
+        contact: Some(ContactInfo { stamp, addr: far, shards: MAX_SHARDS }),
+        details: Some(MemberDetails {
             stamp,
             name: long,
             epoch: Epoch(u32::MAX),
             ring: big,
-            disks: Disks::Failed,
-            unable: true,
+            disks: DiskState::Failed,
+            cannot_lead: true,
         }),
     };
     // Sizes of addresses are upper bounds, all others are exact.
-    let unplaced = News { essentials: None, ..news.clone() };
+    let unplaced = News { contact: None, ..news.clone() };
     let told = |count| Gossip { head, news: vec![unplaced.clone(); count] };
     let [one, two] = [1, 2].map(|count| Datagram::Rumours(told(count)).encode().len());
     assert_eq!(two - one, unplaced.bytes());
-    let digest = Digest { of, claim: Some(claim), essentials: stamp, details: stamp };
+    let digest = Digest { of, claim: Some(claim), contact: stamp, details: stamp };
     let log = vec![big; usize::from(MAX_SHARDS)];
     let notices = vec![(u8::MAX, "c".repeat(MAX_NOTICE_CODE)); MAX_NOTICES];
-    let beside = beat_bytes(&log, &notices);
-    let news = |beside| fit(&mut vec![news.clone(); 100], beside, News::bytes);
-    let beat = Datagram::Probe(Beat {
+    let beside = heartbeat_bytes(&log, &notices);
+    let news = |beside| take_fitting(&mut vec![news.clone(); 100], beside, News::bytes);
+    let beat = Datagram::Probe(Heartbeat {
         head,
         seq: big,
         log,
@@ -335,13 +337,13 @@ fn the_largest_datagrams_fit() {
         news: news(beside),
     });
     let errand = IndirectProbe { head, seq: big, target: of, answered: true, news: news(40) };
-    let digests = fit(&mut vec![digest; 100], 0, Digest::bytes);
+    let digests = take_fitting(&mut vec![digest; 100], 0, Digest::bytes);
     let want = vec![digest; 10];
     let beside = 10 + want.iter().map(Digest::bytes).sum::<usize>();
     let pull = Pull { head, want, news: news(beside) };
     let gossip = Datagram::Rumours(Gossip { head, news: news(0) });
     let digests = Datagram::Digests(Digests { head, digests });
-    let root = Datagram::Root(Root { head, buckets: vec![u32::MAX; BUCKETS] });
+    let root = Datagram::Root(BucketHashes { head, buckets: vec![u32::MAX; BUCKETS] });
     let rest = [gossip, digests, root, Datagram::Told(errand), Datagram::Pull(pull)];
     for datagram in [hello, beat].into_iter().chain(rest) {
         let bytes = datagram.encode();
@@ -353,20 +355,20 @@ fn the_largest_datagrams_fit() {
 /// Datagrams whose checksum is right and whose fields are not.
 #[test]
 fn fields_beyond_their_limits_are_refused() {
-    let one = |news: News| Datagram::Ack(Beat { news: vec![news], ..beat() });
+    let one = |news: News| Datagram::Ack(Heartbeat { news: vec![news], ..beat() });
     let first = || news().swap_remove(0);
     let names = |name: String| {
-        let details = first().details.map(|it| Details { name, ..it });
+        let details = first().details.map(|it| MemberDetails { name, ..it });
         one(News { details, ..first() })
     };
     let shards = |shards| {
-        let essentials = first().essentials.map(|it| Essentials { shards, ..it });
-        one(News { essentials, ..first() })
+        let essentials = first().contact.map(|it| ContactInfo { shards, ..it });
+        one(News { contact: essentials, ..first() })
     };
-    let log = |len| Datagram::Ack(Beat { log: vec![1; len], ..beat() });
+    let log = |len| Datagram::Ack(Heartbeat { log: vec![1; len], ..beat() });
     let accusers = |len| one(News { accusers: vec![MemberNumber(1); len], ..first() });
-    let buckets = |len| Datagram::Root(Root { head: head(), buckets: vec![0; len] });
-    let copies = |copies| match hello(Stage::Gathering) {
+    let buckets = |len| Datagram::Root(BucketHashes { head: head(), buckets: vec![0; len] });
+    let copies = |copies| match hello(FoundingStage::Gathering) {
         Datagram::Hello(hello) => {
             let card = FounderInfo { copies, ..hello.card.clone() };
             Datagram::Hello(Hello { card, ..hello })
@@ -504,7 +506,7 @@ fn nothing_is_sent_before_the_boot_counter_is_on_the_disk() {
     let state = ControlState::new(&mut ChaCha8Rng::seed_from_u64(1));
     let mut machine = Control::new(config, state, 1).expect("a fine configuration");
     let mut effects = Vec::new();
-    let hello = hello(Stage::Gathering).encode();
+    let hello = hello(FoundingStage::Gathering).encode();
     for tick in 0..20 {
         machine.step(
             seconds(f64::from(tick)),
@@ -552,7 +554,9 @@ fn who_waits_to_join_asks_the_last_leader_that_was_named() {
     machine.step(seconds(0.1), Event::Persisted(1), &mut effects);
     let leaders: Vec<SocketAddr> = (20..40).rev().map(addr).collect();
     for leader in &leaders {
-        let Datagram::Hello(hello) = hello(Stage::Founded { cluster, proposal: 1, ring: 1 }) else {
+        let Datagram::Hello(hello) =
+            hello(FoundingStage::Founded { cluster, proposal: 1, ring: 1 })
+        else {
             unreachable!("a hello is one")
         };
         let named = Hello { answer: true, leader: Some(*leader), ..hello };
@@ -588,13 +592,15 @@ fn another_ring_of_the_same_founders_is_refused() {
                     let id = NodeId(u128::MAX);
                     let card = FounderInfo { id, name: "n2".to_owned(), addr: at, ..card };
                     let stage = match vote {
-                        None => Stage::Gathering,
+                        None => FoundingStage::Gathering,
                         Some(proposal) if end == "voted" => {
-                            Stage::Voted { proposal: *proposal, ring: 1 }
+                            FoundingStage::Voted { proposal: *proposal, ring: 1 }
                         }
-                        Some(proposal) => {
-                            Stage::Founded { cluster: ClusterId(1), proposal: *proposal, ring: 1 }
-                        }
+                        Some(proposal) => FoundingStage::Founded {
+                            cluster: ClusterId(1),
+                            proposal: *proposal,
+                            ring: 1,
+                        },
                     };
                     let (answer, boot, run_id) = (true, 1, 2);
                     let leader = None;
@@ -609,7 +615,7 @@ fn another_ring_of_the_same_founders_is_refused() {
                         stage,
                         seeds,
                         leader,
-                        past,
+                        history: past,
                         protocols,
                         seeks: None,
                         sighting: None,

@@ -64,7 +64,7 @@ fn a_few_make_sure_of_a_suspicion() {
     assert!(net.run_slices(5.0, all_up));
     net.run(5.0);
     let boot = net.nodes[suspect].disk.boot;
-    let claim = Claim { boot, incarnation: 0, rank: MemberState::Suspect };
+    let claim = Claim { boot, incarnation: 0, state: MemberState::Suspect };
     // No refutation gets through.
     net.cut.extend((0..count).flat_map(|other| [(other, suspect), (suspect, other)]));
     net.watch.probed.clear();
@@ -121,7 +121,7 @@ fn who_has_troubles_takes_its_time() {
         }
         for incarnation in 0..if paused { 0 } else { 8 } {
             let boot = net.nodes[0].disk.boot;
-            let claim = Claim { boot, incarnation, rank: MemberState::Suspect };
+            let claim = Claim { boot, incarnation, state: MemberState::Suspect };
             tell(&mut net, 1, 0, vec![claims(0, claim)]);
         }
         let careful = probes(&mut net, 0, 4.0);

@@ -8,8 +8,9 @@ use ringdove::control::Event;
 use ringdove::ring::{Epoch, MemberNumber};
 use ringdove::wire::datagram::Datagram;
 use ringdove::wire::gossip::{
-    BUCKETS, Beat, Claim, Details, Digest, Digests, Disks, Essentials, Gossip, Head, IndirectProbe,
-    MemberState, News, Protocols, Pull, Root, Stamp, fit,
+    BUCKETS, BucketHashes, Claim, ContactInfo, Digest, Digests, DiskState, FactVersion, Gossip,
+    GossipHeader, Heartbeat, IndirectProbe, MemberDetails, MemberState, News, Protocols, Pull,
+    take_fitting,
 };
 
 use super::net::{Net, addr, seconds};
@@ -33,8 +34,8 @@ pub fn number(place: usize) -> MemberNumber {
 }
 
 /// The header that a member now sends to another.
-pub fn head(net: &Net, from: usize, to: usize) -> Head {
-    Head { to: net.nodes[to].disk.id, ..net.watch.heads[&from] }
+pub fn head(net: &Net, from: usize, to: usize) -> GossipHeader {
+    GossipHeader { to: net.nodes[to].disk.id, ..net.watch.heads[&from] }
 }
 
 /// A member says this to another.
@@ -44,7 +45,7 @@ pub fn tell(net: &mut Net, from: usize, to: usize, news: Vec<News>) {
 }
 
 pub fn claims(of: usize, claim: Claim) -> News {
-    News { of: number(of), claim, accusers: Vec::new(), essentials: None, details: None }
+    News { of: number(of), claim, accusers: Vec::new(), contact: None, details: None }
 }
 
 /// Bytes per second and node.
@@ -107,9 +108,9 @@ fn mass_restart() {
         let (from, to) = (net.dice.0.random_range(0..count), net.dice.0.random_range(0..count));
         if from != to && net.machine(from).view().is_some() && net.nodes[to].machine.is_some() {
             let down = |of: usize| {
-                claims(of, Claim { boot: boots[of], incarnation: 100, rank: MemberState::Down })
+                claims(of, Claim { boot: boots[of], incarnation: 100, state: MemberState::Down })
             };
-            let news = fit(
+            let news = take_fitting(
                 &mut (0..count)
                     .filter(|of| net.nodes[*of].disk.boot > boots[*of])
                     .map(down)
@@ -192,9 +193,10 @@ fn quiesce() {
     for round in 0..10 {
         // Two nodes contradict each other about members, and mention one that never existed.
         for of in 3..8 {
-            let claim = Claim { boot: boot(&net, of), incarnation: round, rank: MemberState::Down };
+            let claim =
+                Claim { boot: boot(&net, of), incarnation: round, state: MemberState::Down };
             tell(&mut net, 0, 1, vec![claims(of, claim), claims(999, claim)]);
-            let claim = claim.ranked(MemberState::Alive);
+            let claim = claim.with_state(MemberState::Alive);
             tell(&mut net, 1, 0, vec![claims(of, claim)]);
         }
         net.run(0.1);
@@ -205,7 +207,7 @@ fn quiesce() {
     let (start, before) = (net.now, net.sent.0);
     while net.now < start + seconds(10.0) {
         let old =
-            |of: usize| claims(of, Claim { boot: 0, incarnation: 3, rank: MemberState::Down });
+            |of: usize| claims(of, Claim { boot: 0, incarnation: 3, state: MemberState::Down });
         tell(&mut net, 2, 9, (3..8).map(old).collect());
         net.run(0.1);
     }
@@ -329,7 +331,8 @@ fn loss_is_no_death() {
 /// A member says all this to another.
 pub fn tell_facts(net: &mut Net, from: usize, to: usize, mut news: Vec<News>) {
     while !news.is_empty() {
-        let gossip = Gossip { head: head(net, from, to), news: fit(&mut news, 0, News::bytes) };
+        let gossip =
+            Gossip { head: head(net, from, to), news: take_fitting(&mut news, 0, News::bytes) };
         let from = net.nodes[from].addr;
         net.step(to, Event::Datagram(from, Datagram::Facts(gossip).encode()));
     }
@@ -343,24 +346,24 @@ pub fn three_of(seed: u64, count: usize) -> Net {
     net.run(2.0);
     let name = "n".repeat(60);
     let full = |of: usize| {
-        let (stamp, epoch) = (Stamp { boot: 3, version: 9 }, Epoch(1));
-        let (name, disks, unable) = (format!("{name}{of:04}"), Disks::Fine, false);
-        let details = Details { stamp, name, epoch, ring: 7, disks, unable };
-        let essentials = Essentials { stamp, addr: addr(of + count), shards: 4 };
+        let (stamp, epoch) = (FactVersion { boot: 3, version: 9 }, Epoch(1));
+        let (name, disks, unable) = (format!("{name}{of:04}"), DiskState::Fine, false);
+        let details = MemberDetails { stamp, name, epoch, ring: 7, disks, cannot_lead: unable };
+        let essentials = ContactInfo { stamp, addr: addr(of + count), shards: 4 };
         News {
-            essentials: Some(essentials),
+            contact: Some(essentials),
             details: Some(details),
-            ..claims(of, Claim::alive(3, 2).ranked(MemberState::Down))
+            ..claims(of, Claim::alive(3, 2).with_state(MemberState::Down))
         }
     };
     tell_facts(&mut net, 1, 0, (running..count).map(full).collect());
     let boots: Vec<u64> = net.nodes.iter().map(|node| node.disk.boot).collect();
     for (to, of) in [(1, 0), (2, 0), (0, 1), (0, 2)] {
-        let stamp = Stamp { boot: boots[of], version: 1 };
-        let essentials = Some(Essentials { stamp, addr: addr(of), shards: 2 });
+        let stamp = FactVersion { boot: boots[of], version: 1 };
+        let contact = Some(ContactInfo { stamp, addr: addr(of), shards: 2 });
         let claim = Claim::alive(boots[of], 0);
         let from = 3 - to - of;
-        tell(&mut net, from, to, vec![News { essentials, ..claims(of, claim) }]);
+        tell(&mut net, from, to, vec![News { contact, ..claims(of, claim) }]);
     }
     net
 }
@@ -397,7 +400,8 @@ fn size_5000() {
 }
 
 pub fn any_news() -> impl Strategy<Value = News> {
-    let stamp = || (0u64..4, any::<u64>()).prop_map(|(boot, version)| Stamp { boot, version });
+    let stamp =
+        || (0u64..4, any::<u64>()).prop_map(|(boot, version)| FactVersion { boot, version });
     let rank = prop::sample::select(vec![
         MemberState::Alive,
         MemberState::Suspect,
@@ -409,28 +413,29 @@ pub fn any_news() -> impl Strategy<Value = News> {
     let claim = (0u64..3, high, rank).prop_map(|(boot, incarnation, rank)| Claim {
         boot,
         incarnation,
-        rank,
+        state: rank,
     });
-    let essentials = prop::option::of((stamp(), 0usize..9).prop_map(|(stamp, at)| Essentials {
+    let essentials = prop::option::of((stamp(), 0usize..9).prop_map(|(stamp, at)| ContactInfo {
         stamp,
         addr: addr(at),
         shards: 1 << (at % 7),
     }));
-    let details = prop::option::of((stamp(), "[a-z]{0,20}").prop_map(|(stamp, name)| Details {
-        stamp,
-        name,
-        epoch: Epoch(9),
-        ring: 3,
-        disks: Disks::Fine,
-        unable: false,
-    }));
+    let details =
+        prop::option::of((stamp(), "[a-z]{0,20}").prop_map(|(stamp, name)| MemberDetails {
+            stamp,
+            name,
+            epoch: Epoch(9),
+            ring: 3,
+            disks: DiskState::Fine,
+            cannot_lead: false,
+        }));
     let accusers = prop::collection::vec(number(), 0..4);
     (number(), claim, accusers, essentials, details).prop_map(
         |(of, claim, accusers, essentials, details)| News {
             of,
             claim,
             accusers,
-            essentials,
+            contact: essentials,
             details,
         },
     )
@@ -455,12 +460,12 @@ proptest! {
             .map(|it| Digest {
                 of: it.of,
                 claim: Some(it.claim),
-                essentials: it.essentials.map_or(Stamp::default(), |it| it.stamp),
-                details: Stamp { boot: seq, version: seq },
+                contact: it.contact.map_or(FactVersion::default(), |it| it.stamp),
+                details: FactVersion { boot: seq, version: seq },
             })
             .collect();
         let errand = IndirectProbe { head, seq, target, answered: seq.is_multiple_of(2), news: news.clone() };
-        let beat = Beat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, protocols: Protocols::from([seq as u16 | 7; 4]), time_ms: seq, notices: vec![(seq as u8, "a".to_owned())], news: news.clone() };
+        let beat = Heartbeat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, protocols: Protocols::from([seq as u16 | 7; 4]), time_ms: seq, notices: vec![(seq as u8, "a".to_owned())], news: news.clone() };
         let buckets = vec![seq as u32; BUCKETS];
         let datagram = match kind {
             0 => Datagram::Probe(beat),
@@ -468,7 +473,7 @@ proptest! {
             2 => Datagram::Ask(errand),
             3 => Datagram::Told(errand),
             4 => Datagram::Rumours(Gossip { head, news }),
-            5 => Datagram::Root(Root { head, buckets }),
+            5 => Datagram::Root(BucketHashes { head, buckets }),
             6 => Datagram::Digests(Digests { head, digests }),
             7 => Datagram::Pull(Pull { head, want: digests, news: Vec::new() }),
             _ => Datagram::Facts(Gossip { head, news }),

@@ -7,7 +7,7 @@ use ringdove::control::{Effect, Event, Ignored};
 use ringdove::ring::{Change, MemberNumber, NodeId};
 use ringdove::wire::Proposed;
 use ringdove::wire::datagram::Datagram;
-use ringdove::wire::gossip::{Beat, Claim, Disks, Head, MemberState};
+use ringdove::wire::gossip::{Claim, DiskState, GossipHeader, Heartbeat, MemberState};
 
 use super::changes::{change, settle};
 use super::gossip::{all_up, claims, missed, number, tell};
@@ -297,7 +297,7 @@ fn a_copied_directory_is_noticed() {
 }
 
 /// The next probe from one node to another, taken off the wire.
-fn probe(net: &mut Net, from: usize, to: usize) -> Beat {
+fn probe(net: &mut Net, from: usize, to: usize) -> Heartbeat {
     let target = net.nodes[to].addr;
     for _ in 0..10 {
         let node = &mut net.nodes[from];
@@ -322,10 +322,10 @@ fn two_rings_of_one_epoch_are_an_alarm() {
     let mut net = Net::cluster(17, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let beat = probe(&mut net, 1, 0);
-    let head = Head { ring: beat.head.ring ^ 1, ..beat.head };
-    let forked = Beat { head, ..beat };
+    let head = GossipHeader { ring: beat.head.ring ^ 1, ..beat.head };
+    let forked = Heartbeat { head, ..beat };
     for seq in 0..3 {
-        let beat = Beat { seq: forked.seq + seq, ..forked.clone() };
+        let beat = Heartbeat { seq: forked.seq + seq, ..forked.clone() };
         net.step(0, Event::Datagram(addr(1), Datagram::Probe(beat).encode()));
     }
     let alarms = net.nodes[0].said.iter().filter(|line| line.contains("ALARM")).count();
@@ -352,15 +352,15 @@ fn a_heartbeat_counts_once_and_in_its_time() {
     let bytes = Datagram::Probe(beat.clone()).encode();
     for _ in 0..50 {
         net.step(0, Event::Datagram(addr(1), bytes.clone()));
-        let ack = Datagram::Ack(Beat { seq: 1, ..beat.clone() }).encode();
+        let ack = Datagram::Ack(Heartbeat { seq: 1, ..beat.clone() }).encode();
         net.step(0, Event::Datagram(addr(1), ack));
         net.run(0.2);
     }
     assert!(net.settled(), "what was said once keeps nobody alive");
     assert_eq!(net.machine(0).claim(silent).map(|claim| claim.state), Some(MemberState::Down));
     // Datagrams to another node do not count.
-    let head = Head { to: NodeId(5), ..beat.head };
-    let other = Beat { seq: beat.seq + 1, head, ..beat };
+    let head = GossipHeader { to: NodeId(5), ..beat.head };
+    let other = Heartbeat { seq: beat.seq + 1, head, ..beat };
     net.step(0, Event::Datagram(addr(1), Datagram::Probe(other).encode()));
     assert!(net.settled());
     assert_eq!(net.machine(0).ignored().get(&Ignored::Misdirected), Some(&1));
@@ -415,10 +415,10 @@ fn a_killed_member_is_never_said_to_answer() {
 fn who_takes_no_writes_is_not_healthy_to_anybody() {
     let mut net = Net::cluster(21, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
-    for (disk, why) in [(Disks::Full, "disk full"), (Disks::Failed, "disk failed")] {
+    for (disk, why) in [(DiskState::Full, "disk full"), (DiskState::Failed, "disk failed")] {
         net.step(1, Event::Disk(0, disk));
         // The worst of its shards counts.
-        net.step(1, Event::Disk(1, Disks::Fine));
+        net.step(1, Event::Disk(1, DiskState::Fine));
         net.run(30.0);
         for place in 0..3 {
             let status = net.machine(place).status_part();
@@ -434,7 +434,7 @@ fn who_takes_no_writes_is_not_healthy_to_anybody() {
             assert!(findings.iter().any(|finding| told(&finding.what)), "{findings:?}");
         }
     }
-    net.step(1, Event::Disk(0, Disks::Fine));
+    net.step(1, Event::Disk(0, DiskState::Fine));
     net.run(30.0);
     for place in 0..3 {
         assert_eq!(net.machine(place).status_part().health, "healthy");
@@ -450,7 +450,7 @@ fn status_promises_no_writes_that_full_disks_refuse() {
         let sentences = net.machine(0).status_part().sentences;
         sentences.iter().any(|line| line.contains(what))
     };
-    net.step(1, Event::Disk(0, Disks::Full));
+    net.step(1, Event::Disk(0, DiskState::Full));
     net.run(30.0);
     assert!(!says(&net, "too few replicas take writes") && !says(&net, "read and written"));
     net.kill(2);
@@ -476,7 +476,7 @@ fn a_full_disk_does_not_hide_that_owners_are_missing() {
         sentences.iter().any(|line| line.contains("fewer than 3 replicas"))
     };
     assert!(told(&net));
-    net.step(1, Event::Disk(0, Disks::Full));
+    net.step(1, Event::Disk(0, DiskState::Full));
     net.run(30.0);
     assert!(told(&net), "{:?}", net.machine(0).status_part().sentences);
 }
@@ -602,7 +602,7 @@ fn who_is_said_to_have_stopped_is_back_with_its_next_life() {
     let mut net = Net::members(21, 5, 5);
     assert!(net.run_slices(5.0, all_up));
     let boot = net.nodes[1].disk.boot;
-    let left = Claim { boot, incarnation: 0, rank: MemberState::Left };
+    let left = Claim { boot, incarnation: 0, state: MemberState::Left };
     tell(&mut net, 2, 0, vec![claims(1, left)]);
     net.run(20.0);
     for place in [0, 2, 3, 4] {

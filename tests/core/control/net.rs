@@ -16,7 +16,7 @@ use ringdove::ring::{
 };
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::datagram::{Datagram, Hello};
-use ringdove::wire::gossip::{Beat, Head, Protocols};
+use ringdove::wire::gossip::{GossipHeader, Heartbeat, Protocols};
 use ringdove::wire::{Finding, split_raw};
 use siphasher::sip::SipHasher24;
 
@@ -62,7 +62,7 @@ pub struct Checks {
     /// By node and target: how long after its probe it first asked relays.
     pub relayed: BTreeMap<(usize, usize), Duration>,
     /// The last header of each node.
-    pub heads: BTreeMap<usize, Head>,
+    pub heads: BTreeMap<usize, GossipHeader>,
     /// How often each kind of control message was sent.
     pub told: BTreeMap<&'static str, usize>,
     /// A hash of all datagrams, with sender, receiver and time.
@@ -76,8 +76,8 @@ impl Watch for Checks {
         }
         let mut datagram = Datagram::decode(&bytes).expect("own bytes");
         if let Datagram::Hello(Hello { protocols, .. })
-        | Datagram::Probe(Beat { protocols, .. })
-        | Datagram::Ack(Beat { protocols, .. }) = &mut datagram
+        | Datagram::Probe(Heartbeat { protocols, .. })
+        | Datagram::Ack(Heartbeat { protocols, .. }) = &mut datagram
         {
             *protocols = Protocols::default();
         }

@@ -75,7 +75,7 @@ fn ghosts() {
         for of in dead {
             let boot = net.nodes[of].disk.boot;
             let rank = if round % 2 == 0 { MemberState::Alive } else { MemberState::Down };
-            let claim = Claim { boot, incarnation: round, rank };
+            let claim = Claim { boot, incarnation: round, state: rank };
             let to = others[net.dice.0.random_range(0..others.len())];
             let from = others[net.dice.0.random_range(0..others.len())];
             if from != to {
@@ -141,7 +141,7 @@ fn a_suspicion_does_not_ripen_in_a_pause() {
     let links = (1..count).flat_map(|other| [(0, other), (other, 0)]);
     net.cut.extend(links);
     let boot = net.nodes[suspect].disk.boot;
-    let claim = Claim { boot, incarnation: 9, rank: MemberState::Suspect };
+    let claim = Claim { boot, incarnation: 9, state: MemberState::Suspect };
     tell(&mut net, 1, 0, vec![claims(suspect, claim)]);
     net.nodes[0].paused = net.now + seconds(100.0);
     net.run(99.999);
@@ -164,7 +164,7 @@ fn nobody_is_condemned_right_after_a_pause() {
         assert!(net.run_slices(5.0, all_up));
         net.cut.extend((1..count).flat_map(|other| [(0, other), (other, 0)]));
         let boot = net.nodes[suspect].disk.boot;
-        let claim = Claim { boot, incarnation: 9, rank: MemberState::Suspect };
+        let claim = Claim { boot, incarnation: 9, state: MemberState::Suspect };
         tell(&mut net, 1, 0, vec![claims(suspect, claim)]);
         net
     };
@@ -358,10 +358,10 @@ proptest! {
         // Of running nodes only refutable news: they alone announce their address, and that they leave.
         let refutable = |news: &News| {
             let News { of, claim, .. } = news;
-            of.0 > 3 || claim.boot == 0 || (claim.boot == 1 && claim.rank != MemberState::Left && claim.incarnation < u64::MAX)
+            of.0 > 3 || claim.boot == 0 || (claim.boot == 1 && claim.state != MemberState::Left && claim.incarnation < u64::MAX)
         };
         let strip = |news: News| match news.of.0 {
-            ..=3 => News { essentials: None, details: None, ..news },
+            ..=3 => News { contact: None, details: None, ..news },
             _ => news,
         };
         let news = Vec::from_iter(news.into_iter().filter(refutable).map(strip));

@@ -8,7 +8,7 @@ use ringdove::key::Key;
 use ringdove::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, Token,
 };
-use ringdove::wire::control::{Ballot, ControlMessage, Mark, Vote};
+use ringdove::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use ringdove::wire::*;
 
 use super::Spoken;
@@ -174,7 +174,7 @@ fn vote() -> ControlMessage {
         away: Vec::new(),
         protocol: 0,
     };
-    let after = Mark { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };
+    let after = RingId { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };
     let ballot = Ballot { round: 3, node: NodeId(0xa1), run_id: 0xfeed };
     let accepted = Some(Vote { ballot: Ballot { round: 2, ..ballot }, ring: Box::new(ring) });
     ControlMessage::Promise { after, ballot, accepted }

@@ -137,7 +137,7 @@ impl Contestant for Ringdove {
             // Nothing heard of it since this start.
             None => (Seen::Alive, 0),
             Some(claim) => {
-                let seen = match claim.rank {
+                let seen = match claim.state {
                     MemberState::Alive => Seen::Alive,
                     MemberState::Suspect => Seen::Suspect,
                     MemberState::Down | MemberState::Left => Seen::Down,

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use data_encoding::HEXLOWER;
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::security::{ClusterSecret, Grant, Role, Token};
-use ringdove::wire::control::{ControlMessage, Vote, Wanted};
+use ringdove::wire::control::{ChangeRequest, ControlMessage, Vote};
 use ringdove::wire::{HEADER_BYTES, split_raw};
 
 /// The files of a folder in `tests`, by name.
@@ -59,7 +59,7 @@ pub(crate) fn control_messages() -> Vec<Vec<u8>> {
     };
     let (after, ballot, ring) = (*after, *ballot, ring.clone());
     let (cluster, hash, actors) = (ring.cluster, ring.hash(), vec![Actor::new(1, 9)]);
-    let wanted = Wanted { number: 1, basis: "abc".to_owned(), changes: Vec::new() };
+    let wanted = ChangeRequest { number: 1, basis: "abc".to_owned(), changes: Vec::new() };
     let messages = [
         ControlMessage::Prepare { after, ballot },
         ControlMessage::Accept { after, vote: Vote { ballot, ring: ring.clone() } },

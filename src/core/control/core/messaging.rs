@@ -10,7 +10,7 @@ use crate::control::event::Effect;
 use crate::control::register::Output;
 use crate::ring::{NodeId, is_name};
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::{Datagram, Hello, Stage};
+use crate::wire::datagram::{Datagram, FoundingStage, Hello};
 
 /// How many down members are called with the seeds.
 const MAX_DOWN_MEMBERS_CALLED: usize = 8;
@@ -64,7 +64,8 @@ impl Core {
     /// A node that is not a member reports its stage. If it is ready to join, that is remembered; if it has been
     /// admitted already, it is sent the ring.
     pub(in crate::control) fn note_joiner(&mut self, hello: &Hello) {
-        let (Some(ring), Stage::Ready { cluster }) = (self.register.ring(), hello.stage) else {
+        let (Some(ring), FoundingStage::Ready { cluster }) = (self.register.ring(), hello.stage)
+        else {
             return;
         };
         let card = &hello.card;
@@ -77,7 +78,7 @@ impl Core {
         if before.is_some() || self.joiners.len() < MAX_JOINERS {
             let said = self.me.now;
             let (since, speaks) = (before.unwrap_or(said), hello.protocols.speaks);
-            let past = hello.past.as_ref().filter(|past| past.original);
+            let past = hello.history.as_ref().filter(|past| past.original);
             let original = past.and_then(|past| past.ids.first().copied());
             let joiner = Joiner { card: card.clone(), since, last_seen: said, speaks, original };
             self.joiners.insert(card.id, joiner);
@@ -108,7 +109,8 @@ impl Core {
             Phase::Member(members) => {
                 if !on_hello.answer && on_hello.card.id != self.me.state.id {
                     let (proposal, ring) = self.founded;
-                    let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
+                    let stage =
+                        FoundingStage::Founded { cluster: members.ring.cluster, proposal, ring };
                     let leader = members.others.get(&members.leader()).map(|known| known.addr);
                     let answer = self.me.hello(true, on_hello.round, on_hello.at, stage, leader);
                     let sighting =
@@ -136,7 +138,7 @@ impl Core {
         self.me.seeds.look_up(self.me.now, &mut self.effects);
         let Phase::Member(members) = &self.phase else { return };
         let (proposal, ring) = self.founded;
-        let stage = Stage::Founded { cluster: members.ring.cluster, proposal, ring };
+        let stage = FoundingStage::Founded { cluster: members.ring.cluster, proposal, ring };
         let down = members.others.values().filter(|known| !known.up).map(|known| known.addr);
         let down: Vec<SocketAddr> = down.collect();
         // Some of them each time, because in a large cluster many may be down.

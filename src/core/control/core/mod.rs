@@ -28,7 +28,7 @@ use crate::ring::{Member, MemberNumber, NodeId, Ring};
 use crate::wire::Recovering;
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::FounderInfo;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 use persist::PersistState;
 
@@ -92,7 +92,7 @@ pub(super) struct Core {
     pub(super) ring_events: VecDeque<RingEvent>,
     pub(super) log: Vec<u64>,
     /// Whether each shard's disk takes writes.
-    pub(super) disks: BTreeMap<u16, Disks>,
+    pub(super) disks: BTreeMap<u16, DiskState>,
     /// Members that lost synced data, as the shards said when a client last asked for the state.
     pub(super) recovering: BTreeMap<MemberNumber, Recovering>,
     /// After how long this node's disk will be full at the present rate, if that is known.
@@ -288,7 +288,7 @@ impl Core {
         up.chain(self.ready_joiners().map(|card| card.id)).chain(me).collect()
     }
 
-    pub(in crate::control) fn worst_disk(&self) -> Disks {
+    pub(in crate::control) fn worst_disk(&self) -> DiskState {
         self.disks.values().copied().max().unwrap_or_default()
     }
 

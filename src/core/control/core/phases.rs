@@ -14,7 +14,7 @@ use crate::control::notice::codes;
 use crate::control::proposal::Proposal;
 use crate::ring::{Ring, View};
 use crate::wire::control::ControlMessage;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 /// How long a member listens to the others before it votes: they may remember more of it than its disk.
 const VOTE_DELAY_AFTER_START: Duration = Duration::from_secs(1);
@@ -122,7 +122,7 @@ impl Core {
             log: self.log.clone(),
             incarnation: 0,
             disks: self.worst_disk(),
-            announced: (ring.epoch, 0, Disks::Fine, false),
+            announced: (ring.epoch, 0, DiskState::Fine, false),
             version: 1,
             secret: self.secrecy.unwrap_or_default().newest,
             plain: self.secrecy.unwrap_or_default().lets_others_in(),

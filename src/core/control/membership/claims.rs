@@ -9,7 +9,9 @@ use super::super::{Effect, Now};
 use super::fingerprints::fingerprint_of;
 use super::{Membership, detector};
 use crate::ring::MemberNumber;
-use crate::wire::gossip::{Claim, Details, Digest, Essentials, MAX_ACCUSERS, MemberState, News};
+use crate::wire::gossip::{
+    Claim, ContactInfo, Digest, MAX_ACCUSERS, MemberDetails, MemberState, News,
+};
 
 /// How news came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +45,7 @@ impl Membership {
         source: Source,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let News { of, claim, accusers, essentials, details } = news;
+        let News { of, claim, accusers, contact: essentials, details } = news;
         if of == self.me {
             return self.on_claim_about_self(claim, effects);
         }
@@ -55,13 +57,13 @@ impl Membership {
         let before = known.claim;
         let larger = before.is_none_or(|before| before < claim);
         let accused = before == Some(claim)
-            && claim.rank == MemberState::Suspect
+            && claim.state == MemberState::Suspect
             && add_accusers(&mut known.accusers, &accusers);
         if larger {
             known.claim = Some(claim);
             known.note_boot(claim.boot, now);
             known.accusers.clear();
-            if claim.rank == MemberState::Suspect {
+            if claim.state == MemberState::Suspect {
                 add_accusers(&mut known.accusers, &accusers);
             }
         }
@@ -89,7 +91,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         self.detector.suspicions.remove(&of);
-        match claim.rank {
+        match claim.state {
             MemberState::Alive => {
                 let another_run_id = before.is_none_or(|before| before.boot < claim.boot);
                 if let Some(known) = self.others.get_mut(&of)
@@ -124,7 +126,7 @@ impl Membership {
             // The state that a later start saved is not on this disk.
             (self.rolled_back, self.changed) = (true, true);
         }
-        if claim.boot > mine.boot || claim.rank == MemberState::Left {
+        if claim.boot > mine.boot || claim.state == MemberState::Left {
             if !self.superseded {
                 self.superseded = true;
                 effects.push(Effect::Log(log::Level::Error, outlived(claim, mine.boot)));
@@ -146,11 +148,11 @@ impl Membership {
     /// This node itself found a member silent.
     pub(super) fn suspect(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(claim) = self.others.get(&of).and_then(|known| known.claim) else { return };
-        if !matches!(claim.rank, MemberState::Alive | MemberState::Suspect) {
+        if !matches!(claim.state, MemberState::Alive | MemberState::Suspect) {
             return;
         }
-        let (claim, accusers) = (claim.ranked(MemberState::Suspect), vec![self.me]);
-        let news = News { of, claim, accusers, essentials: None, details: None };
+        let (claim, accusers) = (claim.with_state(MemberState::Suspect), vec![self.me]);
+        let news = News { of, claim, accusers, contact: None, details: None };
         self.merge(now, news, Source::Gossip, effects);
         // The accused is told first, because it may well be alive.
         self.send_rumours(of, effects);
@@ -159,8 +161,8 @@ impl Membership {
     /// A suspicion was not refuted in time.
     pub(super) fn declare_down(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(claim) = self.others.get(&of).and_then(|known| known.claim) else { return };
-        let claim = claim.ranked(MemberState::Down);
-        let news = News { of, claim, accusers: Vec::new(), essentials: None, details: None };
+        let claim = claim.with_state(MemberState::Down);
+        let news = News { of, claim, accusers: Vec::new(), contact: None, details: None };
         self.merge(now, news, Source::Gossip, effects);
     }
 
@@ -182,18 +184,20 @@ impl Membership {
             return (None, None);
         };
         let (essentials, details) = self.metadata_of(than.of);
-        let essentials = essentials.filter(|_| than.essentials < own.essentials);
+        let essentials = essentials.filter(|_| than.contact < own.contact);
         let details = details.filter(|_| than.details < own.details);
         let accusers = self.others.get(&than.of).map(|known| known.accusers.clone());
         let accusers = accusers.unwrap_or_default();
-        let first = News { of: than.of, claim, accusers, essentials, details: None };
-        let second =
-            details.map(|it| News { essentials: None, details: Some(it), ..first.clone() });
-        let some = than.claim < Some(claim) || first.essentials.is_some();
+        let first = News { of: than.of, claim, accusers, contact: essentials, details: None };
+        let second = details.map(|it| News { contact: None, details: Some(it), ..first.clone() });
+        let some = than.claim < Some(claim) || first.contact.is_some();
         (some.then_some(first), second)
     }
 
-    pub(super) fn metadata_of(&self, of: MemberNumber) -> (Option<Essentials>, Option<Details>) {
+    pub(super) fn metadata_of(
+        &self,
+        of: MemberNumber,
+    ) -> (Option<ContactInfo>, Option<MemberDetails>) {
         if of == self.me {
             return (Some(self.local.essentials()), Some(self.local.details()));
         }
@@ -276,10 +280,10 @@ mod tests {
         #[test]
         fn run_ids_and_refutations_win(a in claim(), b in claim()) {
             prop_assert!(a < Claim::alive(a.boot + 1, 0), "a restart beats whatever was said before");
-            if a.rank != MemberState::Left {
+            if a.state != MemberState::Left {
                 prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same life refutes");
             }
-            if a.rank == MemberState::Left && b.rank != MemberState::Left && b.boot == a.boot {
+            if a.state == MemberState::Left && b.state != MemberState::Left && b.boot == a.boot {
                 prop_assert!(b < a, "who left has left, for this life");
             }
         }

@@ -26,7 +26,7 @@ use super::local_member::ProbeTarget;
 use super::remote_member::ClockOffset;
 use super::{Ignored, Membership};
 use crate::ring::MemberNumber;
-use crate::wire::gossip::{Beat, MAX_ACCUSERS, MemberState};
+use crate::wire::gossip::{Heartbeat, MAX_ACCUSERS, MemberState};
 
 /// How often a member is probed: when the first round about the one before is over.
 const PROBE_PERIOD: Duration = FIRST_ROUND;
@@ -359,7 +359,7 @@ impl Membership {
         now: Now,
         at: SocketAddr,
         from: MemberNumber,
-        beat: &Beat,
+        beat: &Heartbeat,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Ignored> {
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
@@ -378,7 +378,7 @@ impl Membership {
         &mut self,
         now: Now,
         from: MemberNumber,
-        beat: &Beat,
+        beat: &Heartbeat,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Ignored> {
         let asked = self.detector.pending.get(&beat.seq);

@@ -4,7 +4,7 @@
 //! resolved (`sync`).
 
 use crate::ring::MemberNumber;
-use crate::wire::gossip::{BUCKETS, Digest, Stamp};
+use crate::wire::gossip::{BUCKETS, Digest, FactVersion};
 
 /// One hash for each bucket of members.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,12 +40,12 @@ pub(super) fn bucket(of: MemberNumber) -> usize {
 /// A number that differs, almost surely, when anything in a digest does; 0 when nothing is known.
 pub(super) fn fingerprint_of(digest: &Digest) -> u64 {
     let Some(claim) = digest.claim else { return 0 };
-    let Stamp { boot, version } = digest.essentials;
+    let FactVersion { boot, version } = digest.contact;
     let words = [
         u64::from(digest.of.0),
         claim.boot,
         claim.incarnation,
-        claim.rank as u64,
+        claim.state as u64,
         boot,
         version,
         digest.details.boot,
@@ -70,15 +70,18 @@ mod tests {
     /// Whatever differs in what is known of a member is seen in its hash, and in that of its bucket.
     #[test]
     fn every_difference_shows() {
-        let (of, stamp) = (MemberNumber(1), Stamp { boot: 2, version: 3 });
+        let (of, stamp) = (MemberNumber(1), FactVersion { boot: 2, version: 3 });
         let (claim, essentials, details) = (Some(Claim::alive(2, 0)), stamp, stamp);
-        let digest = Digest { of, claim, essentials, details };
-        let later = [Stamp { boot: 3, ..stamp }, Stamp { version: 4, ..stamp }];
-        let claims =
-            [Claim::alive(3, 0), Claim::alive(2, 1), Claim::alive(2, 0).ranked(MemberState::Left)];
+        let digest = Digest { of, claim, contact: essentials, details };
+        let later = [FactVersion { boot: 3, ..stamp }, FactVersion { version: 4, ..stamp }];
+        let claims = [
+            Claim::alive(3, 0),
+            Claim::alive(2, 1),
+            Claim::alive(2, 0).with_state(MemberState::Left),
+        ];
         let others = claims.map(|claim| Digest { claim: Some(claim), ..digest }).into_iter();
         let others = others
-            .chain(later.map(|essentials| Digest { essentials, ..digest }))
+            .chain(later.map(|essentials| Digest { contact: essentials, ..digest }))
             .chain(later.map(|details| Digest { details, ..digest }))
             .chain([Digest { of: MemberNumber(65), ..digest }, Digest { claim: None, ..digest }]);
         let mut seen = vec![fingerprint_of(&digest)];

@@ -17,8 +17,9 @@ use super::{Membership, rumours};
 use crate::ring::{Epoch, MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{
-    BODY_BYTES, Beat, Claim, Details, Digest, Disks, Essentials, Gossip, Head, IndirectProbe,
-    MemberState, News, NoticeCode, Protocols, Stamp, beat_bytes,
+    BODY_BYTES, Claim, ContactInfo, Digest, DiskState, FactVersion, Gossip, GossipHeader,
+    Heartbeat, IndirectProbe, MemberDetails, MemberState, News, NoticeCode, Protocols,
+    heartbeat_bytes,
 };
 
 /// What this node says of itself.
@@ -35,10 +36,10 @@ pub(in crate::control) struct LocalMember {
     /// How often it refuted claims about this process.
     pub incarnation: u64,
     /// Whether its disks take writes.
-    pub disks: Disks,
+    pub disks: DiskState,
     /// What it last said of its ring and its disks, and whether it can have no ring decided; then the version counter
     /// of these details.
-    pub announced: (Epoch, u64, Disks, bool),
+    pub announced: (Epoch, u64, DiskState, bool),
     pub version: u64,
     /// The ID of its newest secret.
     pub secret: u64,
@@ -61,34 +62,34 @@ pub(in crate::control) struct LocalMember {
 impl LocalMember {
     pub fn claim(&self) -> Claim {
         let claim = Claim::alive(self.boot, self.incarnation);
-        if self.left { claim.ranked(MemberState::Left) } else { claim }
+        if self.left { claim.with_state(MemberState::Left) } else { claim }
     }
 
-    pub fn essentials(&self) -> Essentials {
-        let stamp = Stamp { boot: self.boot, version: self.addr_version };
-        Essentials { stamp, addr: self.addr, shards: self.shards }
+    pub fn essentials(&self) -> ContactInfo {
+        let stamp = FactVersion { boot: self.boot, version: self.addr_version };
+        ContactInfo { stamp, addr: self.addr, shards: self.shards }
     }
 
-    pub fn details(&self) -> Details {
-        let stamp = Stamp { boot: self.boot, version: self.version };
+    pub fn details(&self) -> MemberDetails {
+        let stamp = FactVersion { boot: self.boot, version: self.version };
         let (epoch, ring, disks, unable) = self.announced;
-        Details { stamp, name: self.name.clone(), epoch, ring, disks, unable }
+        MemberDetails { stamp, name: self.name.clone(), epoch, ring, disks, cannot_lead: unable }
     }
 
     pub fn digest(&self, of: MemberNumber) -> Digest {
         let (essentials, details) = (self.essentials().stamp, self.details().stamp);
-        Digest { of, claim: Some(self.claim()), essentials, details }
+        Digest { of, claim: Some(self.claim()), contact: essentials, details }
     }
 }
 
 impl Membership {
     /// What this node would now say of itself that can change while it runs.
-    pub(super) fn current_details(&self) -> (Epoch, u64, Disks, bool) {
+    pub(super) fn current_details(&self) -> (Epoch, u64, DiskState, bool) {
         (self.ring.epoch, self.ring_hash, self.local.disks, self.local.cannot_lead)
     }
 
-    pub(super) fn head(&self, to: NodeId) -> Head {
-        Head {
+    pub(super) fn head(&self, to: NodeId) -> GossipHeader {
+        GossipHeader {
             cluster: self.ring.cluster,
             from: self.local.id,
             to,
@@ -110,15 +111,21 @@ impl Membership {
                 of,
                 claim,
                 accusers,
-                essentials,
+                contact: essentials,
                 details: Some(self.local.details()),
             });
         }
         let known = self.others.get(&of)?;
         let claim = known.claim?;
-        let there = claim.rank == MemberState::Alive;
+        let there = claim.state == MemberState::Alive;
         let essentials = known.essentials.filter(|it| there && it.stamp.boot == claim.boot);
-        Some(News { of, claim, accusers: known.accusers.clone(), essentials, details: None })
+        Some(News {
+            of,
+            claim,
+            accusers: known.accusers.clone(),
+            contact: essentials,
+            details: None,
+        })
     }
 
     /// Rumours for a member, after any accusation of itself, beside this many other bytes.
@@ -135,15 +142,15 @@ impl Membership {
         news
     }
 
-    fn beat(&mut self, to: MemberNumber, seq: u64) -> Option<Beat> {
+    fn beat(&mut self, to: MemberNumber, seq: u64) -> Option<Heartbeat> {
         let known = self.others.get(&to)?;
         let (id, rolled_back) = (known.id, known.rolled_back);
-        let news = self.news_for(to, beat_bytes(&self.local.log, &self.local.notices));
-        Some(Beat { rolled_back, news, ..self.beat_without_news(id, seq) })
+        let news = self.news_for(to, heartbeat_bytes(&self.local.log, &self.local.notices));
+        Some(Heartbeat { rolled_back, news, ..self.beat_without_news(id, seq) })
     }
 
-    fn beat_without_news(&self, to: NodeId, seq: u64) -> Beat {
-        Beat {
+    fn beat_without_news(&self, to: NodeId, seq: u64) -> Heartbeat {
+        Heartbeat {
             head: self.head(to),
             seq,
             log: self.local.log.clone(),
@@ -171,7 +178,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(beat) = self.beat(to, seq) else { return };
-        let beat = Beat { time_ms: self.local.wall_ms, ..beat };
+        let beat = Heartbeat { time_ms: self.local.wall_ms, ..beat };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
@@ -223,12 +230,18 @@ impl Membership {
     /// copy. No node can say which, but the first may have made promises that the second does not know. So the second
     /// is told that its disk was rolled back, unless it has written more: then only this node heard the other one
     /// first.
-    pub(super) fn send_outlived(&self, probe: &Beat, at: SocketAddr, effects: &mut Vec<Effect>) {
+    pub(super) fn send_outlived(
+        &self,
+        probe: &Heartbeat,
+        at: SocketAddr,
+        effects: &mut Vec<Effect>,
+    ) {
         let known = self.numbers.get(&probe.head.from).and_then(|from| self.others.get(from));
         if known.is_none_or(|known| known.is_behind(&probe.log)) {
             return;
         }
-        let beat = Beat { rolled_back: true, ..self.beat_without_news(probe.head.from, probe.seq) };
+        let beat =
+            Heartbeat { rolled_back: true, ..self.beat_without_news(probe.head.from, probe.seq) };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
@@ -252,7 +265,7 @@ impl Membership {
     pub fn leave(&mut self, effects: &mut Vec<Effect>) {
         self.local.left = true;
         let (claim, accusers) = (self.local.claim(), Vec::new());
-        let news = News { of: self.me, claim, accusers, essentials: None, details: None };
+        let news = News { of: self.me, claim, accusers, contact: None, details: None };
         let there =
             self.others.iter().filter(|(_, known)| known.state() == Some(MemberState::Alive));
         let mut told = Vec::from_iter(there.map(|(of, known)| (*of, known.id)));

@@ -42,7 +42,7 @@ use super::event::{Effect, Now};
 use super::state::Moved;
 use crate::ring::{MemberNumber, NodeId, Ring};
 use crate::wire::datagram::Datagram;
-use crate::wire::gossip::{Claim, Head, News};
+use crate::wire::gossip::{Claim, GossipHeader, News};
 use claims::Source;
 use detector::Detector;
 use fingerprints::Fingerprints;
@@ -273,7 +273,7 @@ impl Membership {
         &mut self,
         now: Now,
         at: SocketAddr,
-        head: &Head,
+        head: &GossipHeader,
         effects: &mut Vec<Effect>,
     ) -> Result<MemberNumber, Ignored> {
         if head.cluster != self.ring.cluster {
@@ -312,7 +312,7 @@ impl Membership {
             self.to_compare.insert(from);
         }
         let claim = Claim::alive(head.boot, head.incarnation);
-        let news = News { of: from, claim, accusers: Vec::new(), essentials: None, details: None };
+        let news = News { of: from, claim, accusers: Vec::new(), contact: None, details: None };
         self.merge(now, news, Source::Gossip, effects);
         Ok(from)
     }

@@ -19,7 +19,9 @@ use super::fingerprints::bucket;
 use super::{Membership, rumours};
 use crate::ring::{MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
-use crate::wire::gossip::{self, Digest, Digests, Gossip, Head, MemberState, News, Pull, Root};
+use crate::wire::gossip::{
+    self, BucketHashes, Digest, Digests, Gossip, GossipHeader, MemberState, News, Pull,
+};
 
 /// How often a comparison is asked for while fingerprints differ.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
@@ -83,7 +85,7 @@ impl Membership {
         &mut self,
         now: Now,
         with: MemberNumber,
-        head: &Head,
+        head: &GossipHeader,
         effects: &mut Vec<Effect>,
     ) {
         let fit =
@@ -107,7 +109,7 @@ impl Membership {
         self.reconciliation.asked = Some(Comparison { with, more: false });
         // It may have left since the last comparison.
         let Some(id) = self.others.get(&with).map(|known| known.id) else { return };
-        let root = Root { head: self.head(id), buckets: self.fingerprints.bucket_hashes() };
+        let root = BucketHashes { head: self.head(id), buckets: self.fingerprints.bucket_hashes() };
         self.send(with, Datagram::Root(root), effects);
     }
 
@@ -129,7 +131,7 @@ impl Membership {
         &mut self,
         now: Now,
         from: MemberNumber,
-        root: &Root,
+        root: &BucketHashes,
         effects: &mut Vec<Effect>,
     ) {
         if !self.reconciliation.may_answer(now) {
@@ -148,7 +150,7 @@ impl Membership {
         of.rotate_left(start);
         let mut digests = Vec::from_iter(of.into_iter().filter_map(|of| self.digest(of)));
         for _ in 0..DIGESTS_MAX {
-            let digests = gossip::fit(&mut digests, 0, Digest::bytes);
+            let digests = gossip::take_fitting(&mut digests, 0, Digest::bytes);
             if !digests.is_empty() {
                 let digests = Digests { head: self.head(root.head.from), digests };
                 self.send(from, Datagram::Digests(digests), effects);
@@ -163,7 +165,7 @@ impl Membership {
         let (mut want, mut first, mut second) = (Vec::new(), Vec::new(), Vec::new());
         for theirs in &digests.digests {
             let Some(own) = self.digest(theirs.of) else { continue };
-            let later = own.essentials < theirs.essentials || own.details < theirs.details;
+            let later = own.contact < theirs.contact || own.details < theirs.details;
             if own.claim < theirs.claim || later {
                 want.push(own);
             }
@@ -178,7 +180,7 @@ impl Membership {
             fits
         });
         first.append(&mut second);
-        let news = gossip::fit(&mut first, 10 + WANT_MAX - room, News::bytes);
+        let news = gossip::take_fitting(&mut first, 10 + WANT_MAX - room, News::bytes);
         if !want.is_empty() || !news.is_empty() {
             let pull = Pull { head: self.head(digests.head.from), want, news };
             self.send(from, Datagram::Pull(pull), effects);
@@ -204,7 +206,7 @@ impl Membership {
         self.on_facts(now, from, pull.news, effects);
         first.append(&mut second);
         for _ in 0..FACTS_MAX {
-            let news = gossip::fit(&mut first, 0, News::bytes);
+            let news = gossip::take_fitting(&mut first, 0, News::bytes);
             if !news.is_empty() {
                 let on_facts = Gossip { head: self.head(pull.head.from), news };
                 self.send(from, Datagram::Facts(on_facts), effects);
@@ -236,7 +238,13 @@ impl Membership {
             let claim = self.digest(of)?.claim?;
             let accusers = self.others.get(&of).map(|known| known.accusers.clone());
             let (essentials, details) = self.metadata_of(of);
-            Some(News { of, claim, accusers: accusers.unwrap_or_default(), essentials, details })
+            Some(News {
+                of,
+                claim,
+                accusers: accusers.unwrap_or_default(),
+                contact: essentials,
+                details,
+            })
         };
         all.filter_map(of).collect()
     }

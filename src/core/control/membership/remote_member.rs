@@ -10,7 +10,8 @@ use super::super::{Moved, Now};
 use super::Ignored;
 use crate::ring::{Epoch, Member, MemberNumber, NodeId};
 use crate::wire::gossip::{
-    Beat, Claim, Details, Digest, Essentials, Head, MemberState, NoticeCode, Protocols, Stamp,
+    Claim, ContactInfo, Digest, FactVersion, GossipHeader, Heartbeat, MemberDetails, MemberState,
+    NoticeCode, Protocols,
 };
 
 /// For how long datagrams from before a member's restart may still arrive after it.
@@ -30,8 +31,8 @@ pub(in crate::control) struct RemoteMember {
     pub claim: Option<Claim>,
     /// Members that found it silent, while it is suspect.
     pub accusers: Vec<MemberNumber>,
-    pub essentials: Option<Essentials>,
-    pub details: Option<Details>,
+    pub essentials: Option<ContactInfo>,
+    pub details: Option<MemberDetails>,
     /// Its part of the fingerprint.
     pub fingerprint: u64,
     /// Its latest process heard: boot counter and random number.
@@ -126,7 +127,7 @@ impl RemoteMember {
     }
 
     pub fn state(&self) -> Option<MemberState> {
-        self.claim.map(|claim| claim.rank)
+        self.claim.map(|claim| claim.state)
     }
 
     /// Whether it answers, as far as this node knows.
@@ -158,7 +159,7 @@ impl RemoteMember {
     }
 
     /// Whether this is from its latest process, or from a new one.
-    pub fn admits(&mut self, head: &Head, now: Now) -> Result<(), Ignored> {
+    pub fn admits(&mut self, head: &GossipHeader, now: Now) -> Result<(), Ignored> {
         if head.boot < self.boot {
             // No datagram travels for so long: the earlier process still runs.
             self.duplicated |=
@@ -206,7 +207,7 @@ impl RemoteMember {
     }
 
     /// Notes what the member says of itself in every heartbeat.
-    pub fn on_heartbeat(&mut self, beat: &Beat, now: Now) {
+    pub fn on_heartbeat(&mut self, beat: &Heartbeat, now: Now) {
         self.last_heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
         self.protocols = Some((beat.head.boot, beat.protocols));
@@ -223,7 +224,11 @@ impl RemoteMember {
     }
 
     /// Adopts what it said of itself, if that is later than what is known; returns whether it was.
-    pub fn learn(&mut self, essentials: Option<Essentials>, details: Option<Details>) -> bool {
+    pub fn learn(
+        &mut self,
+        essentials: Option<ContactInfo>,
+        details: Option<MemberDetails>,
+    ) -> bool {
         let mut news = false;
         if let Some(new) = essentials
             && self.essentials.is_none_or(|old| old.stamp < new.stamp)
@@ -237,7 +242,7 @@ impl RemoteMember {
         {
             news = true;
             self.name.clone_from(&new.name);
-            self.cannot_lead = new.unable;
+            self.cannot_lead = new.cannot_lead;
             if self.epoch < new.epoch {
                 (self.epoch, self.ring) = (new.epoch, new.ring);
             }
@@ -269,8 +274,8 @@ impl RemoteMember {
         Digest {
             of,
             claim: self.claim,
-            essentials: self.essentials.map_or(Stamp::default(), |it| it.stamp),
-            details: self.details.as_ref().map_or(Stamp::default(), |it| it.stamp),
+            contact: self.essentials.map_or(FactVersion::default(), |it| it.stamp),
+            details: self.details.as_ref().map_or(FactVersion::default(), |it| it.stamp),
         }
     }
 }
@@ -337,16 +342,19 @@ mod tests {
             leaving: false,
         };
         let mut known = RemoteMember::new(&member, &[], Now::ZERO);
-        let told =
-            |boot| Essentials { stamp: Stamp { boot, version: 1 }, addr: addr(1), shards: 1 };
+        let told = |boot| ContactInfo {
+            stamp: FactVersion { boot, version: 1 },
+            addr: addr(1),
+            shards: 1,
+        };
         known.note_boot(1, Now::ZERO);
         known.learn(Some(told(1)), None);
-        known.claim = Some(Claim { boot: 2, incarnation: 0, rank: MemberState::Alive });
+        known.claim = Some(Claim { boot: 2, incarnation: 0, state: MemberState::Alive });
         known.note_boot(2, Now::ZERO);
         assert!(known.seen_at(2, addr(2)));
         assert_eq!(known.addr, addr(2));
         assert!(!known.seen_at(1, addr(1)), "an earlier process tells nothing");
-        known.learn(Some(Essentials { addr: addr(3), ..told(2) }), None);
+        known.learn(Some(ContactInfo { addr: addr(3), ..told(2) }), None);
         assert!(!known.seen_at(2, addr(2)), "what it told all members counts more");
     }
 }

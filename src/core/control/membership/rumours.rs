@@ -94,7 +94,7 @@ mod tests {
 
     fn news(of: MemberNumber) -> Option<News> {
         let claim = Claim::alive(1, 0);
-        Some(News { of, claim, accusers: Vec::new(), essentials: None, details: None })
+        Some(News { of, claim, accusers: Vec::new(), contact: None, details: None })
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use super::{Membership, RemoteMember};
 use crate::control::event::Now;
-use crate::wire::datagram::{Sighting, Sought};
+use crate::wire::datagram::{Sighting, SoughtMember};
 
 impl Membership {
     /// What this member knows of the sought one, or of members that have taken over its name.
-    pub fn sighting(&self, sought: &Sought, now: Now) -> Sighting {
+    pub fn sighting(&self, sought: &SoughtMember, now: Now) -> Sighting {
         let ms_since = |then: Now| now.saturating_sub(then).as_millis() as u64;
         let is_sought = |id, name: &str| id == sought.id || name == sought.name;
         if is_sought(self.local.id, &self.local.name) && !self.others.is_empty() {

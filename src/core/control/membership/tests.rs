@@ -9,7 +9,7 @@ mod world;
 use super::*;
 use crate::causality::Secret;
 use crate::ring::{ClusterId, Epoch, Member, Settings, found};
-use crate::wire::gossip::{Beat, Disks, Gossip, MemberState};
+use crate::wire::gossip::{DiskState, Gossip, Heartbeat, MemberState};
 
 /// A ring whose members are derived from their numbers.
 fn ring(epoch: u32, numbers: impl IntoIterator<Item = u16>) -> Ring {
@@ -40,8 +40,8 @@ fn voice(ring: &Ring) -> LocalMember {
         shards: 1,
         log: Vec::new(),
         incarnation: 0,
-        disks: Disks::Fine,
-        announced: (ring.epoch, 0, Disks::Fine, false),
+        disks: DiskState::Fine,
+        announced: (ring.epoch, 0, DiskState::Fine, false),
         version: 1,
         secret: 0,
         plain: false,
@@ -55,9 +55,9 @@ fn voice(ring: &Ring) -> LocalMember {
 }
 
 /// A heartbeat that says nothing else.
-fn beat(head: Head, seq: u64) -> Beat {
+fn beat(head: GossipHeader, seq: u64) -> Heartbeat {
     let (log, notices, news, protocols) = Default::default();
-    Beat {
+    Heartbeat {
         head,
         seq,
         log,
@@ -78,10 +78,10 @@ fn membership(effects: &mut Vec<Effect>) -> Membership {
 }
 
 /// The address and the datagram head of another member that speaks to the first, with a ring of this epoch.
-fn speaker(members: &Membership, from: u16, epoch: u32) -> (SocketAddr, Head) {
+fn speaker(members: &Membership, from: u16, epoch: u32) -> (SocketAddr, GossipHeader) {
     let ring = ring(epoch, [1, 2, 4]);
     let from = ring.member(MemberNumber(from)).expect("a member");
-    let head = Head {
+    let head = GossipHeader {
         cluster: ring.cluster,
         from: from.id,
         to: members.local.id,
@@ -111,12 +111,12 @@ fn say(
 /// News that a member refuted something.
 fn refuted(of: u16) -> News {
     let (of, claim) = (MemberNumber(of), Claim::alive(1, 1));
-    News { of, claim, accusers: Vec::new(), essentials: None, details: None }
+    News { of, claim, accusers: Vec::new(), contact: None, details: None }
 }
 
 fn alive(of: u16) -> News {
     let (claim, of) = (Claim::alive(3, 0), MemberNumber(of));
-    News { of, claim, accusers: Vec::new(), essentials: None, details: None }
+    News { of, claim, accusers: Vec::new(), contact: None, details: None }
 }
 
 /// A removed member is forgotten for ever: no claim brings it back. New members are known at once.
@@ -152,7 +152,7 @@ fn a_newer_ring_is_noticed() {
     let mut effects = Vec::new();
     let mut members = membership(&mut effects);
     assert_eq!(members.newer_ring(), None);
-    let down = News { claim: Claim::alive(3, 0).ranked(MemberState::Down), ..alive(2) };
+    let down = News { claim: Claim::alive(3, 0).with_state(MemberState::Down), ..alive(2) };
     say(&mut members, 2, 2, vec![down], &mut effects);
     assert_eq!(members.newer_ring(), Some(MemberNumber(2)));
     members.adopt(Arc::new(ring(2, [1, 2, 4])), Duration::ZERO);
@@ -173,10 +173,10 @@ fn rings_are_compared_when_something_has_changed() {
         rings.map(|(id, epoch, ring)| ((id.0 >> 64) as u16, epoch.0, ring)).collect::<Vec<_>>()
     };
     let place = |of: u16| {
-        let stamp = crate::wire::gossip::Stamp { boot: 3, version: 1 };
+        let stamp = crate::wire::gossip::FactVersion { boot: 3, version: 1 };
         let addr = ([10, 0, 0, of as u8], 7400).into();
-        let essentials = Some(crate::wire::gossip::Essentials { stamp, addr, shards: 4 });
-        News { essentials, ..alive(of) }
+        let essentials = Some(crate::wire::gossip::ContactInfo { stamp, addr, shards: 4 });
+        News { contact: essentials, ..alive(of) }
     };
     assert_eq!(told(&mut members), [], "nobody is up");
     let first = ring(1, [1, 2, 4]).hash();
@@ -192,18 +192,18 @@ fn rings_are_compared_when_something_has_changed() {
     assert_eq!(members.newer_ring(), Some(MemberNumber(2)));
     members.adopt(Arc::new(ring(2, [1, 2, 3])), Duration::ZERO);
     assert_eq!(told(&mut members), [(2, 2, next), (3, 0, 0)], "another ring of the same epoch");
-    let details = crate::wire::gossip::Details {
-        stamp: crate::wire::gossip::Stamp { boot: 3, version: 2 },
+    let details = crate::wire::gossip::MemberDetails {
+        stamp: crate::wire::gossip::FactVersion { boot: 3, version: 2 },
         name: "n3".to_owned(),
         epoch: Epoch(2),
         ring: 7,
-        disks: Disks::Fine,
-        unable: false,
+        disks: DiskState::Fine,
+        cannot_lead: false,
     };
     let hearsay = News { details: Some(details), ..alive(3) };
     say(&mut members, 2, 2, vec![hearsay], &mut Vec::new());
     assert_eq!(told(&mut members), [(3, 2, 7)], "others say what it said");
-    let down = |rank, boot| News { claim: Claim { boot, incarnation: 0, rank }, ..alive(3) };
+    let down = |rank, boot| News { claim: Claim { boot, incarnation: 0, state: rank }, ..alive(3) };
     say(&mut members, 2, 2, vec![down(MemberState::Down, 3)], &mut Vec::new());
     assert_eq!(told(&mut members), [], "it is down");
     say(&mut members, 2, 2, vec![down(MemberState::Alive, 4)], &mut Vec::new());

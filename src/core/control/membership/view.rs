@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::super::{Effect, Moved, Now, Route};
 use super::{Membership, RemoteMember};
 use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
-use crate::wire::gossip::{Disks, MemberState};
+use crate::wire::gossip::{DiskState, MemberState};
 
 /// How often at most the rest of the node is told of news from others, because a view is as long as the ring. Events at
 /// this node itself are told at once.
@@ -68,21 +68,21 @@ impl Membership {
 
     /// The members that answer and are read-only, because their disks are full or failed, this node first. Each says so
     /// of itself, so every member can tell.
-    pub fn read_only(&self) -> impl Iterator<Item = (MemberNumber, Disks)> {
+    pub fn read_only(&self) -> impl Iterator<Item = (MemberNumber, DiskState)> {
         let up = self.others.iter().filter(|(_, known)| known.up);
         let others =
             up.filter_map(|(number, known)| Some((*number, known.details.as_ref()?.disks)));
         let all = [(self.me, self.local.disks)].into_iter().chain(others);
-        all.filter(|(_, disks)| *disks != Disks::Fine)
+        all.filter(|(_, disks)| *disks != DiskState::Fine)
     }
 
     /// Whether a member's disks take writes, as far as it has said.
     pub fn takes_writes(&self, number: MemberNumber) -> bool {
         if number == self.me {
-            return self.local.disks == Disks::Fine;
+            return self.local.disks == DiskState::Fine;
         }
         let details = self.others.get(&number).and_then(|known| known.details.as_ref());
-        details.is_none_or(|details| details.disks == Disks::Fine)
+        details.is_none_or(|details| details.disks == DiskState::Fine)
     }
 
     /// The cluster as this node sees it.

@@ -9,7 +9,7 @@ use super::recovery_advice::RecoveryAdvice;
 use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
 use crate::ring::{Epoch, Feature};
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 /// Something that is wrong, or takes its time. Names are those that people read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +98,7 @@ pub(in crate::control) enum Problem {
     /// A member says that it cannot lead.
     CannotLead { name: String, addr: SocketAddr },
     /// A member takes no writes.
-    ReadOnly { name: String, disks: Disks },
+    ReadOnly { name: String, disks: DiskState },
     /// A member takes no new keys, because they fill this many bytes of memory; 0 if that is not known.
     KeysFull { name: String, limit: u64 },
     /// This node's disk will be full in less than a day at the present rate.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
 use crate::control::membership::two_rings;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 /// A problem in words. Each part is one or two sentences, or empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -431,12 +431,12 @@ fn votes_lost(name: &str, way: &Rejoin) -> Words {
     }
 }
 
-fn read_only(name: &str, disks: Disks) -> Words {
+fn read_only(name: &str, disks: DiskState) -> Words {
     match disks {
-        Disks::Fine => Words::fact(format!("{name} takes writes.")),
-        Disks::Full => Words::fact(format!("{name} is read-only: disk full."))
+        DiskState::Fine => Words::fact(format!("{name} takes writes.")),
+        DiskState::Full => Words::fact(format!("{name} is read-only: disk full."))
             .remedy("Free some space there. It takes writes again by itself."),
-        Disks::Failed => Words::fact(format!("{name} is read-only: disk failed."))
+        DiskState::Failed => Words::fact(format!("{name} is read-only: disk failed."))
             .remedy("Read its log, repair or replace the disk, then restart it. It catches up from the others."),
     }
 }

@@ -8,7 +8,7 @@ use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::notice::Severity;
 use crate::ring::{Epoch, Feature, NodeId};
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 
 /// The most words of a fact, an effect and a remedy.
 const WORDS: usize = 20;
@@ -81,8 +81,8 @@ fn samples() -> Vec<Problem> {
         Problem::LeavingDown { name: name.clone() },
         Problem::Replaced { name: name.clone() },
         Problem::CannotLead { name: name.clone(), addr },
-        Problem::ReadOnly { name: name.clone(), disks: Disks::Full },
-        Problem::ReadOnly { name: name.clone(), disks: Disks::Failed },
+        Problem::ReadOnly { name: name.clone(), disks: DiskState::Full },
+        Problem::ReadOnly { name: name.clone(), disks: DiskState::Failed },
         Problem::KeysFull { name: name.clone(), limit: 20_000_000 },
         Problem::KeysFull { name: name.clone(), limit: 0 },
         Problem::FillsUp { name: name.clone(), after: Duration::from_secs(300) },

@@ -8,12 +8,12 @@ use std::cmp::Ordering;
 use super::{Output, Register, follows, shown};
 use crate::ring::NodeId;
 use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
+use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 
 impl Register {
     /// Whether this node votes in the instance after that ring now. If not, `from` is told what it lacks, or asked for
     /// what this node lacks.
-    fn may_vote_after(&mut self, from: NodeId, after: Mark, out: &mut Vec<Output>) -> bool {
+    fn may_vote_after(&mut self, from: NodeId, after: RingId, out: &mut Vec<Output>) -> bool {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == after.cluster) else {
             return false;
         };
@@ -43,7 +43,7 @@ impl Register {
     fn refuse_if_promised_higher(
         &self,
         from: NodeId,
-        after: Mark,
+        after: RingId,
         ballot: Ballot,
         out: &mut Vec<Output>,
     ) -> bool {
@@ -60,7 +60,7 @@ impl Register {
     pub(super) fn on_prepare(
         &mut self,
         from: NodeId,
-        after: Mark,
+        after: RingId,
         ballot: Ballot,
         out: &mut Vec<Output>,
     ) {
@@ -81,7 +81,7 @@ impl Register {
     pub(super) fn on_accept(
         &mut self,
         from: NodeId,
-        after: Mark,
+        after: RingId,
         vote: Vote,
         out: &mut Vec<Output>,
     ) {
@@ -93,7 +93,7 @@ impl Register {
         }
         let mine = self.kept.ring.as_ref().expect("who votes has a ring");
         if let Err(error) = follows(&vote.ring, mine) {
-            let next = shown(Mark::of(&vote.ring));
+            let next = shown(RingId::of(&vote.ring));
             let sentence =
                 format!("{from} proposes a ring {next} that cannot be the next: {error}");
             out.push(Output::Say(log::Level::Error, sentence));

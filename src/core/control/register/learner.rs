@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::{Fork, Output, Register, Votes, quorum, shown};
 use crate::ring::{ClusterId, Epoch, NodeId, Ring};
 use crate::rules::{Rule, holds};
-use crate::wire::control::{ControlMessage, Mark};
+use crate::wire::control::{ControlMessage, RingId};
 
 impl Register {
     /// Adopts the ring with which this node's cluster was founded, or founded anew.
@@ -44,7 +44,7 @@ impl Register {
 
     /// Takes over a ring, if it is a later one of this node's cluster and lineage.
     pub(super) fn learn(&mut self, ring: Ring, out: &mut Vec<Output>) -> bool {
-        let new = Mark::of(&ring);
+        let new = RingId::of(&ring);
         if self.bound().is_some_and(|bound| bound != new.cluster) {
             return false;
         }
@@ -119,7 +119,7 @@ impl Register {
 
     /// Whether another ring contradicts this node's: it is a different one of the same epoch, or of the epoch before,
     /// which this one follows.
-    pub(super) fn contradicts(&self, other: Mark) -> bool {
+    pub(super) fn contradicts(&self, other: RingId) -> bool {
         let (Some(mine), Some(ring)) = (self.mark, &self.kept.ring) else { return false };
         if (other.cluster, other.lineage) != (mine.cluster, mine.lineage) {
             return false;
@@ -130,7 +130,7 @@ impl Register {
 
     /// Whether a ring is the next one by its epoch, but follows another than this node's.
     fn follows_another(&self, ring: &Ring) -> bool {
-        let next = |mine: Mark| {
+        let next = |mine: RingId| {
             (mine.cluster, mine.lineage, mine.epoch.0 + 1)
                 == (ring.cluster, ring.lineage, ring.epoch.0)
         };
@@ -138,7 +138,7 @@ impl Register {
     }
 
     pub(super) fn on_ring(&mut self, from: NodeId, ring: Ring, out: &mut Vec<Output>) {
-        let (mark, knows_dead) = (Mark::of(&ring), self.lists_our_retired_actors(&ring));
+        let (mark, knows_dead) = (RingId::of(&ring), self.lists_our_retired_actors(&ring));
         if self.contradicts(mark) || self.follows_another(&ring) {
             return self.alarm(from, mark, out);
         }
@@ -160,7 +160,7 @@ impl Register {
     /// A member's heartbeat says which ring it has.
     pub fn heard_of(&mut self, from: NodeId, epoch: Epoch, hash: u64, out: &mut Vec<Output>) {
         let Some(mine) = self.mark else { return };
-        let theirs = Mark { epoch, hash, ..mine };
+        let theirs = RingId { epoch, hash, ..mine };
         if epoch > mine.epoch {
             let refused = self.fork.map(|fork| (fork.other.epoch, fork.other.hash));
             if refused != Some((epoch, hash)) {
@@ -195,7 +195,7 @@ impl Register {
         &mut self,
         from: NodeId,
         cluster: ClusterId,
-        theirs: Option<Mark>,
+        theirs: Option<RingId>,
         out: &mut Vec<Output>,
     ) {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == cluster) else { return };
@@ -211,9 +211,9 @@ impl Register {
         }
     }
 
-    pub(super) fn on_have(&mut self, from: NodeId, theirs: Mark, out: &mut Vec<Output>) {
+    pub(super) fn on_have(&mut self, from: NodeId, theirs: RingId, out: &mut Vec<Output>) {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == theirs.cluster) else { return };
-        let at = |mark: Mark| (mark.lineage, mark.epoch);
+        let at = |mark: RingId| (mark.lineage, mark.epoch);
         if self.contradicts(theirs) {
             return self.alarm(from, theirs, out);
         }
@@ -242,14 +242,14 @@ impl Register {
     }
 
     /// Two rings of one epoch: logs the alarm.
-    pub(super) fn alarm(&mut self, who: NodeId, other: Mark, out: &mut Vec<Output>) {
+    pub(super) fn alarm(&mut self, who: NodeId, other: RingId, out: &mut Vec<Output>) {
         if let Some(fork) = self.suspend(who, other) {
             out.push(Output::Say(log::Level::Error, fork.sentence(&who.to_string())));
         }
     }
 
     /// Two rings of one epoch: nothing is changed any more. Returns the fork, if it is new.
-    fn suspend(&mut self, who: NodeId, other: Mark) -> Option<Fork> {
+    fn suspend(&mut self, who: NodeId, other: RingId) -> Option<Fork> {
         let mine = self.mark?;
         if self.fork.is_some() {
             return None;

@@ -42,7 +42,7 @@ pub use refound::{Founders, refound};
 
 use crate::ring::{ClusterId, Epoch, NodeId, Ring};
 use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
+use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use proposer::Attempt;
 
 /// What a node must not forget of the instance after its ring. Learning a ring empties it.
@@ -85,9 +85,9 @@ pub enum Output {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fork {
     /// The ring that this node has.
-    pub mine: Mark,
+    pub mine: RingId,
     /// The other.
-    pub other: Mark,
+    pub other: RingId,
     /// The node that has it.
     pub who: NodeId,
     /// Whether it lists all retired actor IDs that this node's ring lists: otherwise the data here cannot join it.
@@ -139,7 +139,7 @@ pub struct Register {
     run_id: u64,
     kept: Kept,
     /// The mark of the ring that is kept.
-    mark: Option<Mark>,
+    mark: Option<RingId>,
     /// Counts the changes of what is kept.
     version: u64,
     /// The numbers handed out to be written and not on the disk yet, each with its version.
@@ -153,7 +153,7 @@ pub struct Register {
     /// The highest round seen, in whatever ballot.
     round: u64,
     /// The latest ring that each node is known to have on the disk.
-    have: BTreeMap<NodeId, Mark>,
+    have: BTreeMap<NodeId, RingId>,
     /// The epoch that this node got chosen, until a quorum of its ring has it.
     spreading: Option<Epoch>,
     fork: Option<Fork>,
@@ -162,7 +162,7 @@ pub struct Register {
 impl Register {
     /// The register of node `me`, going on from what it kept. `life` is a random number of the process.
     pub fn new(me: NodeId, run_id: u64, kept: Kept) -> Self {
-        let mark = kept.ring.as_deref().map(Mark::of);
+        let mark = kept.ring.as_deref().map(RingId::of);
         let promised = kept.votes.promised.map_or(0, |ballot| ballot.round);
         let nonce = holds(Rule::BallotNonce);
         Register {
@@ -193,7 +193,7 @@ impl Register {
     }
 
     /// The mark of [`Register::ring`].
-    pub fn mark(&self) -> Option<Mark> {
+    pub fn mark(&self) -> Option<RingId> {
         self.mark
     }
 
@@ -308,6 +308,6 @@ impl Register {
 }
 
 /// A ring, as sentences name it.
-fn shown(mark: Mark) -> String {
+fn shown(mark: RingId) -> String {
     format!("epoch {} ({:016x})", mark.epoch, mark.hash)
 }

@@ -13,12 +13,12 @@ use thiserror::Error;
 use super::{Fork, Output, Register, follows, quorum, shown};
 use crate::ring::{NodeId, Ring, RingError};
 use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, Mark, Vote};
+use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 
 /// An attempt to have the next ring decided.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    after: Mark,
+    after: RingId,
     ballot: Ballot,
     candidate: Box<Ring>,
     /// Nodes that promised, with their earlier votes.
@@ -106,7 +106,7 @@ impl Register {
     pub(super) fn on_promise(
         &mut self,
         from: NodeId,
-        after: Mark,
+        after: RingId,
         ballot: Ballot,
         accepted: Option<Vote>,
         out: &mut Vec<Output>,
@@ -132,7 +132,7 @@ impl Register {
     pub(super) fn on_accepted(
         &mut self,
         from: NodeId,
-        after: Mark,
+        after: RingId,
         ballot: Ballot,
         hash: u64,
         out: &mut Vec<Output>,
@@ -169,7 +169,7 @@ impl Register {
     pub(super) fn on_refused(
         &mut self,
         from: NodeId,
-        after: Mark,
+        after: RingId,
         ballot: Ballot,
         promised: Ballot,
         out: &mut Vec<Output>,

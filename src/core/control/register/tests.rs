@@ -220,7 +220,11 @@ fn what_waits_for_a_disk_that_refuses_does_not_pile_up() {
         ring = successor(&ring);
         node.hear(NodeId(1), ControlMessage::Ring(Box::new(ring.clone())), &mut out);
         let ballot = Ballot { round, node: NodeId(1), run_id: 1 };
-        node.hear(NodeId(1), ControlMessage::Prepare { after: Mark::of(&ring), ballot }, &mut out);
+        node.hear(
+            NodeId(1),
+            ControlMessage::Prepare { after: RingId::of(&ring), ballot },
+            &mut out,
+        );
     }
     assert_eq!(out, []);
     node.handed_out(1);
@@ -231,7 +235,7 @@ fn what_waits_for_a_disk_that_refuses_does_not_pile_up() {
     });
     assert_eq!(Vec::from_iter(rings), [2, 101]);
     let told = |message: &ControlMessage| out.contains(&Output::Tell(NodeId(1), message.clone()));
-    let (after, ballot) = (Mark::of(&ring), Ballot { round: 100, node: NodeId(1), run_id: 1 });
+    let (after, ballot) = (RingId::of(&ring), Ballot { round: 100, node: NodeId(1), run_id: 1 });
     assert!(told(&ControlMessage::Have(after)));
     assert!(told(&ControlMessage::Promise { after, ballot, accepted: None }));
     assert_eq!(out.len(), 4, "{out:?}");
@@ -261,7 +265,7 @@ fn two_rings_of_one_epoch_stop_everything() {
     let ring = ring_of(&[1, 2, 3]);
     let mut net = Net::of(&ring, &[]);
     let mut out = Vec::new();
-    let other = Mark { hash: 99, ..net.node(1).mark().expect("a ring") };
+    let other = RingId { hash: 99, ..net.node(1).mark().expect("a ring") };
     net.node(1).hear(NodeId(2), ControlMessage::Have(other), &mut out);
     assert!(matches!(&out[..], [Output::Say(log::Level::Error, text)] if text.contains("ALARM")));
     assert_eq!(net.node(1).fork().map(|fork| fork.other), Some(other));
@@ -302,7 +306,7 @@ fn a_ring_that_follows_another_than_ours_stops_everything() {
 fn a_forced_epoch_ends_a_fork() {
     let ring = ring_of(&[1, 2, 3, 4, 5]);
     let mut net = Net::of(&ring, &[]);
-    let other = Mark { hash: 99, ..net.node(1).mark().expect("a ring") };
+    let other = RingId { hash: 99, ..net.node(1).mark().expect("a ring") };
     for id in [1, 2, 3] {
         net.node(id).hear(NodeId(4), ControlMessage::Have(other), &mut Vec::new());
     }

@@ -19,7 +19,7 @@ use crate::server::metrics::figures::Figures;
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::Completion;
 use crate::server::shared::local_client::LocalClient;
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 use crate::wire::{Answer, Question, Status};
 
 /// How long the threads of this node have to answer.
@@ -115,9 +115,9 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
     let figures = figures(context, PATIENCE).await;
     let worst = figures.iter().map(|figures| figures.map(|figures| figures.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
-        Some(Some(Disks::Fine)) => Ok(()),
-        Some(Some(Disks::Full)) => Err("the disk is full, so writes are refused".to_owned()),
-        Some(Some(Disks::Failed)) => Err("the disk failed, so writes are refused".to_owned()),
+        Some(Some(DiskState::Fine)) => Ok(()),
+        Some(Some(DiskState::Full)) => Err("the disk is full, so writes are refused".to_owned()),
+        Some(Some(DiskState::Failed)) => Err("the disk failed, so writes are refused".to_owned()),
         Some(None) | None => Err("a shard does not answer".to_owned()),
     };
     let running = match context.is_open() {

@@ -20,7 +20,7 @@ use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::{Books, Mailbox, Permit};
 use crate::server::shared::local_client::LocalClient;
 use crate::storage::{free_bytes, key_file_bytes};
-use crate::wire::gossip::Disks;
+use crate::wire::gossip::DiskState;
 use crate::wire::{Answer, HintStats, LogStats, MemberLine, Message, Question, Status};
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
@@ -135,7 +135,7 @@ fn shards(page: &mut Page, figures: &[Option<Figures>]) {
         figures.iter().try_fold(0u64, |sum, it| Some(sum.saturating_add(of(it.as_ref()?))))
     };
     // One disk that refuses writes settles this, whatever the silent shards would say.
-    let refuses = figures.iter().flatten().any(|it| it.disk != Disks::Fine);
+    let refuses = figures.iter().flatten().any(|it| it.disk != DiskState::Fine);
     let writable = (refuses || silent == 0).then_some(u64::from(!refuses));
     let gauges: [(&str, &str, Option<u64>); 8] = [
         ("keys", "Keys with a value on this node.", sum(&|it| it.keys)),
@@ -340,7 +340,7 @@ fn drivers(page: &mut Page, context: &NodeContext) {
 mod tests {
     use super::*;
 
-    fn shard(disk: Disks) -> Option<Figures> {
+    fn shard(disk: DiskState) -> Option<Figures> {
         let shard = crate::shard::Metrics { fast: 5, ..Default::default() };
         Some(Figures { shard, keys: 3, key_memory: 10, key_memory_max: 100, disk })
     }
@@ -354,14 +354,14 @@ mod tests {
 
     #[test]
     fn sums_have_no_sample_while_a_shard_is_stalled() {
-        let all = samples(|page| shards(page, &[shard(Disks::Fine); 2]));
+        let all = samples(|page| shards(page, &[shard(DiskState::Fine); 2]));
         for sample in ["keys 6", "usual_frames_total 10", "storage_writable 1", "shards_stalled 0"]
         {
             assert!(all.contains(&format!("ringdove_{sample}")), "{sample}: {all:?}");
         }
         let stalled = ["ringdove_shards 2", "ringdove_shards_stalled 1"];
-        assert_eq!(samples(|page| shards(page, &[shard(Disks::Fine), None])), stalled);
-        let full = samples(|page| shards(page, &[None, shard(Disks::Full)]));
+        assert_eq!(samples(|page| shards(page, &[shard(DiskState::Fine), None])), stalled);
+        let full = samples(|page| shards(page, &[None, shard(DiskState::Full)]));
         assert_eq!(full[2..], ["ringdove_storage_writable 0"]);
         assert_eq!(samples(|page| hints(page, None)), [""; 0]);
         let disk = Some((Some(7), 2));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringdove::control::register::Output;
 use ringdove::ring::{ClusterId, Epoch, NodeId, Ring};
-use ringdove::wire::control::{Ballot, ControlMessage, Mark};
+use ringdove::wire::control::{Ballot, ControlMessage, RingId};
 
 use super::Seen;
 use super::machine::{Machine, plan};
@@ -36,7 +36,7 @@ pub(super) struct World {
     chosen: BTreeMap<(ClusterId, Epoch), Ring>,
     newest: Option<Ring>,
     /// The ring that each node ID used last, also before a restart.
-    used: BTreeMap<NodeId, Mark>,
+    used: BTreeMap<NodeId, RingId>,
     /// Node IDs whose disks are gone.
     lost: BTreeSet<NodeId>,
     /// Node IDs of machines that were discarded, as they may be once removed.
@@ -302,7 +302,7 @@ impl World {
         }
     }
 
-    fn accepted(&mut self, who: NodeId, after: Mark, ballot: Ballot, hash: u64) {
+    fn accepted(&mut self, who: NodeId, after: RingId, ballot: Ballot, hash: u64) {
         let voters = self.votes.entry((after.cluster, after.epoch, ballot, hash)).or_default();
         voters.insert(who);
         let Some(before) = self.chosen.get(&(after.cluster, after.epoch)) else { return };
@@ -347,9 +347,9 @@ impl World {
 
     /// A node uses this ring from now on: never an older one than before, nor another cluster's.
     fn uses(&mut self, id: NodeId, ring: &Ring) {
-        let mark = Mark::of(ring);
+        let mark = RingId::of(ring);
         let before = self.used.insert(id, mark);
-        let back = |before: &Mark| before.cluster != mark.cluster || before.epoch > mark.epoch;
+        let back = |before: &RingId| before.cluster != mark.cluster || before.epoch > mark.epoch;
         if let Some(before) = before.filter(back) {
             let what = format!("{id:?} went by {before:?}, and goes by {mark:?}");
             self.bad.push(Violation::new("epochs", what));

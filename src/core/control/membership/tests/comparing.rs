@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::*;
-use crate::wire::gossip::{BUCKETS, Digest, Digests, Pull, Root, Stamp};
+use crate::wire::gossip::{BUCKETS, BucketHashes, Digest, Digests, FactVersion, Pull};
 
 /// The members with which comparing has begun.
 fn compared(world: &World) -> Vec<u16> {
@@ -15,7 +15,8 @@ fn facts_that_came_unasked_leave_nothing_due() {
     let mut effects = Vec::new();
     let mut members = membership(&mut effects);
     // Nothing is compared with a suspect: this node has asked no member for anything.
-    let news = vec![News { claim: Claim::alive(3, 0).ranked(MemberState::Suspect), ..alive(2) }];
+    let news =
+        vec![News { claim: Claim::alive(3, 0).with_state(MemberState::Suspect), ..alive(2) }];
     let (at, head) = speaker(&members, 2, 1);
     let facts = Datagram::Facts(Gossip { head, news });
     members.on_datagram(Duration::ZERO, at, facts, &mut effects).expect("a member speaks");
@@ -55,7 +56,7 @@ fn members_are_compared_with_wherever_they_speak_from() {
     world.run(2.0, |_| false);
     world.said.clear();
     let head = world.head(MemberNumber(2));
-    let head = Head { fingerprint: head.fingerprint ^ 1, ..head };
+    let head = GossipHeader { fingerprint: head.fingerprint ^ 1, ..head };
     let outside = ([192, 0, 2, 1], 50_000).into();
     let heard = world.hear_at(outside, Datagram::Facts(Gossip { head, news: Vec::new() }));
     assert_eq!(heard, Ok(()));
@@ -96,8 +97,8 @@ fn answers_are_bounded() {
     let from = MemberNumber(2);
     let mut world = World::new(5, &vec!["a"; count]);
     let head = world.head(from);
-    let nothing = Stamp::default();
-    let unknown = |of| Digest { of, claim: None, essentials: nothing, details: nothing };
+    let nothing = FactVersion::default();
+    let unknown = |of| Digest { of, claim: None, contact: nothing, details: nothing };
     let want = (3..=count as u16).map(MemberNumber).map(unknown).collect();
     world.hear(from, Datagram::Pull(Pull { head, want, news: Vec::new() }));
     let facts = |world: &World| {
@@ -107,7 +108,7 @@ fn answers_are_bounded() {
     let digests = |world: &World| {
         world.said.iter().filter(|(_, said)| matches!(said, Datagram::Digests(_))).count()
     };
-    let root = Root { head, buckets: vec![1; BUCKETS] };
+    let root = BucketHashes { head, buckets: vec![1; BUCKETS] };
     world.hear(from, Datagram::Root(root.clone()));
     assert_eq!(digests(&world), 2);
     (0..1000).for_each(|_| world.hear(from, Datagram::Root(root.clone())));

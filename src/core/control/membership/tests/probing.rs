@@ -223,9 +223,9 @@ fn stands(accusers: u16, prepare: impl Fn(&mut World)) -> Duration {
     world.run(5.0, |_| false);
     world.silent.insert(target);
     prepare(&mut world);
-    let claim = Claim::alive(1, 0).ranked(MemberState::Suspect);
+    let claim = Claim::alive(1, 0).with_state(MemberState::Suspect);
     let accusers = (2..2 + accusers).map(MemberNumber).collect();
-    let news = News { of: target, claim, accusers, essentials: None, details: None };
+    let news = News { of: target, claim, accusers, contact: None, details: None };
     world.tells(MemberNumber(2), vec![news], false);
     let since = world.now;
     world.run(600.0, |world| world.rank(target) == Some(MemberState::Down));

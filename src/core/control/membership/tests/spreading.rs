@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::*;
-use crate::wire::gossip::Beat;
+use crate::wire::gossip::Heartbeat;
 
 /// The news of members in a datagram.
 fn news(said: &Datagram) -> &[News] {
@@ -36,7 +36,7 @@ fn who_is_accused_hears_it_first_and_again() {
     let mut world = World::new(11, &["a"; 11]);
     world.silent.insert(target);
     world.run(60.0, |world| world.rank(target) == Some(MemberState::Suspect));
-    let accuses = |news: &News| news.of == target && news.claim.rank != MemberState::Alive;
+    let accuses = |news: &News| news.of == target && news.claim.state != MemberState::Alive;
     let hear = world.said.iter().filter(|(_, said)| news(said).iter().any(accuses));
     assert_eq!(hear.map(|(to, _)| *to).next(), Some(target));
     world.run(60.0, |world| world.rank(target) == Some(MemberState::Down));
@@ -94,9 +94,9 @@ fn the_second_process_of_a_life_is_told_if_it_is_behind() {
         let of = MemberNumber(3);
         let mut world = World::new(14, &["a"; 4]);
         let probe = |world: &World, run_id, seq, position| {
-            let head = Head { run_id, ..world.head(of) };
+            let head = GossipHeader { run_id, ..world.head(of) };
             let (log, news) = (vec![7, position], Vec::new());
-            Datagram::Probe(Beat { log, news, ..super::beat(head, seq) })
+            Datagram::Probe(Heartbeat { log, news, ..super::beat(head, seq) })
         };
         let heard = probe(&world, 9, 1, first);
         world.hear(of, heard);

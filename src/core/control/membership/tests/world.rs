@@ -1,7 +1,7 @@
 //! One node among members that are played by hand.
 
 use super::*;
-use crate::wire::gossip::{Essentials, Gossip, IndirectProbe, MemberState, Stamp};
+use crate::wire::gossip::{ContactInfo, FactVersion, Gossip, IndirectProbe, MemberState};
 
 /// The node under test, number 1 in zone "a", and members that answer unless a test says otherwise.
 pub struct World {
@@ -28,20 +28,20 @@ impl World {
         let now = Duration::ZERO;
         let mut world = World { members, now, silent: BTreeSet::new(), said: Vec::new() };
         for of in others {
-            let stamp = Stamp { boot: 1, version: 1 };
+            let stamp = FactVersion { boot: 1, version: 1 };
             let addr = world.members.ring.member(of).expect("a member").addr;
-            let essentials = Some(Essentials { stamp, addr, shards: 1 });
+            let essentials = Some(ContactInfo { stamp, addr, shards: 1 });
             let claim = Claim::alive(1, 0);
-            let news = News { of, claim, accusers: Vec::new(), essentials, details: None };
+            let news = News { of, claim, accusers: Vec::new(), contact: essentials, details: None };
             world.hear(of, Datagram::Rumours(Gossip { head: world.head(of), news: vec![news] }));
         }
         world.said.clear();
         world
     }
 
-    pub fn head(&self, from: MemberNumber) -> Head {
+    pub fn head(&self, from: MemberNumber) -> GossipHeader {
         let ring = &self.members.ring;
-        Head {
+        GossipHeader {
             cluster: ring.cluster,
             from: ring.member(from).expect("a member").id,
             to: self.members.local.id,
@@ -91,7 +91,7 @@ impl World {
     /// A member sends news to the node, with a fingerprint of its own if `differs`.
     pub fn tells(&mut self, from: MemberNumber, news: Vec<News>, differs: bool) {
         let head = self.head(from);
-        let head = Head { fingerprint: head.fingerprint ^ u64::from(differs), ..head };
+        let head = GossipHeader { fingerprint: head.fingerprint ^ u64::from(differs), ..head };
         self.hear(from, Datagram::Facts(Gossip { head, news }));
     }
 
