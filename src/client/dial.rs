@@ -10,7 +10,7 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use super::staggered::Staggered;
 use crate::rt;
 use crate::security::{Credentials, NoTls, Stream};
-use crate::wire::{self, Greeting, Hello, Pass, Refusal, Welcome};
+use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
 
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
 const GREETING_BYTES_MAX: usize = 64 * 1024;
@@ -94,7 +94,7 @@ async fn connect(
     let connected = credentials.connect(addr, limit).await;
     let (stream, token) = connected
         .map_err(|why| NotIn { why: why.to_string(), refused: !matches!(why, NoTls::Io(_)) })?;
-    Ok((stream, Hello { token: Some(Pass(token.to_text().to_string())), ..hello }))
+    Ok((stream, Hello { token: Some(Credential(token.to_text().to_string())), ..hello }))
 }
 
 async fn greet(mut stream: Stream, hello: &Hello) -> Result<Opened, NotIn> {

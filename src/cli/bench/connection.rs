@@ -15,7 +15,7 @@ use mio::{Interest, Registry, Token};
 
 use super::requests::Request;
 use crate::security::{Credentials, Received, Tls, receive, send};
-use crate::wire::{self, Greeting, Hello, Message, Pass, WireError};
+use crate::wire::{self, Credential, Greeting, Hello, Message, WireError};
 
 /// Bytes that wait to be sent before the connection takes no further requests.
 const UNSENT_MAX: usize = 256 * 1024;
@@ -102,7 +102,7 @@ impl Connection {
         registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE)?;
         let (tls, token) = credentials.map(Credentials::begin).unzip();
         self.tls = tls;
-        let token = token.map(|token| Pass(token.to_text().to_string()));
+        let token = token.map(|token| Credential(token.to_text().to_string()));
         let greeted = Greeting::Hello(Hello { token, ..hello.clone() }).encode(&mut self.out);
         greeted.map_err(io::Error::other)?;
         self.stage = Stage::Greeting(socket, hello.clone());

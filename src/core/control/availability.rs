@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::membership::Membership;
 use crate::ring::{MemberNumber, Partition, Ring};
-use crate::wire::Recovering;
+use crate::wire::RecoveryState;
 
 /// Partitions by how many of their replicas are available.
 pub(super) struct Availability {
@@ -30,7 +30,7 @@ pub(super) struct Availability {
 
 impl Availability {
     /// A member that is `recovering` answers, but counts for no read.
-    pub fn of(members: &Membership, recovering: &BTreeMap<MemberNumber, Recovering>) -> Self {
+    pub fn of(members: &Membership, recovering: &BTreeMap<MemberNumber, RecoveryState>) -> Self {
         let is_up = |number: &MemberNumber| {
             *number == members.me || members.others.get(number).is_some_and(|known| known.usable())
         };

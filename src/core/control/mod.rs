@@ -73,7 +73,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::ring::{MemberNumber, NodeId, Ring, View};
-use crate::wire::Recovering;
+use crate::wire::RecoveryState;
 use crate::wire::gossip::{Claim, MemberState};
 
 use actor_gc::ActorGc;
@@ -228,7 +228,7 @@ impl Control {
     }
 
     /// Members that lost synced data and have not caught up, as the shards say, for the next answers.
-    pub fn set_recovering(&mut self, recovering: BTreeMap<MemberNumber, Recovering>) {
+    pub fn set_recovering(&mut self, recovering: BTreeMap<MemberNumber, RecoveryState>) {
         self.core.recovering = recovering;
     }
 

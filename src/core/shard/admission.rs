@@ -13,7 +13,7 @@ use super::metrics::Metrics;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Failure, FailureCode, Get, Header, KeysWanted, Kind, Put, Question, Renew, check_writer,
+    self, Failure, FailureCode, Get, Header, KeyFilter, Kind, Put, Question, Renew, check_writer,
 };
 
 /// The error for a request that would have to wait for too long.
@@ -175,7 +175,7 @@ impl<D: Disk> Shard<D> {
         }
         let (core, gathers) = (&mut self.core, &mut self.gathers);
         if let Question::Keys { bucket, prefix, after, limit } = question {
-            let wanted = KeysWanted { bucket, prefix };
+            let wanted = KeyFilter { bucket, prefix };
             return self.lists.on_question(core, &self.hints, origin, wanted, (&after, limit));
         }
         gathers.on_question(core, &self.hints, &self.anti_entropy, origin, head, question);

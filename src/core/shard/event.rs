@@ -7,7 +7,7 @@ use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, View};
 use crate::storage::{Batch, ReadTicket};
-use crate::wire::{Frame, Recovering};
+use crate::wire::{Frame, RecoveryState};
 
 /// The time, as the driver gives it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +96,7 @@ pub struct Gathered {
     /// Hints not delivered yet.
     pub hints: u64,
     /// Members that lost synced data and have not caught up.
-    pub recovering: BTreeMap<MemberNumber, Recovering>,
+    pub recovering: BTreeMap<MemberNumber, RecoveryState>,
     /// Members that did not answer: data that only they hold are missing.
     pub missing: Vec<MemberNumber>,
 }

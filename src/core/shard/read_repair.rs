@@ -19,7 +19,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer};
-use crate::wire::{PeerMessage, Reason, Store};
+use crate::wire::{PeerMessage, Store, StoreReason};
 
 /// After a read: sends every replica that answered the values that it lacks.
 pub(super) fn repair<D: Disk>(
@@ -88,7 +88,7 @@ fn send_repair<D: Disk>(
     if core.is_me(to) {
         return repair_local(core, token, key, delta);
     }
-    let store = Store { key: key.clone(), delta, reason: Reason::Repair, overwrites: false };
+    let store = Store { key: key.clone(), delta, reason: StoreReason::Repair, overwrites: false };
     let id = core.ids.draw();
     core.send(to, Head::key(token, id), PeerMessage::Store(store));
 }
@@ -98,7 +98,7 @@ fn repair_local<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Del
     // If this node is no replica any more, its copy stays as it is.
     let takes = core.view.as_ref().is_some_and(|view| view.takes(slot));
     if takes
-        && !core.is_fenced(slot, key, &delta, Reason::Repair)
+        && !core.is_fenced(slot, key, &delta, StoreReason::Repair)
         && core.disk_declines(key, &delta).is_none()
     {
         core.apply(slot, key, delta);

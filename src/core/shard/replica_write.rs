@@ -12,7 +12,7 @@ use crate::key::Key;
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, FoundKey};
-use crate::wire::{Decline, PeerMessage, Reason, Store, StoreRef};
+use crate::wire::{Decline, PeerMessage, Store, StoreReason, StoreRef};
 
 fn payload_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
     let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
@@ -26,11 +26,13 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
         return core.send(from, head, PeerMessage::Declined(decline));
     }
     match reason {
-        Reason::Repair if !holds(Rule::RepairPasses) && is_at_sibling_limit(core, head, &key) => {
+        StoreReason::Repair
+            if !holds(Rule::RepairPasses) && is_at_sibling_limit(core, head, &key) =>
+        {
             return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
-        Reason::Sync => core.metrics.bytes_copied += payload_bytes(&key, &delta),
-        Reason::Write | Reason::Repair | Reason::Hint => {}
+        StoreReason::Sync => core.metrics.bytes_copied += payload_bytes(&key, &delta),
+        StoreReason::Write | StoreReason::Repair | StoreReason::Hint => {}
     }
     let dot = delta.dots().next();
     let live = core.apply(head.slot, &key, delta);
@@ -46,7 +48,7 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     if let (true, true, Some(dot)) = (overwrites, live.others, dot) {
         return check_uncovered(core, head.slot, key, dot, Coordinator::Member(from, head));
     }
-    let voted = reason == Reason::Write;
+    let voted = reason == StoreReason::Write;
     core.when_synced(if voted {
         AfterFsync::Voted(from, head)
     } else {
@@ -87,7 +89,7 @@ fn reason_to_decline<D: Disk>(
     head: Head,
     key: &Key,
     delta: &Delta<Value>,
-    reason: Reason,
+    reason: StoreReason,
 ) -> Option<Decline> {
     if !core.view.as_ref().is_some_and(|view| view.takes(head.slot)) {
         Some(Decline::NotMine)

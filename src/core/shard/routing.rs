@@ -17,7 +17,7 @@ use super::replica_write::on_store;
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
-use crate::wire::{Decline, FailureCode, Fetched, Frame, Message, Part, PeerMessage};
+use crate::wire::{Decline, ExchangeRole, FailureCode, Fetched, Frame, Message, PeerMessage};
 
 /// Calls a method of the waiting list of each part.
 macro_rules! each_list {
@@ -91,7 +91,7 @@ impl<D: Disk> Shard<D> {
 
     fn on_peer(&mut self, from: MemberNumber, mut frame: Frame) {
         let head = Head::of(&frame);
-        if frame.message.kind().part() == Part::Answers {
+        if frame.message.kind().part() == ExchangeRole::Answers {
             self.move_to_slow_path(head.request);
         }
         let fits = frame.message.key().is_none_or(|key| Token::of(key).slot() == head.slot);

@@ -19,7 +19,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, HintHead, HintId, ValuePointer};
-use crate::wire::Reason;
+use crate::wire::StoreReason;
 
 /// Values of a key, and where they are stored.
 type KeyValues = (Slot, Key, Vec<(Dot, ValuePointer)>);
@@ -63,7 +63,7 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key,
 
 /// Applies a delta again, as it was written: as if it had been on its way all the time.
 fn reapply<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<Value>) {
-    if !core.is_fenced(slot, key, &delta, Reason::Hint) {
+    if !core.is_fenced(slot, key, &delta, StoreReason::Hint) {
         core.apply(slot, key, delta);
     }
 }

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::body::{self, Body};
 use super::frame::{FLAG_FORWARDED, FLAG_OVERWRITES, Header, seal, split_raw};
 use super::{
-    Count, Counted, Frame, Get, Kind, Message, PROTOCOL_KEYS, PROTOCOL_MAX, PROTOCOL_NAMES,
+    Count, Counted, Frame, Get, Kind, Message, PROTOCOL_KEYS, PROTOCOL_MAX, PROTOCOL_STORED_BESIDE,
     PeerMessage, Put, Store, WireError,
 };
 use crate::fields::Malformed;
@@ -31,7 +31,7 @@ pub fn encode(frame: &Frame, out: &mut Vec<u8>) -> Result<(), WireError> {
 /// about values that an overwrite did not cover. It cannot list keys, and is asked for its counts instead: it answers at once,
 /// and that tells the sender.
 pub fn encode_for(protocol: u16, frame: &Frame, out: &mut Vec<u8>) -> Result<(), WireError> {
-    let names = protocol >= PROTOCOL_NAMES;
+    let names = protocol >= PROTOCOL_STORED_BESIDE;
     let instead;
     let message = match &frame.message {
         Message::Peer(PeerMessage::StoredBeside(_)) if !names => {

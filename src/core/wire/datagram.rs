@@ -25,10 +25,10 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::PROTOCOL_MAX;
-pub use super::bounds::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
 use super::gossip::{
     self, BucketHashes, Digests, Gossip, GossipHeader, Heartbeat, IndirectProbe, Protocols, Pull,
 };
+pub use super::limits::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
 use crate::causality::Secret;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};

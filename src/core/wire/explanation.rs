@@ -111,7 +111,7 @@ impl Explanation {
             inspected.entry.dots().chain(hinted.map(|(dot, _)| *dot))
         });
         let known: BTreeSet<Dot> = values.collect();
-        let writer = Writer { view, known };
+        let writer = DotFormatter { view, known };
         let replica = |(member, inspected): (&MemberNumber, &Inspected)| {
             writer.replica(*member, owners.contains(member), inspected)
         };
@@ -171,13 +171,13 @@ impl HintShown {
 }
 
 /// Turns dots into text.
-struct Writer<'a> {
+struct DotFormatter<'a> {
     view: &'a View,
     /// The dots of all values that some member has, also in its hints.
     known: BTreeSet<Dot>,
 }
 
-impl Writer<'_> {
+impl DotFormatter<'_> {
     fn replica(&self, member: MemberNumber, replica: bool, inspected: &Inspected) -> ReplicaShown {
         let Inspected { clock, entry, hints } = inspected;
         let covered = entry.covered(clock);

@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::bounds::{ENVELOPE_BYTES, MAX_DATAGRAM, MAX_NAME, MAX_SHARDS};
+use super::limits::{ENVELOPE_BYTES, MAX_DATAGRAM, MAX_NAME, MAX_SHARDS};
 use crate::fields::Malformed;
 use crate::pack::is_zero;
 use crate::ring::{ClusterId, Epoch, MemberNumber, NodeId};

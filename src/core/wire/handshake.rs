@@ -28,7 +28,7 @@ pub const PROTOCOL_MIN: u16 = 4;
 /// The newest protocol that this release speaks.
 pub const PROTOCOL_MAX: u16 = Feature::NEWEST_PROTOCOL;
 /// The first protocol with `StoredBeside`.
-pub const PROTOCOL_NAMES: u16 = 5;
+pub const PROTOCOL_STORED_BESIDE: u16 = 5;
 /// The first protocol whose nodes hide and remove values that have expired. Earlier ones only keep them.
 pub const PROTOCOL_TTLS: u16 = 6;
 /// The first protocol with lists of keys.
@@ -51,14 +51,14 @@ pub struct Hello {
     pub patience_ms: Option<u32>,
     /// The client's token. It is only sent under TLS, to a node that has proved itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<Pass>,
+    pub token: Option<Credential>,
 }
 
 /// A token as it travels. `Debug` does not show it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pass(pub String);
+pub struct Credential(pub String);
 
-impl std::fmt::Debug for Pass {
+impl std::fmt::Debug for Credential {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Pass(…)")
     }
@@ -239,11 +239,11 @@ impl Host<'_> {
         match &hello.purpose {
             Purpose::Client { name } => check_name(name)?,
             Purpose::Control { from } => {
-                self.check_meant(from)?;
+                self.check_target(from)?;
                 self.check_cluster(from)?;
             }
             Purpose::Lane { from, shard, shards, to_shard } => {
-                self.check_meant(from)?;
+                self.check_target(from)?;
                 self.check_cluster(from)?;
                 self.check_member(from)?;
                 self.check_shards(*shard, *shards, *to_shard)?;
@@ -284,7 +284,7 @@ impl Host<'_> {
         Err(Refused::new(Refusal::Protocol, words))
     }
 
-    fn check_meant(&self, from: &Caller) -> Result<(), Refused> {
+    fn check_target(&self, from: &Caller) -> Result<(), Refused> {
         match from.to {
             Some(meant) if meant != self.node => {
                 let words = format!(

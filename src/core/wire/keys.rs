@@ -60,7 +60,7 @@ impl KeyPage {
 
 /// The keys that a list has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeysWanted {
+pub struct KeyFilter {
     /// Only in this bucket; everywhere when `None`.
     pub bucket: Option<String>,
     /// Only keys that begin with this.
@@ -68,7 +68,7 @@ pub struct KeysWanted {
     pub prefix: Vec<u8>,
 }
 
-impl KeysWanted {
+impl KeyFilter {
     /// Whether the list has a key, given as [`Key::as_bytes`].
     pub fn has(&self, key: &[u8]) -> bool {
         let Some((len, rest)) = key.split_first() else { return false };
@@ -95,7 +95,7 @@ pub struct List {
     /// The last token.
     pub through: Token,
     /// The keys that are wanted.
-    pub wanted: KeysWanted,
+    pub wanted: KeyFilter,
     /// List about this many keys at most.
     pub limit: u32,
     /// The aim for the length of the answer, in bytes.
@@ -146,11 +146,11 @@ mod tests {
     #[test]
     fn a_prefix_is_of_the_key_and_not_of_its_bucket() {
         let key = |bucket, key: &str| Key::new(bucket, key.as_bytes()).expect("a key");
-        let wanted = |bucket: Option<&str>, prefix: &str| KeysWanted {
+        let wanted = |bucket: Option<&str>, prefix: &str| KeyFilter {
             bucket: bucket.map(str::to_owned),
             prefix: prefix.into(),
         };
-        let has = |wanted: &KeysWanted, key: &Key| wanted.has(key.as_bytes());
+        let has = |wanted: &KeyFilter, key: &Key| wanted.has(key.as_bytes());
         assert!(has(&wanted(None, "an"), &key("carts", "ann")));
         assert!(has(&wanted(Some("carts"), ""), &key("carts", "ann")));
         assert!(!has(&wanted(Some("cart"), "sann"), &key("carts", "ann")));

@@ -24,7 +24,7 @@ pub enum Way {
 
 /// The role of a frame in an exchange of two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum ExchangeRole {
     /// It asks for something.
     Asks,
     /// It brings something, and asks for the outcome.
@@ -69,9 +69,9 @@ macro_rules! kinds {
             }
 
             /// Its role.
-            pub fn part(self) -> Part {
+            pub fn part(self) -> ExchangeRole {
                 match self {
-                    $(Kind::$name => Part::$part,)*
+                    $(Kind::$name => ExchangeRole::$part,)*
                 }
             }
 

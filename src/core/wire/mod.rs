@@ -8,7 +8,6 @@
 //! messages: over UDP in [`datagram`], about members in [`gossip`], and over their connections in [`control`].
 
 mod body;
-mod bounds;
 mod codec;
 pub mod control;
 pub mod datagram;
@@ -22,6 +21,7 @@ mod handshake;
 mod keys;
 mod kind;
 mod level;
+mod limits;
 mod message;
 mod peer;
 mod plan;
@@ -41,7 +41,7 @@ pub use frame::{
 };
 pub use handshake::*;
 pub use keys::*;
-pub use kind::{Kind, Part, Way};
+pub use kind::{ExchangeRole, Kind, Way};
 pub use level::Level;
 pub use message::*;
 pub use peer::*;

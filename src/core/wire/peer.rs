@@ -40,13 +40,13 @@ pub enum PeerMessage {
     /// My clocks.
     Clocks(Clocks),
     /// Report your dots of retired actors in these slots.
-    ClosingWanted(ClosingWanted),
+    ClosingWanted(RetiredDotsRequest),
     /// My dots of them.
-    Closing(Closing),
+    Closing(RetiredDotsReport),
     /// Send me data I lack of this slot.
-    Ask(Ask),
+    Ask(PageRequest),
     /// Part of a slot.
-    Page(SyncPage),
+    Page(AntiEntropyPage),
 
     /// Show everything you have of this key, hints too.
     Inspect(Inspect),
@@ -95,8 +95,8 @@ impl PeerMessage {
         match self {
             PeerMessage::Page(_) => true,
             PeerMessage::Store(store) => match store.reason {
-                Reason::Hint | Reason::Repair | Reason::Sync => true,
-                Reason::Write => false,
+                StoreReason::Hint | StoreReason::Repair | StoreReason::Sync => true,
+                StoreReason::Write => false,
             },
             _ => false,
         }
@@ -111,14 +111,14 @@ pub struct Store {
     /// The change.
     pub delta: Delta<Value>,
     /// Why it is sent. The reason only matters for limits and counts at the receiver.
-    pub reason: Reason,
+    pub reason: StoreReason,
     /// Whether it must replace all acknowledged values: the answer then names the live values that it did not cover.
     pub overwrites: bool,
 }
 
 /// Why a delta is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
+pub enum StoreReason {
     /// A client writes.
     Write,
     /// A read saw that the receiver lacks it.
@@ -217,7 +217,7 @@ pub struct SlotHashes {
 
 /// Send me data I lack of the frame's slot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ask {
+pub struct PageRequest {
     /// Drawn at random for this exchange; an answer without it is dropped.
     pub nonce: u64,
     /// The asker's clock.
@@ -244,14 +244,14 @@ pub struct Clocks {
 
 /// Report your dots of retired actors in these slots.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClosingWanted {
+pub struct RetiredDotsRequest {
     /// The slots, all of one shard at either side.
     pub slots: Vec<Slot>,
 }
 
 /// A copy's durable dots of retired actors.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Closing {
+pub struct RetiredDotsReport {
     /// How many retired actors the sender knows.
     pub listed: u32,
     /// Slot, and the part of its clock that is about listed actors. A slot that was asked for and is missing did
@@ -261,7 +261,7 @@ pub struct Closing {
 
 /// The data an asker lacks of a slot, after `after` up to `upto`, by (token, key).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SyncPage {
+pub struct AntiEntropyPage {
     /// The asker's.
     pub nonce: u64,
     /// The answerer's clock now: a dot that it covers and a listed key does not hold is gone.
@@ -284,7 +284,7 @@ pub struct SyncPage {
 
 /// The name that [`SyncPage`] had at first.
 #[doc(hidden)]
-pub type Page = SyncPage;
+pub type Page = AntiEntropyPage;
 
 /// Show everything you have of this key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -318,13 +318,13 @@ pub struct ValuePreview {
 impl ValuePreview {
     /// The glimpse of a value.
     pub fn of(value: &Value) -> Self {
-        let head = value.bytes.slice(..value.bytes.len().min(GLIMPSE_BYTES_MAX));
+        let head = value.bytes.slice(..value.bytes.len().min(PREVIEW_BYTES_MAX));
         ValuePreview { meta: value.meta.clone(), head, len: value.bytes.len() as u64 }
     }
 }
 
 /// How many of a value's bytes are in a [`Glimpse`].
-pub const GLIMPSE_BYTES_MAX: usize = 256;
+pub const PREVIEW_BYTES_MAX: usize = 256;
 
 /// Count your keys, and list those with siblings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -405,7 +405,7 @@ impl UnreadableKey {
 
 /// What the shards of a member lack: data that it catches up on, or memory for keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Recovering {
+pub struct RecoveryState {
     /// In how many slots it lost synced data, and counts for no quorum read yet.
     pub slots: u64,
     /// Down members that it needs to catch up.
@@ -418,9 +418,9 @@ pub struct Recovering {
     pub unreadable: Vec<UnreadableKey>,
 }
 
-impl Recovering {
+impl RecoveryState {
     /// Adds what another shard lacks.
-    pub fn add(&mut self, more: Recovering) {
+    pub fn add(&mut self, more: RecoveryState) {
         self.slots += more.slots;
         self.behind += more.behind;
         self.missed.extend(more.missed);

@@ -4,8 +4,8 @@
 //! node only passes on, and tokens, which are opened where they are used.
 
 use super::{
-    Ask, Clocks, Closing, Fetched, Inspected, ListedSlot, Message, PeerMessage, SyncPage,
-    ValuePreview,
+    AntiEntropyPage, Clocks, Fetched, Inspected, ListedSlot, Message, PageRequest, PeerMessage,
+    RetiredDotsReport, ValuePreview,
 };
 use crate::causality::{Resolve, RetiredActors, Unresolved};
 
@@ -22,7 +22,7 @@ impl Resolve for PeerMessage {
             PeerMessage::Clocks(Clocks { clocks }) => {
                 clocks.iter_mut().try_for_each(|(_, clock)| clock.resolve(dead))
             }
-            PeerMessage::Closing(Closing { listed: _, reports }) => {
+            PeerMessage::Closing(RetiredDotsReport { listed: _, reports }) => {
                 reports.iter_mut().try_for_each(|(_, report)| report.resolve(dead))
             }
             PeerMessage::Ask(ask) => ask.resolve(dead),
@@ -55,18 +55,26 @@ impl Resolve for Message {
     }
 }
 
-impl Resolve for Ask {
+impl Resolve for PageRequest {
     fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        let Ask { nonce: _, clock, after: _, began } = self;
+        let PageRequest { nonce: _, clock, after: _, began } = self;
         clock.resolve(dead)?;
         began.resolve(dead)
     }
 }
 
-impl Resolve for SyncPage {
+impl Resolve for AntiEntropyPage {
     fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        let SyncPage { nonce: _, clock, began, after: _, upto: _, entries, deletes: _, mark } =
-            self;
+        let AntiEntropyPage {
+            nonce: _,
+            clock,
+            began,
+            after: _,
+            upto: _,
+            entries,
+            deletes: _,
+            mark,
+        } = self;
         clock.resolve(dead)?;
         began.resolve(dead)?;
         mark.resolve(dead)?;

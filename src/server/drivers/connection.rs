@@ -355,7 +355,7 @@ impl Connection {
     /// Whether frames can be copied to it as a shard writes them. An earlier release of a member reads some otherwise.
     pub(in crate::server) fn takes_bytes(&self) -> bool {
         match &self.role {
-            Role::Lane(lane) => lane.protocol >= wire::PROTOCOL_NAMES,
+            Role::Lane(lane) => lane.protocol >= wire::PROTOCOL_STORED_BESIDE,
             Role::Client(_) => true,
             Role::Redis(_) => false,
         }

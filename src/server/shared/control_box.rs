@@ -12,7 +12,7 @@ use crate::security::Stream;
 use crate::shard::event::Origin;
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
-use crate::wire::{Frame, Recovering};
+use crate::wire::{Frame, RecoveryState};
 
 /// Questions that may wait.
 const ASKS: usize = 1024;
@@ -44,7 +44,7 @@ pub(in crate::server) struct ControlInbox {
 pub(in crate::server) struct PendingQuestion {
     pub(in crate::server) origin: Origin,
     pub(in crate::server) frame: Frame,
-    pub(in crate::server) recovering: Option<BTreeMap<MemberNumber, Recovering>>,
+    pub(in crate::server) recovering: Option<BTreeMap<MemberNumber, RecoveryState>>,
 }
 
 /// News for the control machine from the rest of the node.
@@ -84,7 +84,7 @@ impl ControlBox {
         &self,
         origin: Origin,
         frame: Frame,
-        recovering: BTreeMap<MemberNumber, Recovering>,
+        recovering: BTreeMap<MemberNumber, RecoveryState>,
     ) -> bool {
         self.asks.try_send(PendingQuestion { origin, frame, recovering: Some(recovering) }).is_ok()
     }

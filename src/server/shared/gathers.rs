@@ -9,7 +9,7 @@ use crate::ring::{MemberNumber, Ring};
 use crate::shard::event::{Gathered, Origin};
 use crate::shard::merge_pages;
 use crate::wire::{
-    Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Message, Recovering,
+    Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Message, RecoveryState,
     SiblingLine, SiblingList, Status,
 };
 
@@ -41,7 +41,7 @@ pub(in crate::server) enum Then {
     /// Others are still missing.
     Wait,
     /// The control thread must be asked, and told how much the members miss that are catching up.
-    Ask(Box<Message>, BTreeMap<MemberNumber, Recovering>),
+    Ask(Box<Message>, BTreeMap<MemberNumber, RecoveryState>),
     /// The answer is complete, or cannot be given.
     Finish(Option<Failure>),
 }
@@ -211,7 +211,7 @@ impl Parts {
         }
     }
 
-    fn recovering(&self) -> BTreeMap<MemberNumber, Recovering> {
+    fn recovering(&self) -> BTreeMap<MemberNumber, RecoveryState> {
         match self {
             Parts::Status { sum, .. } | Parts::Doctor { sum, .. } => sum.recovering.clone(),
             Parts::Siblings { .. } | Parts::Keys { .. } => BTreeMap::new(),

@@ -58,7 +58,7 @@ fn value() -> impl Strategy<Value = Value> {
 }
 
 fn glimpse() -> impl Strategy<Value = ValuePreview> {
-    (meta(), bytes(GLIMPSE_BYTES_MAX + 1), any::<u32>()).prop_map(|(meta, head, more)| {
+    (meta(), bytes(PREVIEW_BYTES_MAX + 1), any::<u32>()).prop_map(|(meta, head, more)| {
         let len = head.len() as u64 + u64::from(more);
         ValuePreview { meta, head, len }
     })
@@ -230,7 +230,8 @@ fn proposed() -> impl Strategy<Value = Proposed> {
 
 /// Messages between members about single keys.
 fn copy() -> impl Strategy<Value = PeerMessage> {
-    let reason = select(vec![Reason::Write, Reason::Repair, Reason::Hint, Reason::Sync]);
+    let reason =
+        select(vec![StoreReason::Write, StoreReason::Repair, StoreReason::Hint, StoreReason::Sync]);
     let store = (key(), delta(value()), reason, any::<bool>())
         .prop_map(|(key, delta, reason, overwrites)| Store { key, delta, reason, overwrites });
     let hint = (any::<u16>(), key(), delta(value())).prop_map(|(owed_to, key, delta)| KeepHint {
@@ -295,12 +296,12 @@ fn sync() -> impl Strategy<Value = PeerMessage> {
         },
     );
     let ask = (any::<u64>(), set(), option::of(key()), option::of(set()))
-        .prop_map(|(nonce, clock, after, began)| Ask { nonce, clock, after, began });
+        .prop_map(|(nonce, clock, after, began)| PageRequest { nonce, clock, after, began });
     let entries = vec((key(), entry(option::of(value()))), 0..4);
     let deletes = vec((dot(), key()), 0..4);
     let range = (option::of(key()), option::of(key()));
     let page = (any::<u64>(), set(), set(), range, entries, deletes, option::of(set())).prop_map(
-        |(nonce, clock, began, (after, upto), entries, deletes, mark)| SyncPage {
+        |(nonce, clock, began, (after, upto), entries, deletes, mark)| AntiEntropyPage {
             nonce,
             clock,
             began,
@@ -331,7 +332,7 @@ fn sync() -> impl Strategy<Value = PeerMessage> {
         },
     );
     let wanted_keys = (option::of("[a-z]{1,9}"), vec(any::<u8>(), 0..9))
-        .prop_map(|(bucket, prefix)| KeysWanted { bucket, prefix });
+        .prop_map(|(bucket, prefix)| KeyFilter { bucket, prefix });
     let list = (any::<[u16; 2]>(), any::<[u64; 2]>(), wanted_keys, any::<[u32; 2]>()).prop_map(
         |([class, classes], [from, through], wanted, [limit, bytes])| List {
             class,
@@ -361,9 +362,11 @@ fn sync() -> impl Strategy<Value = PeerMessage> {
         hashes.prop_map(PeerMessage::SlotHashes),
         wanted.prop_map(PeerMessage::ClocksWanted),
         clocks.prop_map(PeerMessage::Clocks),
-        vec(slot(), 0..9).prop_map(|slots| PeerMessage::ClosingWanted(ClosingWanted { slots })),
-        (any::<u32>(), vec((slot(), set()), 0..9))
-            .prop_map(|(listed, reports)| PeerMessage::Closing(Closing { listed, reports })),
+        vec(slot(), 0..9)
+            .prop_map(|slots| PeerMessage::ClosingWanted(RetiredDotsRequest { slots })),
+        (any::<u32>(), vec((slot(), set()), 0..9)).prop_map(|(listed, reports)| {
+            PeerMessage::Closing(RetiredDotsReport { listed, reports })
+        }),
         ask.prop_map(PeerMessage::Ask),
         page.prop_map(PeerMessage::Page),
         count.prop_map(PeerMessage::Count),

@@ -85,7 +85,7 @@ pub fn with_renewals() -> Vec<(&'static str, Sample)> {
         Renewal { value: dot(2, 4), began: 7, deadline: Some(900), context: set(&[dot(1, 1)]) };
     let renewals: Renewals = [(dot(1, 2), renewal)].into_iter().collect();
     let delta = Delta::renew(renewals.clone());
-    let store = Store { key: key(), delta, reason: Reason::Write, overwrites: false };
+    let store = Store { key: key(), delta, reason: StoreReason::Write, overwrites: false };
     let keys = vec![(
         key(),
         Entry::from_parts(vec![(dot(2, 4), ())], DotSet::EMPTY).with_renewals(renewals),
@@ -242,7 +242,7 @@ pub fn sample(kind: Kind) -> Sample {
             classes: 1,
             from: Token(0x0123_4567_89ab_cdef),
             through: Token(u64::MAX),
-            wanted: KeysWanted { bucket: Some("cart".to_owned()), prefix: b"an".to_vec() },
+            wanted: KeyFilter { bucket: Some("cart".to_owned()), prefix: b"an".to_vec() },
             limit: 1000,
             bytes: 65_536,
         }))),
@@ -371,7 +371,7 @@ fn lane_sample(kind: Kind) -> Sample {
             Message::Peer(PeerMessage::Store(Store {
                 key: key(),
                 delta: delta(),
-                reason: Reason::Repair,
+                reason: StoreReason::Repair,
                 overwrites: false,
             })),
             &[("reason: repair", 1), ("key", KEY), ("delta", DELTA)],
@@ -410,7 +410,7 @@ fn lane_sample(kind: Kind) -> Sample {
             &[("recovering", 1), ("clock", CLOCK), ("entry", ENTRY)],
         ),
         Kind::Ask => message_sample(
-            Message::Peer(PeerMessage::Ask(Ask {
+            Message::Peer(PeerMessage::Ask(PageRequest {
                 nonce: 0xfeed,
                 clock: clock.clone(),
                 after: Some(key()),
@@ -419,7 +419,7 @@ fn lane_sample(kind: Kind) -> Sample {
             &[("nonce", 8), ("clock", CLOCK), ("after", KEY), ("has began", 1), ("began", CLOCK)],
         ),
         Kind::Page => message_sample(
-            Message::Peer(PeerMessage::Page(SyncPage {
+            Message::Peer(PeerMessage::Page(AntiEntropyPage {
                 nonce: 0xfeed,
                 clock: clock.clone(),
                 began: set(&[dot(1, 1)]),
@@ -458,7 +458,7 @@ fn lane_sample(kind: Kind) -> Sample {
             &[("how many clocks", 1), ("slot", 2), ("clock", SET)],
         ),
         Kind::ClosingWanted => message_sample(
-            Message::Peer(PeerMessage::ClosingWanted(ClosingWanted {
+            Message::Peer(PeerMessage::ClosingWanted(RetiredDotsRequest {
                 slots: vec![slot(7), slot(300)],
             })),
             &[("how many slots", 1), ("slot", 2), ("slot", 2)],
@@ -469,7 +469,7 @@ fn lane_sample(kind: Kind) -> Sample {
             let mut report = DotSet::of_retired(1, &dead);
             report.insert(dot(1, 1));
             message_sample(
-                Message::Peer(PeerMessage::Closing(Closing {
+                Message::Peer(PeerMessage::Closing(RetiredDotsReport {
                     listed: 2,
                     reports: vec![(slot(7), report)],
                 })),

@@ -11,7 +11,7 @@ use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
 use ringdove::storage::{HintHead, MemoryDisk, Store as Log, ValuePointer};
-use ringdove::wire::{Frame, KeepHint, Message, PeerMessage, Reason, Store};
+use ringdove::wire::{Frame, KeepHint, Message, PeerMessage, Store, StoreReason};
 
 use crate::history::{Basis, History, KeyPlace, Kind, Op, OpId};
 use crate::node::Node;
@@ -195,7 +195,7 @@ impl Watch {
                 Message::Peer(PeerMessage::Store(Store {
                     key,
                     delta,
-                    reason: Reason::Write,
+                    reason: StoreReason::Write,
                     ..
                 }))
                 | Message::Peer(PeerMessage::KeepHint(KeepHint { key, delta, .. })) => (key, delta),

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::wire::{Decline, Frame, Message, PeerMessage, Reason};
+use ringdove::wire::{Decline, Frame, Message, PeerMessage, StoreReason};
 
 use crate::checkers::Violation;
 use crate::counts::Counts;
@@ -123,9 +123,9 @@ impl Watch {
         match &frame.message {
             Message::Peer(PeerMessage::Store(store)) => {
                 match store.reason {
-                    Reason::Write | Reason::Sync => {}
-                    Reason::Repair => counts.repairs += 1,
-                    Reason::Hint => counts.hints_delivered += 1,
+                    StoreReason::Write | StoreReason::Sync => {}
+                    StoreReason::Repair => counts.repairs += 1,
+                    StoreReason::Hint => counts.hints_delivered += 1,
                 }
                 self.delta(history, slot, &store.key, &store.delta);
             }

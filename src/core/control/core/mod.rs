@@ -25,7 +25,7 @@ use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
 use super::step_times::StepTimes;
 use crate::ring::{Member, MemberNumber, NodeId, Ring};
-use crate::wire::Recovering;
+use crate::wire::RecoveryState;
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::FounderInfo;
 use crate::wire::gossip::DiskState;
@@ -94,7 +94,7 @@ pub(super) struct Core {
     /// Whether each shard's disk takes writes.
     pub(super) disks: BTreeMap<u16, DiskState>,
     /// Members that lost synced data, as the shards said when a client last asked for the state.
-    pub(super) recovering: BTreeMap<MemberNumber, Recovering>,
+    pub(super) recovering: BTreeMap<MemberNumber, RecoveryState>,
     /// After how long this node's disk will be full at the present rate, if that is known.
     pub(super) disk_full_in: Option<Duration>,
     /// The secrets that protect this node, once the server has told them.

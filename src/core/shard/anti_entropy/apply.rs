@@ -11,11 +11,11 @@ use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::{Body, Disk, Position};
-use crate::wire::SyncPage;
+use crate::wire::AntiEntropyPage;
 
 /// Whether a page is valid for this copy. An invalid one comes from a peer with a fault, or that lost its memory
 /// during the exchange.
-pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> bool {
+pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> bool {
     let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
     let positions: Vec<Position> = page.entries.iter().map(|(key, _)| position(key)).collect();
     let in_order = positions.is_sorted_by(|a, b| a < b)
@@ -41,7 +41,7 @@ pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage
 }
 
 /// Joins a page into the own copy of the slot.
-pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPage) {
+pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEntropyPage) {
     let last = page.upto.is_none();
     let whole_slot = last && page.after.is_none() && page.began == page.clock;
     if !holds(Rule::AdoptLast) {
@@ -78,7 +78,7 @@ pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &SyncPag
 }
 
 /// The own keys in a page's range that the page does not list.
-fn not_listed<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> Vec<Key> {
+fn not_listed<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> Vec<Key> {
     let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
     let listed: BTreeSet<&Key> = page.entries.iter().map(|(key, _)| key).collect();
     let own = core.store.walk(slot, after.as_ref()).map(|(at, _)| at);
@@ -135,7 +135,7 @@ fn apply_entry<D: Disk>(
 }
 
 /// How many bytes of a batch a page may take, generously.
-fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &SyncPage) -> u64 {
+fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> u64 {
     let dots = set_bytes;
     let value = |value: &Option<Value>| {
         value.as_ref().map_or(0, |value| {

@@ -54,7 +54,10 @@ use crate::shard::core::classes::{classes, leading_slot};
 use crate::shard::core::continuations::AfterFsync;
 use crate::shard::core::reply::Head;
 use crate::storage::Disk;
-use crate::wire::{Closing as Reports, ClosingWanted, Decline, Frame, Message, Part, PeerMessage};
+use crate::wire::{
+    Decline, ExchangeRole, Frame, Message, PeerMessage, RetiredDotsReport as Reports,
+    RetiredDotsRequest,
+};
 
 /// Slots asked about in a round with one peer.
 const SLOTS_PER_ROUND: usize = 1_024;
@@ -165,10 +168,12 @@ impl<D: Disk> Shard<D> {
             }
         }
         match kind.part() {
-            Part::Brings => self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing)),
-            Part::Answers => self.on_peer_lost(from, head.request),
+            ExchangeRole::Brings => {
+                self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing))
+            }
+            ExchangeRole::Answers => self.on_peer_lost(from, head.request),
             // The sender asks again.
-            Part::Asks => {}
+            ExchangeRole::Asks => {}
         }
         false
     }
@@ -217,7 +222,7 @@ impl AntiEntropy {
         if let Some(last) = slots.last().copied() {
             let request = core.ids.draw();
             self.folding.asked.insert((peer, class), (request, last));
-            let wanted = PeerMessage::ClosingWanted(ClosingWanted { slots });
+            let wanted = PeerMessage::ClosingWanted(RetiredDotsRequest { slots });
             core.send(peer, Head::slot(leading_slot(class), request), wanted);
         }
     }
@@ -228,7 +233,7 @@ impl AntiEntropy {
         core: &mut Core<D>,
         from: MemberNumber,
         head: Head,
-        wanted: ClosingWanted,
+        wanted: RetiredDotsRequest,
     ) {
         let Some(view) = core.view.clone() else { return };
         if core.unsynced.len() >= core.config.unsynced_max {

@@ -35,7 +35,7 @@ use crate::shard::core::loads::Values;
 use crate::shard::core::reply::Head;
 use crate::shard::core::written::as_written;
 use crate::storage::{Disk, Position, ValuePointer};
-use crate::wire::{Ask, Decline, PeerMessage, Reason, Store, SyncPage};
+use crate::wire::{AntiEntropyPage, Decline, PageRequest, PeerMessage, Store, StoreReason};
 
 /// A slot being copied from a peer.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl AntiEntropy {
         core: &mut Core<D>,
         from: MemberNumber,
         head: Head,
-        ask: Ask,
+        ask: PageRequest,
     ) {
         let slot = head.slot;
         // A replica may also copy from a copy that came back here, and that no longer belongs to any replica.
@@ -80,7 +80,7 @@ impl AntiEntropy {
             return;
         }
         let clock = core.store.clock(slot).clone();
-        let Ask { nonce, clock: theirs, after, began } = ask;
+        let PageRequest { nonce, clock: theirs, after, began } = ask;
         let began = began.unwrap_or_else(|| clock.clone());
         self.note_peer_clock(core, from, slot, &theirs);
         let mark = core.store.mark(slot);
@@ -94,7 +94,7 @@ impl AntiEntropy {
         let last = stretch.entries.last().map(|(key, _)| key.clone());
         let upto = if stretch.more { last } else { None };
         let (entries, deletes) = (Vec::new(), stretch.deletes);
-        let page = SyncPage { nonce, clock, began, after, upto, entries, deletes, mark };
+        let page = AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark };
         let epoch = core.epoch();
         let drafted = PendingPage { to: from, head, epoch, page, entries: stretch.entries };
         core.load(stretch.wanted, AfterRead::Page(drafted));
@@ -106,7 +106,7 @@ impl AntiEntropy {
         core: &mut Core<D>,
         from: MemberNumber,
         head: Head,
-        page: SyncPage,
+        page: AntiEntropyPage,
     ) {
         let asked = self.take_exchange(from, head, &page);
         if asked.is_none() && holds(Rule::AnswerNonce) {
@@ -144,7 +144,7 @@ impl AntiEntropy {
         &mut self,
         from: MemberNumber,
         head: Head,
-        page: &SyncPage,
+        page: &AntiEntropyPage,
     ) -> Option<Exchange> {
         let exchange = self.exchanges.take(head.request)?;
         let began = exchange.began.as_ref().is_none_or(|began| *began == page.began);
@@ -270,7 +270,7 @@ pub(in crate::shard) fn push_values<D: Disk>(
     assert_eq!(token.slot(), slot, "a walk gives keys of its slot");
     for (dot, value) in values {
         let delta = as_written(dot, value);
-        let store = Store { key: key.clone(), delta, reason: Reason::Sync, overwrites: false };
+        let store = Store { key: key.clone(), delta, reason: StoreReason::Sync, overwrites: false };
         let id = core.ids.draw();
         core.send(to, Head::key(token, id), PeerMessage::Store(store));
     }

@@ -11,7 +11,7 @@ use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
 use crate::shard::get::Gets;
 use crate::storage::Disk;
-use crate::wire::{Ask, PeerMessage};
+use crate::wire::{PageRequest, PeerMessage};
 
 /// At most so many slots with small pages are copied in the place of one with full pages.
 const MAX_CONCURRENCY_FACTOR: u64 = 16;
@@ -156,7 +156,7 @@ impl AntiEntropy {
 }
 
 pub(super) fn request_page<D: Disk>(core: &mut Core<D>, id: u64, exchange: &Exchange) {
-    let ask = Ask {
+    let ask = PageRequest {
         nonce: exchange.nonce,
         clock: core.store.clock(exchange.slot).clone(),
         after: exchange.after.clone(),

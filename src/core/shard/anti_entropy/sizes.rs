@@ -4,7 +4,7 @@ use crate::causality::{DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::storage::Position;
-use crate::wire::SyncPage;
+use crate::wire::AntiEntropyPage;
 
 /// Bytes of an entry in a page and in a batch besides its key, dots and values, generously.
 pub(super) const ENTRY_OVERHEAD: u64 = 128;
@@ -12,7 +12,7 @@ pub(super) const ENTRY_OVERHEAD: u64 = 128;
 pub(super) const DOT_BYTES: u64 = 32;
 
 /// How many bytes a page brings, roughly.
-pub(in crate::shard) fn page_size(page: &SyncPage) -> u64 {
+pub(in crate::shard) fn page_size(page: &AntiEntropyPage) -> u64 {
     let entry = |(key, entry): &(Key, Entry<Option<Value>>)| {
         let values = entry.values().iter().filter_map(|(_, value)| value.as_ref());
         key.as_bytes().len() as u64 + values.map(|value| value.bytes.len() as u64).sum::<u64>()

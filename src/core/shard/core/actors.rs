@@ -14,7 +14,7 @@ use crate::ring::{Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
-use crate::wire::Reason;
+use crate::wire::StoreReason;
 
 impl<D: Disk> Core<D> {
     /// The actor that this shard writes as. `None` before the first view.
@@ -36,12 +36,12 @@ impl<D: Disk> Core<D> {
         slot: Slot,
         key: &Key,
         delta: &Delta<Value>,
-        reason: Reason,
+        reason: StoreReason,
     ) -> bool {
         let (refused, listed) = match reason {
-            Reason::Write | Reason::Repair => (true, true),
-            Reason::Hint => (false, true),
-            Reason::Sync => (false, false),
+            StoreReason::Write | StoreReason::Repair => (true, true),
+            StoreReason::Hint => (false, true),
+            StoreReason::Sync => (false, false),
         };
         let dead = self.store.retired();
         let over =

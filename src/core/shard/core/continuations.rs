@@ -12,7 +12,7 @@ use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
-use crate::wire::{Failure, Get, Put, Renew, SyncPage};
+use crate::wire::{AntiEntropyPage, Failure, Get, Put, Renew};
 
 /// The step that follows once the values are loaded.
 #[derive(Debug)]
@@ -203,7 +203,7 @@ pub(in crate::shard) struct PendingPage {
     pub(in crate::shard) head: Head,
     /// The ring's epoch when it was drafted.
     pub(in crate::shard) epoch: Epoch,
-    pub(in crate::shard) page: SyncPage,
+    pub(in crate::shard) page: AntiEntropyPage,
     pub(in crate::shard) entries: Vec<(Key, Entry<ValuePointer>)>,
 }
 

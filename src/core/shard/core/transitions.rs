@@ -30,7 +30,7 @@ use crate::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
-use crate::wire::{Frame, Level, Message, PeerMessage, Reason};
+use crate::wire::{Frame, Level, Message, PeerMessage, StoreReason};
 
 /// The replica changes of this node: slots that it joins, and copies that it must drop.
 #[derive(Debug, Default)]
@@ -143,7 +143,7 @@ impl<D: Disk> Core<D> {
     /// Whether a request was sent under another replica set than the one known here.
     pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame) -> bool {
         let about_votes = match &frame.message {
-            Message::Peer(PeerMessage::Store(store)) => store.reason == Reason::Write,
+            Message::Peer(PeerMessage::Store(store)) => store.reason == StoreReason::Write,
             message => matches!(message, Message::Peer(PeerMessage::Fetch(_))),
         };
         let since = self.replica_set_epoch(frame.slot);

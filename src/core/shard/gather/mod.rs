@@ -19,7 +19,7 @@ use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
     Answer, Count, Counted, Explanation, FailureCode, Inspect, Inspected, Message, PeerMessage,
-    Question, Recovering, SiblingLine, SiblingList, UnreadableKey,
+    Question, RecoveryState, SiblingLine, SiblingList, UnreadableKey,
 };
 
 use inspect::{inspect_locally, local_counts};
@@ -208,7 +208,7 @@ impl Gathers {
                         let limit = if own { core.config.key_memory_max } else { 0 };
                         let full_key_memory = full.then_some(limit);
                         let more =
-                            Recovering { slots, missed, behind, full_key_memory, unreadable };
+                            RecoveryState { slots, missed, behind, full_key_memory, unreadable };
                         gathered.recovering.entry(from).or_default().add(more);
                     }
                 }

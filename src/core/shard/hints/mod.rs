@@ -19,7 +19,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, HintHead, HintId, ValuePointer};
-use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Reason, Store};
+use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Store, StoreReason};
 
 use index::{HINT_OVERHEAD, hint_bytes};
 
@@ -360,12 +360,12 @@ impl Hints {
                 return self.retry_later(core, request, delivery);
             }
             self.deliveries.remove(request);
-            if !core.is_fenced(slot, &key, &delta, Reason::Hint) {
+            if !core.is_fenced(slot, &key, &delta, StoreReason::Hint) {
                 core.apply(slot, &key, delta);
             }
             return self.finish_delivery(core, &delivery);
         }
-        let store = Store { key, delta, reason: Reason::Hint, overwrites: false };
+        let store = Store { key, delta, reason: StoreReason::Hint, overwrites: false };
         core.send(delivery.to, Head::key(token, request), PeerMessage::Store(store));
         if holds(Rule::HintAfterAck) {
             self.deliveries.restore(request, delivery);

@@ -32,7 +32,7 @@ use super::gather::names;
 use super::hints::Hints;
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::storage::Disk;
-use crate::wire::{Answer, FailureCode, KeyPage, KeysWanted, List, Listed, Message, PeerMessage};
+use crate::wire::{Answer, FailureCode, KeyFilter, KeyPage, List, Listed, Message, PeerMessage};
 
 pub use merge::merge_pages;
 pub(super) use scan::on_list;
@@ -45,7 +45,7 @@ const STRAGGLER_WAIT_DIVISOR: u32 = 4;
 /// The page that a client asks for.
 #[derive(Debug, Clone)]
 struct PageRequest {
-    wanted: KeysWanted,
+    wanted: KeyFilter,
     from: Token,
     limit: u32,
 }
@@ -89,7 +89,7 @@ impl Lists {
         core: &mut Core<D>,
         hints: &Hints,
         origin: Origin,
-        wanted: KeysWanted,
+        wanted: KeyFilter,
         (after, limit): (&str, u32),
     ) {
         let Some(from) = KeyPage::first_token(after) else {

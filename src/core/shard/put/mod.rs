@@ -45,7 +45,7 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    Basis, FailureCode, Level, Message, Outcome, Put, PutReply, Reason, ttl_of, writer_of,
+    Basis, FailureCode, Level, Message, Outcome, Put, PutReply, StoreReason, ttl_of, writer_of,
 };
 
 use dedup_cache::DedupCache;
@@ -157,7 +157,7 @@ impl Puts {
         let replica = core.view.as_ref().is_some_and(|view| view.is_replica(slot));
         let taken = |delta: &Delta<Value>| {
             if replica {
-                !core.is_fenced(slot, &put.key, delta, Reason::Write)
+                !core.is_fenced(slot, &put.key, delta, StoreReason::Write)
             } else {
                 !core.has_retired_dot(delta)
             }

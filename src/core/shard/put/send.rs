@@ -7,7 +7,7 @@ use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::core::reply::Head;
 use crate::storage::Disk;
-use crate::wire::{KeepHint, PeerMessage, Reason, Store};
+use crate::wire::{KeepHint, PeerMessage, Store, StoreReason};
 
 /// Sends the delta to the other replicas that are up, and hints for those that are not.
 pub(super) fn replicate<D: Disk>(
@@ -40,7 +40,7 @@ pub(super) fn replicate<D: Disk>(
 
 pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest, to: MemberNumber) {
     let (key, delta) = (put.key.clone(), put.delta.clone());
-    let store = Store { key, delta, reason: Reason::Write, overwrites: put.overwrites };
+    let store = Store { key, delta, reason: StoreReason::Write, overwrites: put.overwrites };
     core.send(to, Head::key(put.token, id), PeerMessage::Store(store));
 }
 

@@ -8,8 +8,8 @@ use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::Event;
 use crate::storage::Fault;
 use crate::wire::{
-    Basis, ClosingWanted, Failure, FailureCode, Frame, Get, Level, Message, Outcome, PeerMessage,
-    Put,
+    Basis, Failure, FailureCode, Frame, Get, Level, Message, Outcome, PeerMessage, Put,
+    RetiredDotsRequest,
 };
 
 fn key() -> Key {
@@ -80,7 +80,7 @@ fn a_node_whose_disk_failed_goes_on_reading_whatever_it_is_asked_to_wait_for() {
     cluster.poison(1);
     for request in 0..10 {
         // Its report about retired actors must be durable first, and never will be.
-        let wanted = PeerMessage::ClosingWanted(ClosingWanted { slots: Vec::new() });
+        let wanted = PeerMessage::ClosingWanted(RetiredDotsRequest { slots: Vec::new() });
         cluster.step(1, 0, Event::Peer(MemberNumber(2), frame(request, Message::Peer(wanted))));
     }
     cluster.client(1, get(3));

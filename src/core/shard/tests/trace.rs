@@ -7,7 +7,7 @@ use crate::ring::MemberNumber;
 use crate::ring::steps::Report;
 use crate::shard::Effect;
 use crate::wire::{
-    Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Reason, Renew, Source,
+    Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Renew, Source, StoreReason,
 };
 
 /// `n1:2`: the second write of node 1; `n1'3:2` in its third process.
@@ -93,10 +93,10 @@ fn describe_peer_message(message: &PeerMessage) -> String {
     match message {
         PeerMessage::Store(store) => {
             let reason = match store.reason {
-                Reason::Write => "write",
-                Reason::Repair => "repair",
-                Reason::Hint => "hint",
-                Reason::Sync => "sync",
+                StoreReason::Write => "write",
+                StoreReason::Repair => "repair",
+                StoreReason::Hint => "hint",
+                StoreReason::Sync => "sync",
             };
             format!("Store ({reason}) {} {}", store.key, delta(&store.delta))
         }

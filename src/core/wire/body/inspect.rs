@@ -1,7 +1,7 @@
 //! The data of `explain` and `siblings list` from every node.
 
 use super::parts::WriteParts;
-use super::{Body, Fields};
+use super::{Body, BodyReader};
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
 use crate::wire::{Counted, Inspect, Inspected};
@@ -19,7 +19,7 @@ impl Body for Inspect {
         out.extend_from_slice(self.key.as_bytes());
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         Ok(Inspect { key: fields.key_to_the_end()? })
     }
 }
@@ -40,7 +40,7 @@ impl Body for Inspected {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let clock = fields.set()?;
         let entry = fields.entry()?;
         let count = fields.reader.count(HINT_BYTES)?;
@@ -78,7 +78,7 @@ impl Body for Counted {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let keys = fields.reader.u64_le()?;
         let bytes = fields.reader.u64_le()?;
         let conflicts = fields.reader.u64_le()?;

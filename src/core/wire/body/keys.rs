@@ -1,7 +1,7 @@
 //! Lists of keys with their dots.
 
 use super::parts::WriteParts;
-use super::{Body, Fields};
+use super::{Body, BodyReader};
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::Token;
 use crate::wire::{Listed, ListedSlot};
@@ -39,7 +39,7 @@ impl Body for Listed {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let through = Token(fields.reader.u64_le()?);
         let count = fields.reader.count(SLOT_BYTES)?;
         let slots = (0..count).map(|_| slot(fields)).collect::<Result<_, _>>()?;
@@ -47,7 +47,7 @@ impl Body for Listed {
     }
 }
 
-fn slot(fields: &mut Fields<'_>) -> Result<ListedSlot, Malformed> {
+fn slot(fields: &mut BodyReader<'_>) -> Result<ListedSlot, Malformed> {
     let (slot, flags) = (fields.slot()?, fields.reader.byte()?);
     let expired = if flags & HAS_EXPIRED != 0 { fields.dots()? } else { Vec::new() };
     if flags > COUNTS + HAS_EXPIRED || expired.is_empty() == (flags & HAS_EXPIRED != 0) {

@@ -8,12 +8,12 @@
 //! in the frame that brought them, all else is copied out of it.
 //! Not here: MessagePack bodies (`codec`), headers (`frame`).
 
-mod copy;
+mod anti_entropy;
 mod inspect;
 mod keys;
 mod parts;
+mod replica;
 mod request;
-mod sync;
 
 use bytes::Bytes;
 
@@ -25,18 +25,18 @@ pub(super) trait Body: Sized {
     fn put(&self, out: &mut Vec<u8>);
 
     /// Reads the output of [`Body::put`]. The caller must refuse bytes left over.
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed>;
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed>;
 }
 
 /// A body that is being read.
-pub(super) struct Fields<'a> {
+pub(super) struct BodyReader<'a> {
     whole: &'a Bytes,
     reader: Reader<'a>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> BodyReader<'a> {
     fn new(whole: &'a Bytes) -> Self {
-        Fields { whole, reader: Reader::new(whole) }
+        BodyReader { whole, reader: Reader::new(whole) }
     }
 
     /// Everything that was not read yet, shared with the frame.
@@ -49,7 +49,7 @@ impl<'a> Fields<'a> {
 
 /// Reads a whole body.
 pub(super) fn take<T: Body>(whole: &Bytes) -> Result<T, Malformed> {
-    let mut fields = Fields::new(whole);
+    let mut fields = BodyReader::new(whole);
     let message = T::take(&mut fields)?;
     fields.reader.finish()?;
     Ok(message)

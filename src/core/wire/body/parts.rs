@@ -17,12 +17,12 @@
 
 use bytes::Bytes;
 
-use super::Fields;
+use super::BodyReader;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::fields::{Malformed, WriteFields};
 use crate::key::Key;
 use crate::ring::Slot;
-use crate::wire::{GLIMPSE_BYTES_MAX, Level, ValuePreview};
+use crate::wire::{Level, PREVIEW_BYTES_MAX, ValuePreview};
 
 /// The least bytes that a dot takes.
 const DOT_BYTES: usize = 16;
@@ -35,43 +35,43 @@ const RENEWALS: u8 = 4;
 const RENEWED_ENTRY: [u8; 2] = [0x80, 0];
 
 /// The data for a dot: a value, a part of it, or a note that the receiver has it.
-pub(super) trait Held: Sized {
+pub(super) trait DotPayload: Sized {
     /// The least bytes that it takes.
-    const LEAST: usize;
+    const MIN_BYTES: usize;
 
     /// Appends it.
     fn put(&self, out: &mut Vec<u8>);
 
     /// Reads what [`Held::put`] appended.
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed>;
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed>;
 }
 
 /// For lists of keys, which leave values out.
-impl Held for () {
-    const LEAST: usize = 0;
+impl DotPayload for () {
+    const MIN_BYTES: usize = 0;
 
     fn put(&self, _: &mut Vec<u8>) {}
 
-    fn take(_: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(_: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         Ok(())
     }
 }
 
-impl Held for Value {
+impl DotPayload for Value {
     /// Format, operation, stamp, an empty writer, an empty context, no bytes.
-    const LEAST: usize = 1 + 16 + 8 + 1 + 2 + 1;
+    const MIN_BYTES: usize = 1 + 16 + 8 + 1 + 2 + 1;
 
     fn put(&self, out: &mut Vec<u8>) {
         self.encode(out);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         Value::decode_shared(&mut fields.reader, fields.whole)
     }
 }
 
-impl Held for Option<Value> {
-    const LEAST: usize = 1;
+impl DotPayload for Option<Value> {
+    const MIN_BYTES: usize = 1;
 
     fn put(&self, out: &mut Vec<u8>) {
         out.put_flag(self.is_some());
@@ -80,23 +80,23 @@ impl Held for Option<Value> {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
-        if fields.flag()? { Held::take(fields).map(Some) } else { Ok(None) }
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
+        if fields.flag()? { DotPayload::take(fields).map(Some) } else { Ok(None) }
     }
 }
 
-impl Held for ValuePreview {
-    const LEAST: usize = Value::LEAST + 8;
+impl DotPayload for ValuePreview {
+    const MIN_BYTES: usize = Value::MIN_BYTES + 8;
 
     fn put(&self, out: &mut Vec<u8>) {
         Value { meta: self.meta.clone(), bytes: self.head.clone() }.encode(out);
         out.put_u64_le(self.len);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
-        let Value { meta, bytes: head } = Held::take(fields)?;
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
+        let Value { meta, bytes: head } = DotPayload::take(fields)?;
         let len = fields.reader.u64_le()?;
-        if head.len() > GLIMPSE_BYTES_MAX || head.len() as u64 > len {
+        if head.len() > PREVIEW_BYTES_MAX || head.len() as u64 > len {
             return Err(Malformed("a glimpse that shows too much"));
         }
         Ok(ValuePreview { meta, head, len })
@@ -111,9 +111,9 @@ pub(super) trait WriteParts {
     fn put_key_or_none(&mut self, key: Option<&Key>);
     fn put_dot(&mut self, dot: Dot);
     fn put_dots(&mut self, dots: &[Dot]);
-    fn put_values<V: Held>(&mut self, values: &[(Dot, V)]);
-    fn put_delta<V: Held>(&mut self, delta: &Delta<V>);
-    fn put_entry<V: Held>(&mut self, entry: &Entry<V>);
+    fn put_values<V: DotPayload>(&mut self, values: &[(Dot, V)]);
+    fn put_delta<V: DotPayload>(&mut self, delta: &Delta<V>);
+    fn put_entry<V: DotPayload>(&mut self, entry: &Entry<V>);
 }
 
 impl WriteParts for Vec<u8> {
@@ -143,7 +143,7 @@ impl WriteParts for Vec<u8> {
         dots.iter().for_each(|dot| self.put_dot(*dot));
     }
 
-    fn put_values<V: Held>(&mut self, values: &[(Dot, V)]) {
+    fn put_values<V: DotPayload>(&mut self, values: &[(Dot, V)]) {
         self.put_varint(values.len() as u64);
         for (dot, value) in values {
             self.put_dot(*dot);
@@ -151,7 +151,7 @@ impl WriteParts for Vec<u8> {
         }
     }
 
-    fn put_delta<V: Held>(&mut self, delta: &Delta<V>) {
+    fn put_delta<V: DotPayload>(&mut self, delta: &Delta<V>) {
         delta.context.encode(self);
         let (deleted, replaced) = (delta.deleted.is_some(), !delta.replaced.is_empty());
         let renews = !delta.renewals.is_empty();
@@ -172,7 +172,7 @@ impl WriteParts for Vec<u8> {
         self.put_values(&delta.values);
     }
 
-    fn put_entry<V: Held>(&mut self, entry: &Entry<V>) {
+    fn put_entry<V: DotPayload>(&mut self, entry: &Entry<V>) {
         if !entry.renewals().is_empty() {
             self.extend_from_slice(&RENEWED_ENTRY);
             entry.renewals().encode(self);
@@ -182,7 +182,7 @@ impl WriteParts for Vec<u8> {
     }
 }
 
-impl Fields<'_> {
+impl BodyReader<'_> {
     pub(super) fn flag(&mut self) -> Result<bool, Malformed> {
         match self.reader.byte()? {
             0 => Ok(false),
@@ -241,12 +241,12 @@ impl Fields<'_> {
         DotSet::decode(&mut self.reader)
     }
 
-    pub(super) fn values<V: Held>(&mut self) -> Result<Vec<(Dot, V)>, Malformed> {
-        let count = self.reader.count(DOT_BYTES + V::LEAST)?;
+    pub(super) fn values<V: DotPayload>(&mut self) -> Result<Vec<(Dot, V)>, Malformed> {
+        let count = self.reader.count(DOT_BYTES + V::MIN_BYTES)?;
         (0..count).map(|_| Ok((self.dot()?, V::take(self)?))).collect()
     }
 
-    pub(super) fn delta<V: Held>(&mut self) -> Result<Delta<V>, Malformed> {
+    pub(super) fn delta<V: DotPayload>(&mut self) -> Result<Delta<V>, Malformed> {
         let context = self.set()?;
         let flags = self.reader.byte()?;
         if flags > DELETED + REPLACED + RENEWALS {
@@ -263,7 +263,7 @@ impl Fields<'_> {
         if are_there { Renewals::decode(&mut self.reader) } else { Ok(Renewals::NONE) }
     }
 
-    pub(super) fn entry<V: Held>(&mut self) -> Result<Entry<V>, Malformed> {
+    pub(super) fn entry<V: DotPayload>(&mut self) -> Result<Entry<V>, Malformed> {
         let is_renewed = self.reader.rest().starts_with(&RENEWED_ENTRY);
         if is_renewed {
             self.reader.take(RENEWED_ENTRY.len())?;

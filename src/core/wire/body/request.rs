@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::parts::WriteParts;
-use super::{Body, Fields};
+use super::{Body, BodyReader};
 use crate::fields::{Malformed, WriteFields};
 use crate::wire::{Basis, Get, GetReply, NAME_BYTES_MAX, Outcome, Put, PutReply, Source};
 
@@ -51,7 +51,7 @@ impl Body for Put {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let level = fields.level()?;
         let options = fields.reader.byte()?;
         let timeout_ms = fields.reader.u32_le()?;
@@ -110,7 +110,7 @@ impl Body for PutReply {
         out.extend_from_slice(&self.context);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let outcome = match fields.reader.byte()? {
             0 => Outcome::Ok,
             1 => Outcome::Unknown,
@@ -142,7 +142,7 @@ impl Body for Get {
         out.extend_from_slice(self.key.as_bytes());
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let level = fields.level()?;
         let timeout_ms = fields.reader.u32_le()?;
         let floor = Bytes::copy_from_slice(fields.reader.run()?);
@@ -172,7 +172,7 @@ impl Body for GetReply {
         out.put_values(&self.values);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let answered = fields.reader.byte()?;
         let needed = fields.reader.byte()?;
         let omitted = fields.reader.u16_le()?;

@@ -4,8 +4,8 @@ use super::*;
 use crate::causality::{Actor, Delta, DotSet, Entry, Meta, Value};
 use crate::ring::Epoch;
 use crate::wire::{
-    Basis, Fetch, Fetched, Frame, Get, Message, PeerMessage, Put, Reason, Store, decode, encode,
-    peek, split,
+    Basis, Fetch, Fetched, Frame, Get, Message, PeerMessage, Put, Store, StoreReason, decode,
+    encode, peek, split,
 };
 use bytes::Bytes;
 
@@ -30,7 +30,7 @@ fn frames() -> Vec<Vec<u8>> {
         timeout_ms,
         forwarded,
     };
-    let store = Store { key: key.clone(), delta, reason: Reason::Write, overwrites: true };
+    let store = Store { key: key.clone(), delta, reason: StoreReason::Write, overwrites: true };
     let entry = Entry::from_parts(vec![(dot, None)], DotSet::EMPTY);
     let clock = value.meta.context.clone();
     let messages: Vec<Message> = vec![

@@ -17,7 +17,7 @@ use crate::ring::steps::Verdict;
 use crate::ring::{Ring, enough};
 use crate::shard::Shard;
 use crate::storage::MemoryDisk;
-use crate::wire::{self, Frame, Message, PeerMessage, Reason};
+use crate::wire::{self, Frame, Message, PeerMessage, StoreReason};
 
 /// What a copy that lost data needs before it counts: per other replica the clock that was on its disk then, and
 /// whether it counted itself.
@@ -148,7 +148,7 @@ impl ClusterModel {
         seat: &mut ShardModel,
         from: u16,
         (class, id): (u16, u64),
-        told: &wire::Closing,
+        told: &wire::RetiredDotsReport,
     ) {
         if seat.fold_requests.get(&(from, class)) == Some(&id)
             && told.listed as usize >= seat.now.retired.len()
@@ -164,7 +164,7 @@ impl ClusterModel {
         &self,
         seat: &mut ShardModel,
         asked: (u16, u16, u64),
-        told: &wire::Closing,
+        told: &wire::RetiredDotsReport,
     ) -> Checked {
         let known = seat.asked_of.get(&asked).ok_or("nobody asked how far it is")?;
         for (slot, report) in &told.reports {
@@ -238,11 +238,17 @@ impl ShardModel {
     }
 
     /// Whether a change is refused: it has a dot of a retired actor, and that dot is not here.
-    pub(super) fn refuses(&self, slot: u16, at: &Place, change: &Change, reason: Reason) -> bool {
+    pub(super) fn refuses(
+        &self,
+        slot: u16,
+        at: &Place,
+        change: &Change,
+        reason: StoreReason,
+    ) -> bool {
         let over = |actor: &u64| match reason {
-            Reason::Write | Reason::Repair => self.is_retired(*actor),
-            Reason::Hint => self.now.retired.contains(actor),
-            Reason::Sync => false,
+            StoreReason::Write | StoreReason::Repair => self.is_retired(*actor),
+            StoreReason::Hint => self.now.retired.contains(actor),
+            StoreReason::Sync => false,
         };
         let copy = self.now.slots.get(&slot);
         let here = |dot: &Dot| {

@@ -181,7 +181,7 @@ pub(super) struct Turn<'a> {
     /// Requests that must be refused, and the failure codes.
     pub(super) refusals: Vec<(ReplyTo, FailureCode)>,
     /// The slot that a peer asks for, with the peer's clock.
-    pub(super) ask: Option<(u16, wire::Ask)>,
+    pub(super) ask: Option<(u16, wire::PageRequest)>,
     pub(super) fetch: Option<wire::Fetch>,
     pub(super) stored: Option<Owed>,
     /// Repairs for replicas that had less in finished reads.

@@ -14,7 +14,7 @@ use super::shard_model::{
 };
 use crate::causality::open_context;
 use crate::ring::{Slot, Token};
-use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, Reason};
+use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, StoreReason};
 
 impl ClusterModel {
     /// A request of a client, from the client or forwarded by a member.
@@ -121,7 +121,7 @@ impl ClusterModel {
         let replica = self.replica_set.contains(&turn.at.0);
         let earlier = earlier.filter(|change| {
             if replica {
-                !turn.model.refuses(slot, &place(&put.key), change, Reason::Write)
+                !turn.model.refuses(slot, &place(&put.key), change, StoreReason::Write)
             } else {
                 !change.dots().iter().any(|(actor, _)| turn.model.is_retired(*actor))
             }
@@ -492,7 +492,7 @@ impl ClusterModel {
         turn: &mut Turn<'_>,
         from: u16,
         (slot, id): (u16, u64),
-        told: &wire::SyncPage,
+        told: &wire::AntiEntropyPage,
     ) {
         let page = shard_model::page(told);
         let asked = turn.model.exchanges.get(&id).is_some_and(|exchange| {

@@ -16,7 +16,8 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::Effect;
 use crate::wire::{
-    self, FailureCode, Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Reason, Source,
+    self, FailureCode, Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Source,
+    StoreReason,
 };
 
 impl ClusterModel {
@@ -46,7 +47,7 @@ impl ClusterModel {
                     get.asked.insert(to);
                 }
             }
-            Message::Peer(PeerMessage::Store(store)) if store.reason == Reason::Write => {
+            Message::Peer(PeerMessage::Store(store)) if store.reason == StoreReason::Write => {
                 bind_put(&mut turn.model, id, &store.key, &change(&store.delta));
             }
             Message::Peer(PeerMessage::KeepHint(kept)) => {
@@ -161,7 +162,7 @@ impl ClusterModel {
     ) -> Checked {
         let change = change(&store.delta);
         match store.reason {
-            Reason::Write => {
+            StoreReason::Write => {
                 let put = turn.model.puts.iter().find(|put| put.id == Some(frame.request));
                 let right = put.is_some_and(|put| put.key == store.key && put.change == change)
                     || turn.overtaken.contains(&(store.key.clone(), change));
@@ -169,7 +170,7 @@ impl ClusterModel {
                     format!("not what was written: {store:?}")
                 })
             }
-            Reason::Hint => {
+            StoreReason::Hint => {
                 let hint = Hint { owed_to: to, key: store.key.clone(), change };
                 check(turn.model.now.hints.contains(&hint), || {
                     format!("no hint of its: {hint:?}")
@@ -179,7 +180,7 @@ impl ClusterModel {
                 Ok(())
             }
             // An entry too large for a page is sent value by value.
-            Reason::Sync => {
+            StoreReason::Sync => {
                 let entry = turn.model.slot(frame.slot.number()).entry(&place(&store.key));
                 let live = change
                     .values
@@ -190,7 +191,7 @@ impl ClusterModel {
                 let right = live.is_some_and(|(dot, value)| change == as_written(dot, value));
                 check(right, || format!("not a value as it was written: {store:?}"))
             }
-            Reason::Repair => Ok(()),
+            StoreReason::Repair => Ok(()),
         }
     }
 
@@ -229,7 +230,7 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         slot: u16,
-        told: &wire::SyncPage,
+        told: &wire::AntiEntropyPage,
     ) -> Checked {
         let (of, ask) = turn.ask.as_ref().ok_or("a page that nobody asked for")?;
         let page = shard_model::page(told);
@@ -438,7 +439,7 @@ impl ClusterModel {
             if member == turn.at.0 {
                 self.counts.own_repairs += 1;
                 let slot = Token::of(&key).slot().number();
-                if !turn.model.refuses(slot, &place(&key), &change, Reason::Repair) {
+                if !turn.model.refuses(slot, &place(&key), &change, StoreReason::Repair) {
                     turn.model.slot(slot).apply(&place(&key), &change);
                 }
             } else {
@@ -447,7 +448,7 @@ impl ClusterModel {
         }
         let sent = turn.effects.iter().filter_map(|effect| match effect {
             Effect::Send(to, Frame { message: Message::Peer(PeerMessage::Store(store)), .. })
-                if store.reason == Reason::Repair =>
+                if store.reason == StoreReason::Repair =>
             {
                 Some((to.0, store.key.clone(), change(&store.delta)))
             }

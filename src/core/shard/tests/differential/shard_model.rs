@@ -465,7 +465,7 @@ pub(super) fn change(delta: &causality::Delta<Value>) -> Change {
     }
 }
 
-pub(super) fn page(page: &wire::SyncPage) -> super::reference::SyncPage {
+pub(super) fn page(page: &wire::AntiEntropyPage) -> super::reference::SyncPage {
     let entry = |(key, entry): &(Key, causality::Entry<Option<Value>>)| {
         let live = entry.dots().map(dot).collect();
         let brought = entry.values().iter();

@@ -20,7 +20,7 @@ use crate::ring::{Change, MemberNumber, Partition, Ring, Slot, Token, enough};
 use crate::shard::{Effect, Shard};
 use crate::storage::{Batch, MemoryDisk};
 use crate::wire::{
-    Frame, GetReply, Level, Message, Outcome, PeerMessage, PutReply, Reason, Source,
+    Frame, GetReply, Level, Message, Outcome, PeerMessage, PutReply, Source, StoreReason,
 };
 
 counts!(replica_set_steps, fenced, unsettled, settled, dropped, quorum_writes, quorum_reads,);
@@ -36,7 +36,7 @@ struct Node {
     appended: BTreeMap<Batch, Clocks>,
     durable: Clocks,
     /// Writes that it accepted, by their sender and request.
-    taken: Vec<(u16, u64, BTreeSet<Dot>, Reason)>,
+    taken: Vec<(u16, u64, BTreeSet<Dot>, StoreReason)>,
 }
 
 /// The reference of a cluster whose replica set changes.
@@ -163,7 +163,7 @@ impl TransitionModel {
         let node = self.nodes.get_mut(&at).expect("one of the cluster's");
         let since = node.ring.as_ref().map_or(0, |ring| ring.partitions[0].since.0);
         let Message::Peer(PeerMessage::Store(store)) = &frame.message else { return Ok(()) };
-        if store.reason == Reason::Write && frame.epoch.0 != since {
+        if store.reason == StoreReason::Write && frame.epoch.0 != since {
             self.counts.fenced += 1;
             return check(node.now == *before, || {
                 format!("it takes a write by row {}, not {since}", frame.epoch.0)
@@ -254,7 +254,7 @@ impl TransitionModel {
                     .as_ref()
                     .is_some_and(|ring| ring.replica_set(*slot).contains(&MemberNumber(at)));
                 let votes =
-                    reason != Reason::Write || is_replica && !shard.core.is_unsettled(*slot);
+                    reason != StoreReason::Write || is_replica && !shard.core.is_unsettled(*slot);
                 check(votes, || "it acknowledges a write, and has no vote".to_owned())
             }
             Effect::Send(

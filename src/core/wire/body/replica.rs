@@ -1,11 +1,11 @@
 //! Messages between coordinators and replicas about single keys.
 
 use super::parts::WriteParts;
-use super::{Body, Fields};
+use super::{Body, BodyReader};
 use crate::causality::DotSet;
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
-use crate::wire::{Decline, Fetch, Fetched, KeepHint, Reason, Store};
+use crate::wire::{Decline, Fetch, Fetched, KeepHint, Store, StoreReason};
 
 /// | field | form |
 /// |---|---|
@@ -17,21 +17,21 @@ use crate::wire::{Decline, Fetch, Fetched, KeepHint, Reason, Store};
 impl Body for Store {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_byte(match self.reason {
-            Reason::Write => 0,
-            Reason::Repair => 1,
-            Reason::Hint => 2,
-            Reason::Sync => 3,
+            StoreReason::Write => 0,
+            StoreReason::Repair => 1,
+            StoreReason::Hint => 2,
+            StoreReason::Sync => 3,
         });
         out.put_key(&self.key);
         out.put_delta(&self.delta);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let reason = match fields.reader.byte()? {
-            0 => Reason::Write,
-            1 => Reason::Repair,
-            2 => Reason::Hint,
-            3 => Reason::Sync,
+            0 => StoreReason::Write,
+            1 => StoreReason::Repair,
+            2 => StoreReason::Hint,
+            3 => StoreReason::Sync,
             _ => return Err(Malformed("an invalid reason")),
         };
         let key = fields.key()?;
@@ -48,7 +48,7 @@ impl Body for DotSet {
         self.encode(out);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         fields.set()
     }
 }
@@ -65,7 +65,7 @@ impl Body for KeepHint {
         out.put_delta(&self.delta);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let owed_to = MemberNumber(fields.reader.u16_le()?);
         let key = fields.key()?;
         let delta = fields.delta()?;
@@ -89,7 +89,7 @@ impl Body for Decline {
         });
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         match fields.reader.byte()? {
             0 => Ok(Decline::Overloaded),
             1 => Ok(Decline::ReadOnly),
@@ -115,7 +115,7 @@ impl Body for Fetch {
         out.put_flag(self.synced);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let key = fields.key()?;
         let have = fields.dots()?;
         let synced = fields.flag()?;
@@ -135,7 +135,7 @@ impl Body for Fetched {
         out.put_entry(&self.entry);
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let recovering = fields.flag()?;
         let clock = fields.set()?;
         let entry = fields.entry()?;

@@ -1,9 +1,11 @@
 //! Messages by which replicas catch up: clocks, and pages of slots.
 
 use super::parts::WriteParts;
-use super::{Body, Fields};
+use super::{Body, BodyReader};
 use crate::fields::{Malformed, WriteFields};
-use crate::wire::{Ask, Clocks, ClocksWanted, Closing, ClosingWanted, SyncPage};
+use crate::wire::{
+    AntiEntropyPage, Clocks, ClocksWanted, PageRequest, RetiredDotsReport, RetiredDotsRequest,
+};
 
 /// The least bytes of a key and its entry: a key's run, an empty set, no values.
 const ENTRY_BYTES: usize = 4 + 2 + 1;
@@ -21,7 +23,7 @@ impl Body for ClocksWanted {
         self.slots.iter().for_each(|slot| out.put_u16_le(slot.number()));
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let count = fields.reader.count(SLOT_BYTES)?;
         let slots = (0..count).map(|_| fields.slot()).collect::<Result<_, _>>()?;
         Ok(ClocksWanted { slots })
@@ -40,7 +42,7 @@ impl Body for Clocks {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let count = fields.reader.count(SLOT_BYTES + 2)?;
         let clocks = (0..count).map(|_| Ok((fields.slot()?, fields.set()?)));
         Ok(Clocks { clocks: clocks.collect::<Result<_, Malformed>>()? })
@@ -50,16 +52,16 @@ impl Body for Clocks {
 /// | field | form |
 /// |---|---|
 /// | slots | count, then u16 each |
-impl Body for ClosingWanted {
+impl Body for RetiredDotsRequest {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_varint(self.slots.len() as u64);
         self.slots.iter().for_each(|slot| out.put_u16_le(slot.number()));
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let count = fields.reader.count(SLOT_BYTES)?;
         let slots = (0..count).map(|_| fields.slot()).collect::<Result<_, _>>()?;
-        Ok(ClosingWanted { slots })
+        Ok(RetiredDotsRequest { slots })
     }
 }
 
@@ -67,7 +69,7 @@ impl Body for ClosingWanted {
 /// |---|---|
 /// | listed | u32 |
 /// | reports | count, then per report: slot u16, set |
-impl Body for Closing {
+impl Body for RetiredDotsReport {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u32_le(self.listed);
         out.put_varint(self.reports.len() as u64);
@@ -77,11 +79,11 @@ impl Body for Closing {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let listed = fields.reader.u32_le()?;
         let count = fields.reader.count(SLOT_BYTES + 2)?;
         let reports = (0..count).map(|_| Ok((fields.slot()?, fields.set()?)));
-        Ok(Closing { listed, reports: reports.collect::<Result<_, Malformed>>()? })
+        Ok(RetiredDotsReport { listed, reports: reports.collect::<Result<_, Malformed>>()? })
     }
 }
 
@@ -91,7 +93,7 @@ impl Body for Closing {
 /// | clock | set |
 /// | after | key, or an empty run at the slot's beginning |
 /// | began | flag, then a set where it is 1 |
-impl Body for Ask {
+impl Body for PageRequest {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64_le(self.nonce);
         self.clock.encode(out);
@@ -102,12 +104,12 @@ impl Body for Ask {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let nonce = fields.reader.u64_le()?;
         let clock = fields.set()?;
         let after = fields.key_or_none()?;
         let began = if fields.flag()? { Some(fields.set()?) } else { None };
-        Ok(Ask { nonce, clock, after, began })
+        Ok(PageRequest { nonce, clock, after, began })
     }
 }
 
@@ -120,7 +122,7 @@ impl Body for Ask {
 /// | entries | count, then per entry: key, entry with values or none |
 /// | deletes | count, then per delete: dot, key |
 /// | mark | flag, then a set where it is 1 |
-impl Body for SyncPage {
+impl Body for AntiEntropyPage {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64_le(self.nonce);
         self.clock.encode(out);
@@ -143,7 +145,7 @@ impl Body for SyncPage {
         }
     }
 
-    fn take(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let nonce = fields.reader.u64_le()?;
         let clock = fields.set()?;
         let began = fields.set()?;
@@ -156,6 +158,6 @@ impl Body for SyncPage {
         let deletes = (0..count).map(|_| Ok((fields.dot()?, fields.key()?)));
         let deletes = deletes.collect::<Result<_, Malformed>>()?;
         let mark = if fields.flag()? { Some(fields.set()?) } else { None };
-        Ok(SyncPage { nonce, clock, began, after, upto, entries, deletes, mark })
+        Ok(AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark })
     }
 }
