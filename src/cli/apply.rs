@@ -14,7 +14,7 @@ use super::output::Output;
 use super::render::{self, Ahead};
 use crate::client::{Client, ClientError};
 use crate::rt;
-use crate::wire::{Answer, Changed, Proposed, Question, RingShown};
+use crate::wire::{Answer, ChangeOutcome, ProposedChange, Question, RingInfo};
 
 /// The interval at which progress is polled.
 const LOOK: Duration = Duration::from_millis(250);
@@ -32,7 +32,7 @@ pub(crate) async fn apply(
 
 /// Pauses rebalancing between two steps.
 pub(crate) async fn pause(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    change(common, String::new(), vec![Proposed::Pause], None, output).await
+    change(common, String::new(), vec![ProposedChange::Pause], None, output).await
 }
 
 /// Resumes rebalancing.
@@ -41,12 +41,12 @@ pub(crate) async fn resume(
     args: &ResumeArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    change(common, String::new(), vec![Proposed::Resume], args.wait, output).await
+    change(common, String::new(), vec![ProposedChange::Resume], args.wait, output).await
 }
 
 /// Cancels pending changes.
 pub(crate) async fn abort(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    change(common, String::new(), vec![Proposed::Abort], None, output).await
+    change(common, String::new(), vec![ProposedChange::Abort], None, output).await
 }
 
 /// Continues without a majority.
@@ -70,7 +70,7 @@ pub(crate) async fn force(
 pub(crate) async fn change(
     common: &Common,
     basis: String,
-    changes: Vec<Proposed>,
+    changes: Vec<ProposedChange>,
     wait: Option<Duration>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
@@ -91,7 +91,7 @@ pub(crate) async fn change(
     }
 }
 
-async fn ask(client: &Client, question: Question) -> Result<Changed, CliError> {
+async fn ask(client: &Client, question: Question) -> Result<ChangeOutcome, CliError> {
     match client.ask(question).await? {
         Answer::Changed(changed) => Ok(changed),
         _ => Err(ClientError::Undecided("the node answered something else".to_owned()).into()),
@@ -99,7 +99,7 @@ async fn ask(client: &Client, question: Question) -> Result<Changed, CliError> {
 }
 
 /// Prints the outcome of a change; `asked` is the first of the changes, or `None` for a forced epoch.
-fn print(asked: Option<&Proposed>, changed: &Changed, output: &mut Output) {
+fn print(asked: Option<&ProposedChange>, changed: &ChangeOutcome, output: &mut Output) {
     output.advise(&match output.format {
         Format::Table => render::changed_text(asked, changed),
         Format::Json => render::json_line(changed),
@@ -184,7 +184,7 @@ async fn has_left(asked: &Client) -> Option<String> {
 }
 
 /// Draws the bars over the earlier ones. Returns the number of lines.
-fn draw(all: &Ahead, ahead: &Ahead, ring: &RingShown, drawn: usize, output: &mut Output) -> usize {
+fn draw(all: &Ahead, ahead: &Ahead, ring: &RingInfo, drawn: usize, output: &mut Output) -> usize {
     if !output.progress {
         return 0;
     }
@@ -195,10 +195,10 @@ fn draw(all: &Ahead, ahead: &Ahead, ring: &RingShown, drawn: usize, output: &mut
     bars.len()
 }
 
-fn proposed(change: &ApplyChange) -> Result<Vec<Proposed>, CliError> {
+fn proposed(change: &ApplyChange) -> Result<Vec<ProposedChange>, CliError> {
     Ok(match change {
         ApplyChange::Leave(args) => leaves(args),
-        ApplyChange::Replace { member, with, lost } => vec![Proposed::Replace {
+        ApplyChange::Replace { member, with, lost } => vec![ProposedChange::Replace {
             member: member.clone(),
             zone: None,
             with: Some(with.clone()),
@@ -206,7 +206,7 @@ fn proposed(change: &ApplyChange) -> Result<Vec<Proposed>, CliError> {
         }],
         ApplyChange::Weight(args) => weights(args)?,
         ApplyChange::Zone(args) => zones(args)?,
-        ApplyChange::Rebalance => vec![Proposed::Rebalance],
-        ApplyChange::Joins { how } => vec![Proposed::Manual(*how == Joins::Manual)],
+        ApplyChange::Rebalance => vec![ProposedChange::Rebalance],
+        ApplyChange::Joins { how } => vec![ProposedChange::Manual(*how == Joins::Manual)],
     })
 }

@@ -5,18 +5,20 @@
 use super::args::{LeaveArgs, WeightArgs, ZoneArgs};
 use super::error::CliError;
 use super::render;
-use crate::wire::Proposed;
+use crate::wire::ProposedChange;
 
 /// Members that will leave.
-pub(crate) fn leaves(args: &LeaveArgs) -> Vec<Proposed> {
-    let leave = |member: &String| Proposed::Leave { member: member.clone(), lost: args.lost };
+pub(crate) fn leaves(args: &LeaveArgs) -> Vec<ProposedChange> {
+    let leave = |member: &String| ProposedChange::Leave { member: member.clone(), lost: args.lost };
     args.members.iter().map(leave).collect()
 }
 
 /// New weights for members.
-pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<Proposed>, CliError> {
+pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<ProposedChange>, CliError> {
     let weight = |(member, weight): (&str, &str)| match weight.parse() {
-        Ok(weight) if weight > 0 => Ok(Proposed::Weight { member: member.to_owned(), weight }),
+        Ok(weight) if weight > 0 => {
+            Ok(ProposedChange::Weight { member: member.to_owned(), weight })
+        }
         Ok(_) | Err(_) => Err(CliError::usage(
             format!("invalid weight {weight:?} for {member}"),
             "give a number from 1; to remove a member: `ringdove apply leave NODE`",
@@ -26,10 +28,10 @@ pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<Proposed>, CliError> {
 }
 
 /// New zones for members.
-pub(crate) fn zones(args: &ZoneArgs) -> Result<Vec<Proposed>, CliError> {
+pub(crate) fn zones(args: &ZoneArgs) -> Result<Vec<ProposedChange>, CliError> {
     let pairs = pairs(&args.zones, "zone", "n1=attic n2=cellar")?.into_iter();
     let zone = |(member, zone): (&str, &str)| (member.to_owned(), zone.to_owned());
-    Ok(pairs.map(zone).map(|(member, zone)| Proposed::Zone { member, zone }).collect())
+    Ok(pairs.map(zone).map(|(member, zone)| ProposedChange::Zone { member, zone }).collect())
 }
 
 /// `NODE VALUE` for one member, or `NODE=VALUE` for each.
@@ -53,7 +55,7 @@ fn pairs<'a>(
 }
 
 /// The ring's part of a plan's ID, if the plan is for these changes.
-pub(crate) fn basis_of<'a>(id: &'a str, changes: &[Proposed]) -> Result<&'a str, CliError> {
+pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Result<&'a str, CliError> {
     render::basis_of(id, changes).ok_or_else(|| {
         CliError::usage(
             format!("plan {id} is for another change"),
@@ -71,21 +73,22 @@ mod tests {
         words.split_whitespace().map(str::to_owned).collect()
     }
 
-    fn weigh(text: &str) -> Result<Vec<Proposed>, CliError> {
+    fn weigh(text: &str) -> Result<Vec<ProposedChange>, CliError> {
         weights(&WeightArgs { weights: words(text) })
     }
 
-    fn place(text: &str) -> Result<Vec<Proposed>, CliError> {
+    fn place(text: &str) -> Result<Vec<ProposedChange>, CliError> {
         zones(&ZoneArgs { zones: words(text) })
     }
 
     #[test]
     fn one_member_or_several_at_once() {
-        let weight = |member: &str, weight| Proposed::Weight { member: member.to_owned(), weight };
+        let weight =
+            |member: &str, weight| ProposedChange::Weight { member: member.to_owned(), weight };
         assert_eq!(weigh("a 2"), Ok(vec![weight("a", 2)]));
         assert_eq!(weigh("a=2"), Ok(vec![weight("a", 2)]));
         assert_eq!(weigh("a=2 b=1 c=3").map(|all| all.len()), Ok(3));
-        let zone = |member: &str, zone: &str| Proposed::Zone {
+        let zone = |member: &str, zone: &str| ProposedChange::Zone {
             member: member.to_owned(),
             zone: zone.to_owned(),
         };

@@ -9,7 +9,7 @@ use super::output::Output;
 use super::render;
 use crate::client::Client;
 use crate::shell;
-use crate::wire::{Answer, PlanShown, Proposed, Question};
+use crate::wire::{Answer, PlanInfo, ProposedChange, Question};
 
 /// Asks for the plan of a change, and shows it.
 pub(crate) async fn plan(
@@ -46,14 +46,14 @@ async fn counted(client: &Client) -> Result<Option<u64>, CliError> {
     }
 }
 
-fn proposed(change: &PlanChange) -> Result<Vec<Proposed>, CliError> {
+fn proposed(change: &PlanChange) -> Result<Vec<ProposedChange>, CliError> {
     Ok(match change {
         PlanChange::Join { nodes, zone, weight } => {
-            let join = || Proposed::Join { zone: zone.clone(), weight: *weight };
+            let join = || ProposedChange::Join { zone: zone.clone(), weight: *weight };
             std::iter::repeat_with(join).take(usize::from(*nodes)).collect()
         }
         PlanChange::Leave(args) => leaves(args),
-        PlanChange::Replace { member, with, zone, lost } => vec![Proposed::Replace {
+        PlanChange::Replace { member, with, zone, lost } => vec![ProposedChange::Replace {
             member: member.clone(),
             // An existing member keeps its zone, and the environment variable may be meant for other plans.
             zone: zone.clone().filter(|_| with.is_none()),
@@ -62,12 +62,12 @@ fn proposed(change: &PlanChange) -> Result<Vec<Proposed>, CliError> {
         }],
         PlanChange::Weight(args) => weights(args)?,
         PlanChange::Zone(args) => zones(args)?,
-        PlanChange::Rebalance => vec![Proposed::Rebalance],
+        PlanChange::Rebalance => vec![ProposedChange::Rebalance],
     })
 }
 
 /// The command, or the steps, that carry out a plan.
-fn does(id: &str, plan: &PlanShown, change: &PlanChange) -> String {
+fn does(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
     let apply = |change: &str, lost: bool, words: &[String]| {
         let words = arguments(words);
         let lost = if lost { " --lost" } else { "" };
@@ -93,7 +93,7 @@ fn arguments(words: &[String]) -> String {
 }
 
 /// How to start a new node, so that it is in the zone of the plan.
-fn start(plan: &PlanShown) -> String {
+fn start(plan: &PlanInfo) -> String {
     let new = plan.members.iter().find(|member| member.fate == "joins");
     let zone = new.map_or("", |new| &new.zone);
     let zone = if zone.is_empty() {
@@ -104,7 +104,7 @@ fn start(plan: &PlanShown) -> String {
     format!("with {zone}a member's address as its seed")
 }
 
-fn joins(plan: &PlanShown, weight: u32) -> String {
+fn joins(plan: &PlanInfo, weight: u32) -> String {
     let mut text = format!("To apply, start each node {}. It joins by itself.", start(plan));
     if weight > 1 {
         text.push_str(&format!(
@@ -118,7 +118,7 @@ fn joins(plan: &PlanShown, weight: u32) -> String {
 }
 
 /// Joins must be manual meanwhile: otherwise the new node gets a share of its own first, and data move twice.
-fn replaces(plan: &PlanShown, member: &str, lost: bool) -> String {
+fn replaces(plan: &PlanInfo, member: &str, lost: bool) -> String {
     let lost = if lost { " --lost" } else { "" };
     let replace = format!("ringdove apply replace{lost}{} NEW", arguments(&[member.to_owned()]));
     let start = format!("start the new node {}", start(plan));

@@ -21,7 +21,7 @@ use super::words::time;
 use crate::security::{
     ClusterSecret, Grant, SecretId, Token, authority_pem, is_exposed, number_text,
 };
-use crate::wire::Proposed;
+use crate::wire::ProposedChange;
 
 /// `secret`
 pub(crate) fn secret(
@@ -64,8 +64,14 @@ pub(crate) async fn tokens(
         TokenCommand::New(args) => new_token(common, args, output),
         TokenCommand::Revoke(args) => {
             let (tokens, only) = (args.tokens.clone(), args.only);
-            change(common, String::new(), vec![Proposed::Revoke { tokens, only }], None, output)
-                .await
+            change(
+                common,
+                String::new(),
+                vec![ProposedChange::Revoke { tokens, only }],
+                None,
+                output,
+            )
+            .await
         }
         TokenCommand::Show => {
             let Some(token) = token(common)? else {

@@ -12,8 +12,8 @@ use crate::render::paint::Paint;
 use crate::render::*;
 use crate::storage::{BackupSummary, CheckReport, Damage, Manifest, Origin};
 use crate::wire::{
-    Changed, Finding, HintStats, LogStats, MemberLine, PartitionShown, PlanShown, PlannedLink,
-    PlannedMember, Proposed, RingMember, RingShown, SiblingLine, SiblingList, Source, Status,
+    ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, PlanInfo, PlannedLink,
+    PlannedMember, ProposedChange, RingInfo, RingMember, SiblingInfo, SiblingList, Source, Status,
 };
 
 const WIDTH: usize = 100;
@@ -32,8 +32,8 @@ fn golden(name: &str, text: &str) {
     assert_eq!(text, expected, "{name} looks different now");
 }
 
-fn member(at: usize, state: &str) -> MemberLine {
-    MemberLine {
+fn member(at: usize, state: &str) -> MemberInfo {
+    MemberInfo {
         name: NAMES[at].to_owned(),
         id: format!("{:032x}", 0x1234_5678_u128 << (96 - 4 * at)),
         addr: format!("127.0.0.1:{}", 7401 + at),
@@ -54,7 +54,7 @@ const APPLY: &str = "To apply: ringdove apply --plan 3f9ac201-07d4 leave n3";
 const ID: &str = "3f9ac201-07d4";
 
 /// A plan as the real planner makes it: n4 joins three members. `edit` changes it.
-fn plan_of(edit: impl Fn(&mut PlanShown)) -> PlanShown {
+fn plan_of(edit: impl Fn(&mut PlanInfo)) -> PlanInfo {
     let member = |name: &str, fate: &str, slots, slots_after, copies, sends| PlannedMember {
         name: name.to_owned(),
         zone: if name == "n1" { "cellar".to_owned() } else { String::new() },
@@ -68,7 +68,7 @@ fn plan_of(edit: impl Fn(&mut PlanShown)) -> PlanShown {
     };
     let link =
         |from: &str, slots| PlannedLink { from: from.to_owned(), to: "n4".to_owned(), slots };
-    let mut plan = PlanShown {
+    let mut plan = PlanInfo {
         epoch: 7,
         copies: 3,
         members: vec![
@@ -93,7 +93,7 @@ fn plan_of(edit: impl Fn(&mut PlanShown)) -> PlanShown {
 
 #[test]
 fn golden_plan() {
-    let text = |plan: &PlanShown, volume| plan_text(plan, ID, volume, APPLY, WIDTH, Paint::Plain);
+    let text = |plan: &PlanInfo, volume| plan_text(plan, ID, volume, APPLY, WIDTH, Paint::Plain);
     let unknown = Volume { bytes: None, per_second: 50_000_000 };
     golden("plan-join.txt", &text(&plan_of(|_| ()), unknown));
     let known = Volume { bytes: Some(120_000_000_000), ..unknown };
@@ -241,12 +241,12 @@ fn golden_ring_on_the_move() {
     golden("ring-moving.txt", &ring_text(&ring, WIDTH, Paint::Plain));
     golden(
         "ring-moving-all.txt",
-        &ring_rows(&RingShown { partitions: ring.partitions[..8].to_vec(), ..ring }),
+        &ring_rows(&RingInfo { partitions: ring.partitions[..8].to_vec(), ..ring }),
     );
 }
 
 /// Five members: the last one is getting its partitions, and one is leaving.
-fn moving() -> RingShown {
+fn moving() -> RingInfo {
     let mut ring = ring(5);
     let names = |some: &[&str]| some.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partitions = &mut ring.partitions;
@@ -273,28 +273,30 @@ fn golden_progress() {
 
 #[test]
 fn golden_changed() {
-    let leave = Proposed::Leave { member: "e".to_owned(), lost: false };
+    let leave = ProposedChange::Leave { member: "e".to_owned(), lost: false };
     let asked = [
         leave,
-        Proposed::Pause,
-        Proposed::Resume,
-        Proposed::Abort,
-        Proposed::Manual(true),
-        Proposed::Manual(false),
-        Proposed::Revoke { tokens: vec![1], only: false },
+        ProposedChange::Pause,
+        ProposedChange::Resume,
+        ProposedChange::Abort,
+        ProposedChange::Manual(true),
+        ProposedChange::Manual(false),
+        ProposedChange::Revoke { tokens: vec![1], only: false },
     ];
     let mut text = String::new();
     for asked in &asked {
         for (changed, partitions) in [(true, 48), (true, 0), (false, 1)] {
             for paused in [false, true] {
                 // After a pause, rebalancing is paused; after a resume it is not.
-                if paused == (*asked == Proposed::Resume)
-                    && matches!(asked, Proposed::Pause | Proposed::Resume)
+                if paused == (*asked == ProposedChange::Resume)
+                    && matches!(asked, ProposedChange::Pause | ProposedChange::Resume)
                 {
                     continue;
                 }
-                text +=
-                    &changed_text(Some(asked), &Changed { epoch: 7, changed, partitions, paused });
+                text += &changed_text(
+                    Some(asked),
+                    &ChangeOutcome { epoch: 7, changed, partitions, paused },
+                );
             }
         }
         text.push('\n');
@@ -326,11 +328,11 @@ fn golden_doctor() {
     golden("doctor.json", &json_line(&findings));
 }
 
-fn ring(members: usize) -> RingShown {
+fn ring(members: usize) -> RingInfo {
     let name = |at: usize| if members > 26 { format!("n{at:03}") } else { NAMES[at].to_owned() };
     let count = members * 16;
     let first = |index: usize| index * 16_384 / count;
-    let partitions = (0..count).map(|index| PartitionShown {
+    let partitions = (0..count).map(|index| PartitionInfo {
         first: first(index) as u16,
         slots: (first(index + 1) - first(index)) as u16,
         owners: (0..3.min(members)).map(|seat| name((index + seat) % members)).collect(),
@@ -345,7 +347,7 @@ fn ring(members: usize) -> RingShown {
         fair: (16_384.0 * 3.0_f64.min(members as f64) / members as f64).round() as u32,
         staged: false,
     };
-    RingShown {
+    RingInfo {
         epoch: 1,
         copies: 3,
         partitions: partitions.collect(),
@@ -394,7 +396,7 @@ fn golden_ring_fits_one_output() {
 
 #[test]
 fn golden_siblings() {
-    let line = |key: &[u8], siblings| SiblingLine {
+    let line = |key: &[u8], siblings| SiblingInfo {
         bucket: "carts".to_owned(),
         key: key.to_vec(),
         siblings,

@@ -20,7 +20,7 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rt::block_on;
 use crate::wire::{
     self, Decline, Explanation, Failure, FailureCode, Frame, GetReply, Greeting, HEADER_BYTES,
-    Outcome, PeerMessage, PutReply, Refusal, Refused, ReplicaShown, SiblingList, Source,
+    Outcome, PeerMessage, PutReply, Refusal, Refused, ReplicaInfo, SiblingList, Source,
 };
 use node::{Node, nobody, node, serving, welcome};
 

@@ -11,7 +11,7 @@ use super::problem::Problem;
 use crate::render::basis_of;
 use crate::security::typed_number;
 use crate::text;
-use crate::wire::{Proposed, Question};
+use crate::wire::{ProposedChange, Question};
 
 /// The body of a plan or change.
 #[derive(Debug, Deserialize)]
@@ -79,35 +79,35 @@ fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     if is_whole { Ok(number as u32) } else { Err(D::Error::custom("a weight is a whole number")) }
 }
 
-impl TryFrom<Change> for Proposed {
+impl TryFrom<Change> for ProposedChange {
     type Error = Problem;
 
     fn try_from(change: Change) -> Result<Self, Problem> {
         Ok(match change {
-            Change::Join { zone, weight } => Proposed::Join { zone, weight },
-            Change::Leave { member, lost } => Proposed::Leave { member, lost },
+            Change::Join { zone, weight } => ProposedChange::Join { zone, weight },
+            Change::Leave { member, lost } => ProposedChange::Leave { member, lost },
             Change::Replace { member, with, zone, lost } => {
-                Proposed::Replace { member, zone, with, lost }
+                ProposedChange::Replace { member, zone, with, lost }
             }
-            Change::Weight { member, weight } => Proposed::Weight { member, weight },
-            Change::Zone { member, zone } => Proposed::Zone { member, zone },
-            Change::Rebalance {} => Proposed::Rebalance,
-            Change::Joins { manual } => Proposed::Manual(manual),
-            Change::Pause {} => Proposed::Pause,
-            Change::Resume {} => Proposed::Resume,
-            Change::Abort {} => Proposed::Abort,
+            Change::Weight { member, weight } => ProposedChange::Weight { member, weight },
+            Change::Zone { member, zone } => ProposedChange::Zone { member, zone },
+            Change::Rebalance {} => ProposedChange::Rebalance,
+            Change::Joins { manual } => ProposedChange::Manual(manual),
+            Change::Pause {} => ProposedChange::Pause,
+            Change::Resume {} => ProposedChange::Resume,
+            Change::Abort {} => ProposedChange::Abort,
             Change::Revoke { tokens, only } => {
                 let tokens = tokens.iter().map(|token| typed_number(token));
                 let tokens = tokens.collect::<Result<_, _>>();
                 let hint = "send the numbers that `ringdove token show` prints";
                 let tokens = tokens.map_err(|why| Problem::invalid(why, hint))?;
-                Proposed::Revoke { tokens, only }
+                ProposedChange::Revoke { tokens, only }
             }
         })
     }
 }
 
-fn read(body: &[u8]) -> Result<(String, Vec<Proposed>), Problem> {
+fn read(body: &[u8]) -> Result<(String, Vec<ProposedChange>), Problem> {
     let hint = r#"send {"changes":[{"change":"leave","member":"n3"}]}"#;
     let body = text::decode(body).map_err(|why| not_text(&why, "nothing was done"))?;
     let body: Body = serde_json::from_str(&body)
@@ -122,11 +122,14 @@ fn read(body: &[u8]) -> Result<(String, Vec<Proposed>), Problem> {
         let message = "a weight is a number from 1; nothing was done";
         return Err(Problem::invalid(message, "to remove a member, use the change `leave`"));
     }
-    Ok((body.plan, body.changes.into_iter().map(Proposed::try_from).collect::<Result<_, _>>()?))
+    Ok((
+        body.plan,
+        body.changes.into_iter().map(ProposedChange::try_from).collect::<Result<_, _>>()?,
+    ))
 }
 
 /// The question for a plan, and its changes.
-pub(crate) fn plan(body: &[u8]) -> Result<(Question, Vec<Proposed>), Problem> {
+pub(crate) fn plan(body: &[u8]) -> Result<(Question, Vec<ProposedChange>), Problem> {
     let (plan, changes) = read(body)?;
     if !plan.is_empty() {
         let message = "a plan has no ID before it is made; nothing was done";
@@ -166,8 +169,8 @@ mod tests {
     fn a_plan_and_its_change_have_the_same_words() {
         let body = br#"{"changes":[{"change":"leave","member":"n3"},{"change":"rebalance"}]}"#;
         let (Question::Plan { .. }, changes) = plan(body).unwrap() else { panic!("a plan") };
-        let leave = Proposed::Leave { member: "n3".to_owned(), lost: false };
-        assert_eq!(changes, [leave, Proposed::Rebalance]);
+        let leave = ProposedChange::Leave { member: "n3".to_owned(), lost: false };
+        assert_eq!(changes, [leave, ProposedChange::Rebalance]);
         let id = plan_id("3f9a", &changes);
         let applied =
             |changes: &str| apply(format!(r#"{{"plan":"{id}","changes":[{changes}]}}"#).as_bytes());

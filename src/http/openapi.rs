@@ -18,8 +18,8 @@ mod tests {
     use crate::http::problem::Problem;
     use crate::http::route::Route;
     use crate::wire::{
-        Changed, Finding, HintStats, LogStats, MemberLine, PartitionShown, RingMember, RingShown,
-        Status,
+        ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, RingInfo,
+        RingMember, Status,
     };
 
     fn parsed() -> Value {
@@ -110,7 +110,7 @@ mod tests {
                 ..Status::default()
             },
         );
-        let partition = PartitionShown {
+        let partition = PartitionInfo {
             first: 0,
             slots: 1,
             owners: some(),
@@ -121,8 +121,8 @@ mod tests {
         };
         let member = RingMember { name: String::new(), weight: 1, fair: 1, staged: false };
         let (partitions, members) = (vec![partition], vec![member]);
-        check("Ring", &RingShown { partitions, members, ..RingShown::default() });
-        let member = MemberLine {
+        check("Ring", &RingInfo { partitions, members, ..RingInfo::default() });
+        let member = MemberInfo {
             name: String::new(),
             id: String::new(),
             addr: String::new(),
@@ -147,7 +147,7 @@ mod tests {
             next: text(),
         };
         check("Findings", &[finding]);
-        check("Changed", &Changed { epoch: 1, changed: true, partitions: 0, paused: false });
+        check("Changed", &ChangeOutcome { epoch: 1, changed: true, partitions: 0, paused: false });
         let problem: Value = serde_json::from_str(&Problem::stopping().document()).unwrap();
         check("Problem", &problem);
     }

@@ -209,13 +209,13 @@ mod tests {
     use hyper::header::HeaderValue;
 
     use super::*;
-    use crate::wire::KeyLine;
+    use crate::wire::KeyInfo;
 
     #[test]
     fn a_list_goes_on_until_it_is_full() {
         let asked = |text| keys("b".to_owned(), Query::of(Some(text)).unwrap()).unwrap();
         let page = |count: usize, key: &[u8], next: &str| {
-            let line = KeyLine { bucket: "b".to_owned(), key: key.to_vec(), siblings: 1 };
+            let line = KeyInfo { bucket: "b".to_owned(), key: key.to_vec(), siblings: 1 };
             KeyPage { keys: vec![line; count], next: next.to_owned(), missing: vec![] }
         };
         let rest = |text, page| rest(&asked(text), &page);

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::{Shape, json_line};
-use crate::wire::{KeyLine, KeyPage};
+use crate::wire::{KeyInfo, KeyPage};
 
 /// `{bucket, key, siblings}`; a key that is not text is `key_base64`.
 #[derive(Serialize)]
@@ -27,7 +27,7 @@ impl<'a> KeyJson<'a> {
 }
 
 /// A key as a line of JSON.
-pub(crate) fn key_json(line: &KeyLine) -> String {
+pub(crate) fn key_json(line: &KeyInfo) -> String {
     json_line(&KeyJson::new(&line.bucket, &line.key, line.siblings))
 }
 

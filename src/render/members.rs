@@ -5,18 +5,18 @@ use std::time::Duration;
 use super::columns::columns;
 use super::paint::Paint;
 use super::words::{ago, wrapped};
-use crate::wire::MemberLine;
+use crate::wire::MemberInfo;
 
 /// The column of the weights.
 const WEIGHT: usize = 4;
 
 /// One row per member, with its two-letter state; the leader is marked.
-pub(crate) fn members_text(members: &[MemberLine], width: usize, paint: Paint) -> String {
+pub(crate) fn members_text(members: &[MemberInfo], width: usize, paint: Paint) -> String {
     if members.is_empty() {
         return "This node is in no cluster yet. `ringdove status` says why.\n".to_owned();
     }
     let mut rows = vec![head(&["ST", "NAME", "ADDRESS", "ZONE", "WEIGHT", "SHARE", "HEARD", "ID"])];
-    let mut sorted: Vec<&MemberLine> = members.iter().collect();
+    let mut sorted: Vec<&MemberInfo> = members.iter().collect();
     sorted.sort_by_key(|member| (&member.name, member.number));
     rows.extend(sorted.iter().copied().map(row));
     // Weights are shown only if they differ.
@@ -41,7 +41,7 @@ fn head(names: &[&str]) -> Vec<String> {
     names.iter().map(ToString::to_string).collect()
 }
 
-fn row(member: &MemberLine) -> Vec<String> {
+fn row(member: &MemberInfo) -> Vec<String> {
     let heard = match (member.me, member.seen_ms) {
         (true, _) => "answers".to_owned(),
         (false, Some(elapsed)) => format!("{} ago", ago(Duration::from_millis(elapsed))),

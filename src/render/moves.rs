@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::paint::Paint;
 use super::words::{count, grouped};
-use crate::wire::{Changed, PartitionShown, Proposed, RingShown};
+use crate::wire::{ChangeOutcome, PartitionInfo, ProposedChange, RingInfo};
 
 /// The width of a bar in characters.
 const BAR: usize = 30;
@@ -14,15 +14,15 @@ const BAR: usize = 30;
 const MEMBERS: usize = 20;
 
 /// The outcome of a change, and the state now. `asked` is the change; `None` when an epoch was forced.
-pub(crate) fn changed_text(asked: Option<&Proposed>, changed: &Changed) -> String {
+pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutcome) -> String {
     let (done, was_so) = so_now(asked);
     let so = if changed.changed {
         format!("{done}: the ring is at epoch {}.", changed.epoch)
     } else {
         format!("{was_so}: the ring stays at epoch {}.", changed.epoch)
     };
-    let pauses = asked == Some(&Proposed::Pause);
-    let aborts = asked == Some(&Proposed::Abort) && changed.changed;
+    let pauses = asked == Some(&ProposedChange::Pause);
+    let aborts = asked == Some(&ProposedChange::Abort) && changed.changed;
     let paused = if changed.paused && !pauses {
         " Rebalancing is paused. To continue: `ringdove resume`."
     } else {
@@ -32,35 +32,39 @@ pub(crate) fn changed_text(asked: Option<&Proposed>, changed: &Changed) -> Strin
 }
 
 /// The text for a change, and the text for a request that changed nothing.
-fn so_now(asked: Option<&Proposed>) -> (&'static str, &'static str) {
+fn so_now(asked: Option<&ProposedChange>) -> (&'static str, &'static str) {
     match asked {
-        Some(Proposed::Pause) => {
+        Some(ProposedChange::Pause) => {
             ("Rebalancing paused", "No change, rebalancing was paused already")
         }
-        Some(Proposed::Resume) => ("Rebalancing resumed", "No change, rebalancing was not paused"),
-        Some(Proposed::Abort) => ("Pending changes cancelled", "No change, nothing was pending"),
-        Some(Proposed::Manual(true)) => (
+        Some(ProposedChange::Resume) => {
+            ("Rebalancing resumed", "No change, rebalancing was not paused")
+        }
+        Some(ProposedChange::Abort) => {
+            ("Pending changes cancelled", "No change, nothing was pending")
+        }
+        Some(ProposedChange::Manual(true)) => (
             "New members get no data until `ringdove apply rebalance`",
             "No change, joins were manual already",
         ),
-        Some(Proposed::Manual(false)) => {
+        Some(ProposedChange::Manual(false)) => {
             ("New members get their share at once", "No change, joins were automatic already")
         }
-        Some(Proposed::Revoke { .. }) => ("Revoked", "No change, it was revoked already"),
+        Some(ProposedChange::Revoke { .. }) => ("Revoked", "No change, it was revoked already"),
         Some(
-            Proposed::Join { .. }
-            | Proposed::Leave { .. }
-            | Proposed::Replace { .. }
-            | Proposed::Weight { .. }
-            | Proposed::Zone { .. }
-            | Proposed::Rebalance,
+            ProposedChange::Join { .. }
+            | ProposedChange::Leave { .. }
+            | ProposedChange::Replace { .. }
+            | ProposedChange::Weight { .. }
+            | ProposedChange::Zone { .. }
+            | ProposedChange::Rebalance,
         )
         | None => ("Decided", "No change"),
     }
 }
 
 /// The effect on partitions.
-fn rows(pauses: bool, aborts: bool, changed: &Changed) -> String {
+fn rows(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> String {
     let some = |one, many| count(changed.partitions.into(), one, many);
     match changed.partitions {
         0 if aborts => {
@@ -104,7 +108,7 @@ pub(crate) struct Ahead {
 
 impl Ahead {
     /// The remaining work in a ring.
-    pub(crate) fn of(ring: &RingShown) -> Self {
+    pub(crate) fn of(ring: &RingInfo) -> Self {
         let mut ahead = Ahead::default();
         for partition in ring.partitions.iter().filter(|at| !rests(at)) {
             ahead.partitions += 1;
@@ -135,7 +139,7 @@ impl Ahead {
     }
 }
 
-fn rests(at: &PartitionShown) -> bool {
+fn rests(at: &PartitionInfo) -> bool {
     at.change.is_empty() && at.goal.is_empty() && at.former.is_empty()
 }
 

@@ -7,7 +7,7 @@ use super::json_line;
 use super::paint::Paint;
 use super::words::{count, grouped, members, size, wrapped};
 use crate::ring::SLOTS;
-use crate::wire::{PlanShown, PlannedMember};
+use crate::wire::{PlanInfo, PlannedMember};
 
 /// How many bytes a second a member copies or sends, if nothing else is known.
 pub(crate) const COPY_RATE: u64 = 50_000_000;
@@ -23,7 +23,7 @@ pub(crate) struct Volume {
 
 /// The outcome of a change, and the command for it.
 pub(crate) fn plan_text(
-    plan: &PlanShown,
+    plan: &PlanInfo,
     id: &str,
     volume: Volume,
     does: &str,
@@ -67,7 +67,7 @@ pub(crate) fn plan_text(
 #[derive(Serialize)]
 struct PlanJson<'a> {
     #[serde(flatten)]
-    plan: &'a PlanShown,
+    plan: &'a PlanInfo,
     /// The argument of `apply --plan`.
     id: &'a str,
     /// The size of one copy of all data in bytes; `null` while there are none.
@@ -79,19 +79,19 @@ struct PlanJson<'a> {
 }
 
 /// A plan as JSON, with its size in bytes and its time.
-pub(crate) fn plan_json(plan: &PlanShown, id: &str, volume: Volume) -> String {
+pub(crate) fn plan_json(plan: &PlanInfo, id: &str, volume: Volume) -> String {
     let bytes = volume.bytes;
     let bytes_copied = bytes.map(|bytes| bytes_of(copied(plan), bytes));
     json_line(&PlanJson { plan, id, bytes, bytes_copied, seconds: seconds(plan, volume) })
 }
 
 /// The number of slots that are copied in all.
-fn copied(plan: &PlanShown) -> u32 {
+fn copied(plan: &PlanInfo) -> u32 {
     plan.links.iter().map(|link| link.slots).sum()
 }
 
 /// The least time, which the busiest member needs for copying or sending.
-fn seconds(plan: &PlanShown, volume: Volume) -> Option<u64> {
+fn seconds(plan: &PlanInfo, volume: Volume) -> Option<u64> {
     let busiest = plan.members.iter().map(|m| m.copies.max(m.sends)).max().unwrap_or(0);
     volume.bytes.map(|bytes| bytes_of(busiest, bytes).div_ceil(volume.per_second.max(1)))
 }
@@ -129,7 +129,7 @@ fn row(member: &PlannedMember, volume: Volume) -> Vec<String> {
 }
 
 /// The data that moves between members, the most first.
-fn links(plan: &PlanShown, volume: Volume) -> String {
+fn links(plan: &PlanInfo, volume: Volume) -> String {
     let mut links: Vec<_> = plan.links.iter().collect();
     links.sort_by(|a, b| b.slots.cmp(&a.slots).then((&a.to, &a.from).cmp(&(&b.to, &b.from))));
     let listed = links.iter().take(LISTED);
@@ -144,7 +144,7 @@ fn links(plan: &PlanShown, volume: Volume) -> String {
     if text.is_empty() { "Nothing is copied.\n".to_owned() } else { text }
 }
 
-fn sentences(plan: &PlanShown, volume: Volume) -> Vec<String> {
+fn sentences(plan: &PlanInfo, volume: Volume) -> Vec<String> {
     let all = copied(plan);
     let mut copies = format!(
         "{} of {} get other replicas.",
@@ -187,7 +187,7 @@ fn sentences(plan: &PlanShown, volume: Volume) -> Vec<String> {
 }
 
 /// A warning if too few members would be left for all replicas.
-fn fewer(plan: &PlanShown) -> Option<String> {
+fn fewer(plan: &PlanInfo) -> Option<String> {
     let left = plan.members.iter().filter(|member| member.fate != "leaves").count();
     if left == plan.members.len() || left >= usize::from(plan.copies) {
         return None;
@@ -201,7 +201,7 @@ fn fewer(plan: &PlanShown) -> Option<String> {
 }
 
 /// A warning that a leaving member does not wait for members that are down.
-fn awaited(plan: &PlanShown) -> Option<String> {
+fn awaited(plan: &PlanInfo) -> Option<String> {
     let leaves = plan.members.iter().any(|member| member.fate == "leaves");
     let down = plan.members.iter().filter(|member| member.down && member.copies > 0);
     let down: Vec<&str> = down.map(|member| member.name.as_str()).collect();
@@ -214,7 +214,7 @@ fn awaited(plan: &PlanShown) -> Option<String> {
 }
 
 /// The effect of a further failure during the change, and the reason.
-fn risk(plan: &PlanShown) -> Option<String> {
+fn risk(plan: &PlanInfo) -> Option<String> {
     if plan.rows == 0 {
         return None;
     }

@@ -6,7 +6,7 @@ use super::columns::{columns, plain_columns};
 use super::paint::Paint;
 use super::words::{count, grouped, members as named, wrapped};
 use crate::ring::SLOTS;
-use crate::wire::{PartitionShown, RingShown};
+use crate::wire::{PartitionInfo, RingInfo};
 
 /// The number of columns for the slots, where the terminal is wide enough.
 const WIDTH: usize = 64;
@@ -36,7 +36,7 @@ impl Holding<'_> {
 }
 
 /// The share of each member, and its place in the ring.
-pub(crate) fn ring_text(ring: &RingShown, width: usize, paint: Paint) -> String {
+pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
     if ring.partitions.is_empty() {
         return "There is no ring yet. `ringdove status` says why.\n".to_owned();
     }
@@ -72,7 +72,7 @@ pub(crate) fn ring_text(ring: &RingShown, width: usize, paint: Paint) -> String 
     text + &paint.dim(&wrapped(&legend, "", "", width))
 }
 
-fn summary(ring: &RingShown, members: usize) -> String {
+fn summary(ring: &RingInfo, members: usize) -> String {
     let sizes = || ring.partitions.iter().map(|partition| partition.slots);
     let (least, most) = (sizes().min().unwrap_or(0), sizes().max().unwrap_or(0));
     let size = if least == most { format!("{least}") } else { format!("{least} to {most}") };
@@ -86,7 +86,7 @@ fn summary(ring: &RingShown, members: usize) -> String {
 }
 
 /// The number of partitions that are rebalancing, on a line of its own.
-fn under_way(ring: &RingShown) -> String {
+fn under_way(ring: &RingInfo) -> String {
     let changing = ring.partitions.iter().filter(|at| !at.change.is_empty()).count();
     let waiting = ring.partitions.iter().filter(|at| at.change.is_empty() && !at.goal.is_empty());
     let waiting = waiting.count();
@@ -100,7 +100,7 @@ fn under_way(ring: &RingShown) -> String {
 }
 
 /// The members that get no data until an operator rebalances, or a note that new ones will get none.
-fn joins(ring: &RingShown) -> String {
+fn joins(ring: &RingInfo) -> String {
     let staged = ring.members.iter().filter(|member| member.staged);
     let staged: Vec<&str> = staged.map(|member| member.name.as_str()).collect();
     match staged.as_slice() {
@@ -119,7 +119,7 @@ fn joins(ring: &RingShown) -> String {
     }
 }
 
-fn holdings(ring: &RingShown) -> Vec<Holding<'_>> {
+fn holdings(ring: &RingInfo) -> Vec<Holding<'_>> {
     let nothing = |name| Holding { name, slots: 0, fair: 0, drawn: [0; WIDTH] };
     let mut by_name: BTreeMap<&str, Holding<'_>> = BTreeMap::new();
     for member in &ring.members {
@@ -180,7 +180,7 @@ fn row(holding: &Holding<'_>, drawn: usize) -> Vec<String> {
 }
 
 /// The change that a partition is going through.
-fn becomes(partition: &PartitionShown) -> String {
+fn becomes(partition: &PartitionInfo) -> String {
     let list = |names: &[String]| names.join(" ");
     let goal =
         (!partition.goal.is_empty()).then(|| format!("replicas will be {}", list(&partition.goal)));
@@ -191,7 +191,7 @@ fn becomes(partition: &PartitionShown) -> String {
 }
 
 /// Every partition with its replicas.
-pub(crate) fn ring_rows(ring: &RingShown) -> String {
+pub(crate) fn ring_rows(ring: &RingInfo) -> String {
     let mut rows = vec![["SLOTS", "COUNT", "REPLICAS", ""].map(str::to_owned).to_vec()];
     for partition in &ring.partitions {
         let last = u32::from(partition.first) + u32::from(partition.slots) - 1;

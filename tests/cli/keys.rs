@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use ringdove::causality::{Actor, Dot, Value as Written};
-use ringdove::wire::{Answer, GetReply, KeyLine, KeyPage, Level, Message, Question, Source};
+use ringdove::wire::{Answer, GetReply, KeyInfo, KeyPage, Level, Message, Question, Source};
 use serde_json::Value;
 
 use super::played::Port;
@@ -130,7 +130,7 @@ fn an_export_has_each_listed_value_that_a_replica_has() {
     let mut lister = port.accept();
     let question = lister.request();
     assert!(matches!(question.message, Message::Question(Question::Keys { .. })));
-    let keys = vec![KeyLine { bucket: "default".into(), key: b"k".into(), siblings: 2 }];
+    let keys = vec![KeyInfo { bucket: "default".into(), key: b"k".into(), siblings: 2 }];
     let page = KeyPage { keys, ..KeyPage::default() };
     lister.reply(&question, Message::Answer(Answer::Keys(page)));
     let mut reader = port.accept();

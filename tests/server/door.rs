@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::rt;
-use ringdove::wire::{Answer, FailureCode, Level, PartitionShown, Question};
+use ringdove::wire::{Answer, FailureCode, Level, PartitionInfo, Question};
 
 use super::{Cluster, eventually, get, key, put, values};
 
@@ -55,7 +55,7 @@ fn who_was_away_while_rows_moved_serves_its_first_client() {
     let client = cluster.client(0);
     eventually("no row moves any more", || match rt::block_on(client.ask(Question::Ring)) {
         Ok(Answer::Ring(ring)) => {
-            let rests = |at: &PartitionShown| at.change.is_empty() && at.goal.is_empty();
+            let rests = |at: &PartitionInfo| at.change.is_empty() && at.goal.is_empty();
             let moving = ring.partitions.iter().filter(|at| !rests(at)).count();
             if moving == 0 { Ok(()) } else { Err(format!("{moving} partitions move")) }
         }

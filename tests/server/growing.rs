@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::key::Key;
 use ringdove::rt;
-use ringdove::wire::{Level, RingShown};
+use ringdove::wire::{Level, RingInfo};
 
 use super::peers::Peer;
 use super::{eventually, free_addr, histories};
@@ -248,7 +248,7 @@ impl Farm<'_> {
     }
 
     /// Kills the leader once `seats` replicas have moved since `before`, and starts it again after a while.
-    fn kill_the_leader(&mut self, before: &RingShown, seats: usize) {
+    fn kill_the_leader(&mut self, before: &RingInfo, seats: usize) {
         eventually("rows are on the move", || {
             let moved = moved(before, &self.peer().ring()?);
             if moved >= seats { Ok(()) } else { Err(format!("{moved} seats have changed hands")) }
@@ -274,7 +274,7 @@ impl Farm<'_> {
     }
 
     /// Waits until nothing changes, and `members` are left.
-    fn rest(&self, members: usize) -> RingShown {
+    fn rest(&self, members: usize) -> RingInfo {
         let end = Instant::now() + REST;
         loop {
             let listed = self.peer().members();
@@ -335,18 +335,18 @@ impl Farm<'_> {
 }
 
 /// How many replicas have moved since an earlier ring, splits aside.
-fn moved(before: &RingShown, after: &RingShown) -> usize {
+fn moved(before: &RingInfo, after: &RingInfo) -> usize {
     let seats = seats_moved(before, after);
     seats.iter().filter(|(_, slots)| *slots > 0).map(|(seats, _)| seats).sum()
 }
 
 /// For each partition of the later ring: new replicas, and how many slots they got.
-fn seats_moved(before: &RingShown, after: &RingShown) -> Vec<(usize, usize)> {
+fn seats_moved(before: &RingInfo, after: &RingInfo) -> Vec<(usize, usize)> {
     let replicas_at = |first: u16| {
         let at = before.partitions.partition_point(|partition| partition.first <= first) - 1;
         &before.partitions[at].owners
     };
-    let new = |at: &ringdove::wire::PartitionShown| {
+    let new = |at: &ringdove::wire::PartitionInfo| {
         let old = replicas_at(at.first);
         let seats = at.owners.iter().filter(|replica| !old.contains(replica)).count();
         (seats, seats * usize::from(at.slots))
@@ -356,13 +356,7 @@ fn seats_moved(before: &RingShown, after: &RingShown) -> Vec<(usize, usize)> {
 
 /// Data moved between two rings at rest, and the minimum: what new members own, or removed ones owned. `bytes` were
 /// copied meanwhile, of keys and values that take `whole` bytes once.
-fn told(
-    what: &str,
-    (before, after): (&RingShown, &RingShown),
-    least: usize,
-    bytes: u64,
-    whole: u64,
-) {
+fn told(what: &str, (before, after): (&RingInfo, &RingInfo), least: usize, bytes: u64, whole: u64) {
     let slots: usize = seats_moved(before, after).iter().map(|(_, slots)| slots).sum();
     let percent = |slots: usize| slots as f64 * 100.0 / 16_384.0;
     println!(
@@ -414,7 +408,7 @@ fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
     eventually("two are to leave", || farm.peer().command(&["apply", "leave", "n1", "n4"]));
     farm.kill_the_leader(&six, 20);
     let four = farm.rest(4);
-    let left = |at: &ringdove::wire::PartitionShown| {
+    let left = |at: &ringdove::wire::PartitionInfo| {
         at.owners.iter().filter(|name| ["n1", "n4"].contains(&name.as_str())).count()
             * usize::from(at.slots)
     };

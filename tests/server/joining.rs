@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use ringdove::rt;
-use ringdove::wire::{Answer, Level, MemberLine, Question};
+use ringdove::wire::{Answer, Level, MemberInfo, Question};
 
 use super::peers::Peer;
 use super::{eventually, free_addr, get, put, values};
@@ -43,9 +43,9 @@ fn a_fourth_process_joins_though_the_leader_is_killed() {
     // Reads and writes go on, through the new node too, whatever it has by now.
     put(&peers[3].client(), "while", "2", Level::Quorum);
     peers[leader] = start(leader);
-    let lists: Vec<Vec<MemberLine>> = peers.iter().map(|peer| peer.wait_for(4)).collect();
+    let lists: Vec<Vec<MemberInfo>> = peers.iter().map(|peer| peer.wait_for(4)).collect();
     for list in &lists {
-        let shown = |lines: &[MemberLine]| {
+        let shown = |lines: &[MemberInfo]| {
             lines.iter().map(|line| (line.number, line.id.clone())).collect::<Vec<_>>()
         };
         assert_eq!(shown(list), shown(&lists[0]));

@@ -4,11 +4,11 @@ use std::fs;
 
 use ringdove::rt;
 use ringdove::server::{Node, NodeConfig};
-use ringdove::wire::{Answer, Level, Proposed, Question};
+use ringdove::wire::{Answer, Level, ProposedChange, Question};
 
 use super::{Cluster, eventually, get, put, values};
 
-fn change(cluster: &Cluster, node: usize, changes: &[Proposed]) -> Result<(), String> {
+fn change(cluster: &Cluster, node: usize, changes: &[ProposedChange]) -> Result<(), String> {
     let (basis, changes) = (String::new(), changes.to_vec());
     match rt::block_on(cluster.client(node).ask(Question::Change { basis, changes })) {
         Ok(Answer::Changed(_)) => Ok(()),
@@ -17,8 +17,8 @@ fn change(cluster: &Cluster, node: usize, changes: &[Proposed]) -> Result<(), St
     }
 }
 
-fn leave(name: &str, lost: bool) -> Proposed {
-    Proposed::Leave { member: name.to_owned(), lost }
+fn leave(name: &str, lost: bool) -> ProposedChange {
+    ProposedChange::Leave { member: name.to_owned(), lost }
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn who_was_to_leave_and_stays_after_all_can_leave_later() {
     let cluster = Cluster::start(&[1, 2, 1, 1]);
     put(&cluster.client(0), "k", "v", Level::All);
     eventually("n3 is to leave", || change(&cluster, 0, &[leave("n3", false)]));
-    eventually("it is not", || change(&cluster, 0, &[Proposed::Abort]));
+    eventually("it is not", || change(&cluster, 0, &[ProposedChange::Abort]));
     cluster.wait_for(0, |status| status.members == 4 && status.moves.is_empty());
     eventually("it is to leave after all", || change(&cluster, 0, &[leave("n3", false)]));
     for node in 0..3 {

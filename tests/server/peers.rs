@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use ringdove::client::{Client, ClientOptions};
 use ringdove::rt;
-use ringdove::wire::{Answer, MemberLine, Question, RingShown};
+use ringdove::wire::{Answer, MemberInfo, Question, RingInfo};
 
 use super::eventually;
 
@@ -55,7 +55,7 @@ impl Peer {
         })
     }
 
-    pub fn members(&self) -> Vec<MemberLine> {
+    pub fn members(&self) -> Vec<MemberInfo> {
         let client = self.client();
         eventually("a node lists the members", || {
             match rt::block_on(client.ask(Question::Members)).map_err(|error| error.to_string())? {
@@ -65,7 +65,7 @@ impl Peer {
         })
     }
 
-    pub fn ring(&self) -> Result<RingShown, String> {
+    pub fn ring(&self) -> Result<RingInfo, String> {
         let answer = rt::block_on(self.client().ask(Question::Ring));
         match answer.map_err(|error| error.to_string())? {
             Answer::Ring(ring) => Ok(ring),
@@ -74,7 +74,7 @@ impl Peer {
     }
 
     /// Until it sees so many members, all up and with data connections.
-    pub fn wait_for(&self, count: usize) -> Vec<MemberLine> {
+    pub fn wait_for(&self, count: usize) -> Vec<MemberInfo> {
         eventually("all members are up", || {
             let members = self.members();
             let up = members.iter().filter(|line| line.state == "UN").count();

@@ -17,7 +17,7 @@ use ringdove::security::{
 };
 use ringdove::server::{Links, Node, NodeConfig};
 use ringdove::wire::{
-    Answer, FailureCode, Greeting, Hello, Level, Message, Proposed, Purpose, Question,
+    Answer, FailureCode, Greeting, Hello, Level, Message, ProposedChange, Purpose, Question,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -136,7 +136,7 @@ fn over_native(at: SocketAddr, what: &str, token: &Token) -> Option<bool> {
         "list all" => rt::block_on(ask(Question::Siblings { bucket: None, limit: 9 })).map(drop),
         "status" => rt::block_on(ask(Question::Status)).map(drop),
         "change the ring" => {
-            let changes = vec![Proposed::Pause];
+            let changes = vec![ProposedChange::Pause];
             rt::block_on(ask(Question::Change { basis: String::new(), changes })).map(drop)
         }
         _ => return None,
@@ -295,7 +295,7 @@ fn a_revoked_token_ends_open_connections() {
     let number = revoked.claims().unwrap().number;
     let revoke = Question::Change {
         basis: String::new(),
-        changes: vec![Proposed::Revoke { tokens: vec![number], only: false }],
+        changes: vec![ProposedChange::Revoke { tokens: vec![number], only: false }],
     };
     let changed = rt::block_on(cluster.client(1).ask(revoke)).unwrap();
     assert!(matches!(changed, Answer::Changed(changed) if changed.changed));

@@ -20,7 +20,7 @@ use super::timer::Timer;
 use crate::key::Key;
 use crate::ring::{Slot, Token as KeyToken};
 use crate::security::Credentials;
-use crate::wire::{Hello, RingShown};
+use crate::wire::{Hello, RingInfo};
 
 /// The time between two attempts to reach a node.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub(super) struct Links {
     turn: usize,
     pub(super) swept: Instant,
     pub(super) asked: Instant,
-    pub(super) ring: Option<RingShown>,
+    pub(super) ring: Option<RingInfo>,
     bytes: Vec<u8>,
 }
 

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use crate::cli::error::CliError;
 use crate::cli::link::with_port;
 use crate::ring::Slot;
-use crate::wire::{MemberLine, RingShown};
+use crate::wire::{MemberInfo, RingInfo};
 
 /// A node that requests may be sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Routes {
     }
 
     /// Each request goes to a replica of its key.
-    pub(super) fn to_replicas(ring: &RingShown, members: &[MemberLine]) -> Self {
+    pub(super) fn to_replicas(ring: &RingInfo, members: &[MemberInfo]) -> Self {
         let mut routes = Routes::default();
         routes.learn(ring, members);
         routes
@@ -62,7 +62,7 @@ impl Routes {
     }
 
     /// Takes over the present ring.
-    pub(super) fn learn(&mut self, ring: &RingShown, members: &[MemberLine]) {
+    pub(super) fn learn(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
         if self.epoch == Some(ring.epoch) {
             return;
         }
@@ -101,10 +101,10 @@ impl Routes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::PartitionShown;
+    use crate::wire::PartitionInfo;
 
-    fn member(name: &str, port: u16, state: &str) -> MemberLine {
-        MemberLine {
+    fn member(name: &str, port: u16, state: &str) -> MemberInfo {
+        MemberInfo {
             name: name.to_owned(),
             id: String::new(),
             addr: format!("127.0.0.1:{port}"),
@@ -120,8 +120,8 @@ mod tests {
         }
     }
 
-    fn ring(epoch: u32, replicas: [&[&str]; 2]) -> RingShown {
-        let partition = |(at, replicas): (usize, &&[&str])| PartitionShown {
+    fn ring(epoch: u32, replicas: [&[&str]; 2]) -> RingInfo {
+        let partition = |(at, replicas): (usize, &&[&str])| PartitionInfo {
             first: at as u16 * 8_192,
             slots: 8_192,
             owners: replicas.iter().map(|name| (*name).to_owned()).collect(),
@@ -131,7 +131,7 @@ mod tests {
             since: 0,
         };
         let partitions = replicas.iter().enumerate().map(partition).collect();
-        RingShown { epoch, partitions, ..RingShown::default() }
+        RingInfo { epoch, partitions, ..RingInfo::default() }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::super::words::list;
 use crate::client::{Client, ClientOptions};
 use crate::rt;
 use crate::server::{Links, Node, NodeConfig, StartError};
-use crate::wire::{Answer, MemberLine, Question};
+use crate::wire::{Answer, MemberInfo, Question};
 
 /// The time that the nodes have to notice a change.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -327,7 +327,7 @@ impl Nodes {
     /// than the data connections.
     fn hears(&self, at: usize, names: &BTreeSet<String>, all: usize) -> bool {
         let Some(Answer::Members(members)) = self.ask(at, Question::Members) else { return false };
-        let up = |member: &&MemberLine| member.state.starts_with('U');
+        let up = |member: &&MemberInfo| member.state.starts_with('U');
         let seen: BTreeSet<&str> =
             members.iter().filter(up).map(|member| member.name.as_str()).collect();
         if seen.len() != names.len() || !seen.iter().all(|name| names.contains(*name)) {

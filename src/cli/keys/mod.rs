@@ -20,7 +20,7 @@ use super::render;
 use super::words::count;
 use crate::key::Key;
 use crate::shell;
-use crate::wire::KeyLine;
+use crate::wire::KeyInfo;
 use pages::{KeyPages, PAGE};
 use sorter::Sorter;
 
@@ -98,7 +98,7 @@ async fn sorted(
     let bar = pages::progress(output);
     while let Some(keys) = pages.next(PAGE).await? {
         bar.set_position(pages.done());
-        let wanted = |line: &KeyLine| after.as_ref().is_none_or(|after| line.key > *after);
+        let wanted = |line: &KeyInfo| after.as_ref().is_none_or(|after| line.key > *after);
         for line in keys.into_iter().filter(wanted) {
             sorter.add(line).map_err(|error| no_space(&error))?;
         }
@@ -108,7 +108,7 @@ async fn sorted(
     for (at, line) in sorter.sorted().map_err(|error| no_space(&error))?.enumerate() {
         let line = line.map_err(|error| no_space(&error))?;
         if at == most {
-            let last = last.map_or_else(Vec::new, |line: KeyLine| line.key);
+            let last = last.map_or_else(Vec::new, |line: KeyInfo| line.key);
             let (encoding, key) = render::key_argument(&last);
             let flags = format!("{} {encoding}", shell::option("--after", key));
             output.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
@@ -138,7 +138,7 @@ struct Printer {
 }
 
 impl Printer {
-    fn print(&mut self, line: &KeyLine, output: &mut Output) {
+    fn print(&mut self, line: &KeyInfo, output: &mut Output) {
         let is_line = |text: &str| !text.contains(['\n', '\r', '\t']);
         if self.json {
             output.print(render::key_json(line));

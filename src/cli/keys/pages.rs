@@ -14,7 +14,7 @@ use crate::cli::output::Output;
 use crate::cli::words::list;
 use crate::client::Client;
 use crate::rt;
-use crate::wire::{Answer, KeyLine, KeyPage, PROTOCOL_KEYS, Question};
+use crate::wire::{Answer, KeyInfo, KeyPage, PROTOCOL_KEYS, Question};
 
 /// The keys of a page.
 pub(super) const PAGE: u32 = 2_000;
@@ -56,7 +56,7 @@ impl KeyPages {
     }
 
     /// The next page, of at most `limit` keys; `None` at the end. It may be empty although there are more.
-    pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<KeyLine>>, CliError> {
+    pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<KeyInfo>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
         let (bucket, prefix) = (self.bucket.clone(), self.prefix.clone());
         let page = self.ask(Question::Keys { bucket, prefix, after, limit }).await?;

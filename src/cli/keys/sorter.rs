@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 
-use crate::wire::KeyLine;
+use crate::wire::KeyInfo;
 
 /// The memory for keys, in bytes.
 const ROOM: usize = 32 << 20;
@@ -38,7 +38,7 @@ impl Sorter {
     }
 
     /// Adds a key.
-    pub(super) fn add(&mut self, line: KeyLine) -> io::Result<()> {
+    pub(super) fn add(&mut self, line: KeyInfo) -> io::Result<()> {
         let order = [line.bucket.as_bytes(), &[0], &line.key].concat();
         self.bytes += order.len() + OVERHEAD;
         self.items.push((order.into(), line.siblings));
@@ -75,18 +75,18 @@ impl Sorter {
     }
 
     /// All keys, by bucket and key.
-    pub(super) fn sorted(mut self) -> io::Result<impl Iterator<Item = io::Result<KeyLine>>> {
+    pub(super) fn sorted(mut self) -> io::Result<impl Iterator<Item = io::Result<KeyInfo>>> {
         self.sort();
         let runs = self.levels.into_iter().flatten().collect();
         Ok(Merged::of(self.items, runs)?.take(self.most).map(|item| item.and_then(line)))
     }
 }
 
-fn line((order, siblings): Item) -> io::Result<KeyLine> {
+fn line((order, siblings): Item) -> io::Result<KeyInfo> {
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it is not as it was written");
     let end = order.iter().position(|byte| *byte == 0).ok_or_else(damaged)?;
     let bucket = String::from_utf8(order[..end].to_vec()).map_err(|_| damaged())?;
-    Ok(KeyLine { bucket, key: order[end + 1..].to_vec(), siblings })
+    Ok(KeyInfo { bucket, key: order[end + 1..].to_vec(), siblings })
 }
 
 /// Writes sorted keys into a file, and goes back to its beginning.
@@ -156,15 +156,15 @@ impl Iterator for Merged {
 mod tests {
     use super::*;
 
-    fn line(number: u32) -> KeyLine {
+    fn line(number: u32) -> KeyInfo {
         // Bytes below those of buckets, and keys that begin alike.
         let key =
             number.wrapping_mul(0x9e37_79b9).to_be_bytes()[..1 + number as usize % 4].to_vec();
         let bucket = ["a", "a-b", "b"][number as usize % 3].to_owned();
-        KeyLine { bucket, key, siblings: 1 }
+        KeyInfo { bucket, key, siblings: 1 }
     }
 
-    fn sorted(lines: &[KeyLine], most: usize, room: usize) -> (Vec<KeyLine>, usize) {
+    fn sorted(lines: &[KeyInfo], most: usize, room: usize) -> (Vec<KeyInfo>, usize) {
         let mut sorter = Sorter { room, ..Sorter::new(most) };
         lines.iter().for_each(|line| sorter.add(line.clone()).expect("space"));
         let files = sorter.levels.iter().map(Vec::len).sum();
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn keys_are_sorted_in_little_memory() {
-        let lines: Vec<KeyLine> = (0..5_000).map(line).collect();
+        let lines: Vec<KeyInfo> = (0..5_000).map(line).collect();
         let mut expected = lines.clone();
         expected.sort();
         // 5,000 keys in runs of about 20 are 250 files, or 7 of the second level and some others.

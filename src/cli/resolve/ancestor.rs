@@ -9,13 +9,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::wire::{Explanation, ValueShown};
+use crate::wire::{Explanation, ValueInfo};
 
 /// The result of the search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ancestor {
     /// A node has it: the member's name, the value's dot and bytes.
-    Held { by: String, shown: Box<ValueShown> },
+    Held { by: String, shown: Box<ValueInfo> },
     /// A node has it, but it is longer than the part of values that is shown.
     TooLong { by: String, len: u64 },
     /// No member that answered has it.
@@ -24,12 +24,12 @@ pub(super) enum Ancestor {
 
 /// The common ancestor of the siblings with these dots.
 pub(super) fn ancestor(explanation: &Explanation, siblings: &[String]) -> Ancestor {
-    let mut held: BTreeMap<&str, (&str, &ValueShown)> = BTreeMap::new();
+    let mut held: BTreeMap<&str, (&str, &ValueInfo)> = BTreeMap::new();
     for replica in &explanation.replicas {
         let hinted = replica.hints.iter().flat_map(|hint| &hint.values);
         for value in replica.values.iter().chain(hinted) {
             // Prefers the most complete copy: one that could not be read is shown without its details.
-            let more = |other: &ValueShown| {
+            let more = |other: &ValueInfo| {
                 (value.saw.len(), value.head.len()) > (other.saw.len(), other.head.len())
             };
             match held.get_mut(value.dot.as_str()) {
@@ -62,10 +62,10 @@ pub(super) fn ancestor(explanation: &Explanation, siblings: &[String]) -> Ancest
 mod tests {
     use super::*;
     use crate::ring::MemberNumber;
-    use crate::wire::{HintShown, ReplicaShown};
+    use crate::wire::{HintInfo, ReplicaInfo};
 
-    fn value(dot: &str, saw: &[&str]) -> ValueShown {
-        ValueShown {
+    fn value(dot: &str, saw: &[&str]) -> ValueInfo {
+        ValueInfo {
             dot: dot.to_owned(),
             via: "ann".to_owned(),
             written_by: "cli".to_owned(),
@@ -79,8 +79,8 @@ mod tests {
         }
     }
 
-    fn explained(replicas: Vec<Vec<ValueShown>>) -> Explanation {
-        let replica = |(number, values)| ReplicaShown {
+    fn explained(replicas: Vec<Vec<ValueInfo>>) -> Explanation {
+        let replica = |(number, values)| ReplicaInfo {
             member: MemberNumber(number),
             name: format!("n{number}"),
             owner: true,
@@ -125,11 +125,11 @@ mod tests {
         assert_eq!(found(&explained(vec![both.clone(), staler, concurrent])), "nowhere", "two");
         assert_eq!(found(&explained(vec![vec![s1]])), "nowhere", "s2 is not explained");
 
-        let long = vec![ValueShown { len: 1000, ..value("old", &[]) }];
+        let long = vec![ValueInfo { len: 1000, ..value("old", &[]) }];
         assert_eq!(found(&explained(vec![both.clone(), long])), "1000 bytes at n2");
         let mut hinted = explained(vec![both, Vec::new()]);
         let values = vec![value("old", &[])];
-        hinted.replicas[1].hints.push(HintShown { owed_to: String::new(), dots: vec![], values });
+        hinted.replicas[1].hints.push(HintInfo { owed_to: String::new(), dots: vec![], values });
         assert_eq!(found(&hinted), "old at n2");
     }
 }

@@ -69,7 +69,7 @@ fn an_overwrite_is_not_stable_beside_a_value_that_it_did_not_replace() {
 
 #[test]
 fn who_does_not_have_a_write_in_time_is_named_and_the_write_is_done() {
-    let shown = |number: u16, clock: &str| ReplicaShown {
+    let shown = |number: u16, clock: &str| ReplicaInfo {
         member: MemberNumber(number),
         name: format!("n{number}"),
         owner: true,

@@ -24,7 +24,7 @@ use super::register::Output;
 use crate::ring::steps::{Refused, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
-use crate::wire::{Changed, Proposed};
+use crate::wire::{ChangeOutcome, ProposedChange};
 
 /// How long a client waits at most. If a leader has just died, the others must notice, and the next one waits for it to
 /// return; and the new ring must reach the members' disks.
@@ -42,7 +42,7 @@ const MAX_OUTCOMES: usize = 256;
 const NO_RING: &str = "there is no ring yet; nothing was changed; run `ringdove status`";
 
 /// A leader's answer to a change.
-type Verdict = Result<Changed, String>;
+type Verdict = Result<ChangeOutcome, String>;
 
 /// Changes under way.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ struct PendingChange {
     /// Whether another leader, or boot counter, was told before.
     leader_changed: bool,
     /// The decided change, until enough members have its ring.
-    decided: Option<Changed>,
+    decided: Option<ChangeOutcome>,
 }
 
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl ChangeRequests {
         leading: &Leadership,
         waits: u64,
         basis: String,
-        changes: Vec<Proposed>,
+        changes: Vec<ProposedChange>,
     ) -> Result<(), String> {
         let ring = core.register.ring().ok_or(NO_RING)?;
         let changes = by_id(core, &changes)?;
@@ -397,8 +397,8 @@ fn is_result_of(before: &Ring, granted: &Ring, ring: &Ring) -> bool {
 }
 
 /// The outcome of a change, in figures.
-fn changed(ring: &Ring, changed: bool) -> Changed {
+fn changed(ring: &Ring, changed: bool) -> ChangeOutcome {
     let moves =
         ring.partitions.iter().filter(|at| at.change.is_some() || at.goal.is_some()).count();
-    Changed { epoch: ring.epoch.0, changed, partitions: moves as u32, paused: ring.paused }
+    ChangeOutcome { epoch: ring.epoch.0, changed, partitions: moves as u32, paused: ring.paused }
 }

@@ -11,7 +11,7 @@ use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
-use crate::wire::{Changed, Proposed};
+use crate::wire::{ChangeOutcome, ProposedChange};
 
 /// The secrets that protect a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -104,7 +104,7 @@ pub enum Effect {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// It is decided, and on this node's disk.
-    Decided(Changed),
+    Decided(ChangeOutcome),
     /// Nothing was changed, nor will be; the reason, as a sentence.
     Refused(String),
     /// Not known in time: it may have been decided, or may yet be. Or it is decided, but not on this node's disk. The
@@ -120,7 +120,7 @@ pub enum Ask {
         /// See [`PlanShown::basis`](crate::wire::PlanShown::basis).
         basis: String,
         /// The changes.
-        changes: Vec<Proposed>,
+        changes: Vec<ProposedChange>,
     },
     /// Force a ring of these members alone.
     Force {

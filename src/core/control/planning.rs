@@ -14,7 +14,7 @@ use crate::pack::pack;
 use crate::ring::preview::{Link, Share, preview};
 use crate::ring::steps::{Newcomer, RingChange, apply_changes};
 use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::{PlanShown, PlannedLink, PlannedMember, Proposed};
+use crate::wire::{PlanInfo, PlannedLink, PlannedMember, ProposedChange};
 
 /// How many changes are planned at once.
 const MAX_CHANGES: usize = 1000;
@@ -33,7 +33,7 @@ pub struct Draft {
 
 impl Draft {
     /// The outcome of the changes, all at once; or why they cannot be made.
-    pub fn work_out(&self) -> Result<PlanShown, String> {
+    pub fn work_out(&self) -> Result<PlanInfo, String> {
         let planned =
             apply_changes(&self.ring, &self.ring_changes, |number| self.may_own.contains(&number))
                 .map_err(|refused| refused.to_string())?;
@@ -43,12 +43,12 @@ impl Draft {
 
 impl Control {
     /// The outcome of these changes, all at once; or why they cannot be made.
-    pub fn plan_shown(&self, proposed: &[Proposed]) -> Result<PlanShown, String> {
+    pub fn plan_shown(&self, proposed: &[ProposedChange]) -> Result<PlanInfo, String> {
         self.draft(proposed)?.work_out()
     }
 
     /// The facts for the same plan.
-    pub fn draft(&self, proposed: &[Proposed]) -> Result<Draft, String> {
+    pub fn draft(&self, proposed: &[ProposedChange]) -> Result<Draft, String> {
         let Phase::Member(members) = &self.core.phase else {
             return Err(
                 "there is no ring yet; nothing was planned; run `ringdove status`".to_owned()
@@ -66,7 +66,10 @@ impl Control {
 }
 
 /// The same changes, with IDs in place of current names, because another node's ring may have other names.
-pub(super) fn by_id(core: &Core, proposed: &[Proposed]) -> Result<Vec<Proposed>, String> {
+pub(super) fn by_id(
+    core: &Core,
+    proposed: &[ProposedChange],
+) -> Result<Vec<ProposedChange>, String> {
     let Phase::Member(members) = &core.phase else { return Ok(proposed.to_vec()) };
     let ring = members.ring_with_current_names();
     let id_of = |number: MemberNumber| {
@@ -77,23 +80,25 @@ pub(super) fn by_id(core: &Core, proposed: &[Proposed]) -> Result<Vec<Proposed>,
     let mut changes = proposed.to_vec();
     for change in &mut changes {
         match change {
-            Proposed::Leave { member, lost: true } => *member = id_of(find_lost(&ring, member)?),
-            Proposed::Leave { member, lost: false }
-            | Proposed::Weight { member, .. }
-            | Proposed::Zone { member, .. } => *member = id_of(find(&ring, member)?),
-            Proposed::Replace { member, with, .. } => {
+            ProposedChange::Leave { member, lost: true } => {
+                *member = id_of(find_lost(&ring, member)?)
+            }
+            ProposedChange::Leave { member, lost: false }
+            | ProposedChange::Weight { member, .. }
+            | ProposedChange::Zone { member, .. } => *member = id_of(find(&ring, member)?),
+            ProposedChange::Replace { member, with, .. } => {
                 *member = id_of(find(&ring, member)?);
                 if let Some(with) = with {
                     *with = id_of(find(&ring, with)?);
                 }
             }
-            Proposed::Join { .. }
-            | Proposed::Rebalance
-            | Proposed::Manual(_)
-            | Proposed::Revoke { .. }
-            | Proposed::Pause
-            | Proposed::Resume
-            | Proposed::Abort => {}
+            ProposedChange::Join { .. }
+            | ProposedChange::Rebalance
+            | ProposedChange::Manual(_)
+            | ProposedChange::Revoke { .. }
+            | ProposedChange::Pause
+            | ProposedChange::Resume
+            | ProposedChange::Abort => {}
         }
     }
     Ok(changes)
@@ -125,7 +130,7 @@ pub(super) fn check_preconditions(core: &Core, ring_changes: &[RingChange]) -> R
 /// is not a plan.
 pub(super) fn ring_changes(
     ring: &Ring,
-    proposed: &[Proposed],
+    proposed: &[ProposedChange],
     decided: bool,
 ) -> Result<Vec<RingChange>, String> {
     if proposed.len() > MAX_CHANGES {
@@ -133,7 +138,9 @@ pub(super) fn ring_changes(
             "at most {MAX_CHANGES} changes can be made at once; nothing was changed; name fewer"
         ));
     }
-    if proposed.iter().filter(|one| matches!(one, Proposed::Join { .. })).count() > MAX_NEW_NODES {
+    if proposed.iter().filter(|one| matches!(one, ProposedChange::Join { .. })).count()
+        > MAX_NEW_NODES
+    {
         return Err(format!(
             "a plan has at most {MAX_NEW_NODES} new nodes; nothing was changed; plan for fewer"
         ));
@@ -158,18 +165,20 @@ pub(super) fn ring_changes(
     };
     for one in proposed {
         match one {
-            Proposed::Join { .. } if decided => {
+            ProposedChange::Join { .. } if decided => {
                 let why = "nodes join by themselves; nothing was changed; start one with the address of a member as its seed";
                 return Err(why.to_owned());
             }
-            Proposed::Join { zone, weight } => ring_changes.push(newcomer(zone.clone(), *weight).1),
-            Proposed::Leave { member, lost: false } => {
+            ProposedChange::Join { zone, weight } => {
+                ring_changes.push(newcomer(zone.clone(), *weight).1)
+            }
+            ProposedChange::Leave { member, lost: false } => {
                 ring_changes.push(RingChange::Leave(find(ring, member)?));
             }
-            Proposed::Leave { member, lost: true } => {
+            ProposedChange::Leave { member, lost: true } => {
                 ring_changes.push(RingChange::Lost(find_lost(ring, member)?));
             }
-            Proposed::Replace { member, zone, with, lost } => {
+            ProposedChange::Replace { member, zone, with, lost } => {
                 let old = find(ring, member)?;
                 let new = match with {
                     Some(with) => find(ring, with)?,
@@ -195,20 +204,20 @@ pub(super) fn ring_changes(
                 ring_changes.push(RingChange::Replace { old, new });
                 ring_changes.extend(lost.then_some(RingChange::Lost(old)));
             }
-            Proposed::Weight { member, weight } => {
+            ProposedChange::Weight { member, weight } => {
                 ring_changes.push(RingChange::Weight(find(ring, member)?, *weight));
             }
-            Proposed::Zone { member, zone } => {
+            ProposedChange::Zone { member, zone } => {
                 ring_changes.push(RingChange::Zone(find(ring, member)?, zone.clone()));
             }
-            Proposed::Rebalance => ring_changes.push(RingChange::Rebalance),
-            Proposed::Manual(manual) => ring_changes.push(RingChange::Manual(*manual)),
-            Proposed::Revoke { tokens, only } => {
+            ProposedChange::Rebalance => ring_changes.push(RingChange::Rebalance),
+            ProposedChange::Manual(manual) => ring_changes.push(RingChange::Manual(*manual)),
+            ProposedChange::Revoke { tokens, only } => {
                 ring_changes.push(RingChange::Revoke { tokens: tokens.clone(), only: *only });
             }
-            Proposed::Pause => ring_changes.push(RingChange::Pause),
-            Proposed::Resume => ring_changes.push(RingChange::Resume),
-            Proposed::Abort => ring_changes.push(RingChange::Abort),
+            ProposedChange::Pause => ring_changes.push(RingChange::Pause),
+            ProposedChange::Resume => ring_changes.push(RingChange::Resume),
+            ProposedChange::Abort => ring_changes.push(RingChange::Abort),
         }
     }
     Ok(ring_changes)
@@ -306,7 +315,7 @@ fn partitions(count: usize) -> String {
     if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") }
 }
 
-fn shown(ring: &Ring, planned: &Ring, run_ids: impl Fn(MemberNumber) -> bool) -> PlanShown {
+fn shown(ring: &Ring, planned: &Ring, run_ids: impl Fn(MemberNumber) -> bool) -> PlanInfo {
     let preview = preview(ring, planned, &run_ids);
     let either = |number| planned.member(number).or_else(|| ring.member(number));
     let name = |number| either(number).map(|member| member.name.clone()).unwrap_or_default();
@@ -337,7 +346,7 @@ fn shown(ring: &Ring, planned: &Ring, run_ids: impl Fn(MemberNumber) -> bool) ->
         PlannedLink { from, to, slots: link.slots }
     };
     let under_way = ring.partitions.iter().filter(|partition| partition.change.is_some()).count();
-    PlanShown {
+    PlanInfo {
         epoch: ring.epoch.0,
         copies: ring.settings.copies,
         members: preview.members.iter().map(member).collect(),

@@ -14,11 +14,11 @@ use super::{Control, Phase, upgrade};
 use crate::ring::planner::ideal;
 use crate::ring::{Change, Member, MemberNumber, Partition, SLOTS};
 use crate::wire::datagram::FounderInfo;
-use crate::wire::{Finding, MemberLine, PartitionShown, RingMember, RingShown, Status};
+use crate::wire::{Finding, MemberInfo, PartitionInfo, RingInfo, RingMember, Status};
 
 impl Control {
     /// The members of the cluster, by number. Before there is one: this node and those it hears, all `UJ`.
-    pub fn members(&self) -> Vec<MemberLine> {
+    pub fn members(&self) -> Vec<MemberInfo> {
         match &self.core.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => {
                 vec![joining(&self.core.me.card(), true)]
@@ -36,7 +36,7 @@ impl Control {
                     let line = member_line(members, member, leader, &shares, self.core.me.now);
                     let note = problems.iter().find_map(|found| found.note(member.number));
                     let note = note.or_else(|| upgrade::note(members, member.number));
-                    MemberLine { note: note.unwrap_or_default(), ..line }
+                    MemberInfo { note: note.unwrap_or_default(), ..line }
                 };
                 members.ring.members.iter().map(line).collect()
             }
@@ -44,13 +44,13 @@ impl Control {
     }
 
     /// Every partition with its replicas. None while there is no ring.
-    pub fn ring_shown(&self) -> RingShown {
+    pub fn ring_shown(&self) -> RingInfo {
         let Phase::Member(members) = &self.core.phase else {
-            return RingShown { copies: self.core.me.config.copies, ..RingShown::default() };
+            return RingInfo { copies: self.core.me.config.copies, ..RingInfo::default() };
         };
         let ring = &members.ring;
         let name = |replica: &MemberNumber| members.name_of(*replica);
-        let partition = |(index, partition): (usize, &Partition)| PartitionShown {
+        let partition = |(index, partition): (usize, &Partition)| PartitionInfo {
             first: partition.first.number(),
             slots: ring.slots_of(index).count() as u16,
             owners: partition.row.iter().map(name).collect(),
@@ -69,7 +69,7 @@ impl Control {
             fair: fair.round() as u32,
             staged: is_staged(ring, member),
         };
-        RingShown {
+        RingInfo {
             epoch: ring.epoch.0,
             copies: ring.settings.copies,
             partitions: ring.partitions.iter().enumerate().map(partition).collect(),
@@ -172,7 +172,7 @@ fn member_line(
     leader: Option<MemberNumber>,
     shares: &BTreeMap<MemberNumber, u32>,
     now: Now,
-) -> MemberLine {
+) -> MemberInfo {
     let me = member.number == members.me;
     let known = members.others.get(&member.number);
     // A member that takes no data counts as down, whatever it answers.
@@ -180,7 +180,7 @@ fn member_line(
     let name = members.name_of(member.number);
     let total = f64::from(shares.values().sum::<u32>().max(u32::from(SLOTS)));
     let share = shares.get(&member.number).copied().unwrap_or_default();
-    MemberLine {
+    MemberInfo {
         name,
         id: member.id.to_string(),
         addr: known.map_or(members.local.addr, |known| known.addr).to_string(),
@@ -216,8 +216,8 @@ fn state(members: &Membership, member: &Member, up: bool) -> &'static str {
     }
 }
 
-fn joining(card: &FounderInfo, me: bool) -> MemberLine {
-    MemberLine {
+fn joining(card: &FounderInfo, me: bool) -> MemberInfo {
+    MemberInfo {
         name: card.name.clone(),
         id: card.id.to_string(),
         addr: card.addr.to_string(),

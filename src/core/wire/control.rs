@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use super::codec::unpack;
 use super::frame::{Header, seal};
 use super::gossip::{self, News};
-use super::{Changed, Kind, Proposed, WireError};
+use super::{ChangeOutcome, Kind, ProposedChange, WireError};
 use crate::causality::Actor;
 use crate::pack::pack_into;
 use crate::ring::steps::Report;
@@ -153,7 +153,7 @@ pub enum ControlMessage {
     /// I was asked for this change: have it decided.
     Change(ChangeRequest),
     /// The outcome of the change of this number, or why it was refused.
-    Changed(u64, Result<Changed, String>),
+    Changed(u64, Result<ChangeOutcome, String>),
     /// I am a new member: send me your news of the others.
     Greet,
     /// All my news of members, also of myself.
@@ -168,7 +168,7 @@ pub struct ChangeRequest {
     /// The basis of its plan, if that matters: see [`PlanShown::basis`](super::PlanShown::basis).
     pub basis: String,
     /// All of it, to be applied at once.
-    pub changes: Vec<Proposed>,
+    pub changes: Vec<ProposedChange>,
 }
 
 impl ControlMessage {

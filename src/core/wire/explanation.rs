@@ -29,7 +29,7 @@ pub struct Explanation {
     /// The members that should hold it.
     pub owners: Vec<MemberNumber>,
     /// Copies of members that answered.
-    pub replicas: Vec<ReplicaShown>,
+    pub replicas: Vec<ReplicaInfo>,
     /// Names of members that did not answer.
     pub missing: Vec<String>,
     /// Names of members by number, for reading dots.
@@ -38,7 +38,7 @@ pub struct Explanation {
 
 /// One node's copy of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaShown {
+pub struct ReplicaInfo {
     /// Which member.
     pub member: MemberNumber,
     /// Its name.
@@ -50,17 +50,17 @@ pub struct ReplicaShown {
     /// The context of the key that the clock does not cover yet, as text; empty when there is none.
     pub residual: String,
     /// The values it holds.
-    pub values: Vec<ValueShown>,
+    pub values: Vec<ValueInfo>,
     /// Dots among the values of any node, hints included, that it has applied and no longer holds:
     /// replaced or deleted there.
     pub replaced: Vec<String>,
     /// Its hints for others.
-    pub hints: Vec<HintShown>,
+    pub hints: Vec<HintInfo>,
 }
 
 /// One value as it is explained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ValueShown {
+pub struct ValueInfo {
     /// Its dot, as text.
     pub dot: String,
     /// The name of the node that coordinated the write.
@@ -87,13 +87,13 @@ pub struct ValueShown {
 
 /// A delta that a node keeps for a down replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HintShown {
+pub struct HintInfo {
     /// The receiver.
     pub owed_to: String,
     /// The dots it brings.
     pub dots: Vec<String>,
     /// The values it brings: during a split this may be the only place that has them.
-    pub values: Vec<ValueShown>,
+    pub values: Vec<ValueInfo>,
 }
 
 impl Explanation {
@@ -129,7 +129,7 @@ impl Explanation {
     }
 }
 
-impl ReplicaShown {
+impl ReplicaInfo {
     /// Its clock of the key's slot.
     pub fn clock_dots(&self) -> DotSet {
         DotSet::of_text(&self.clock)
@@ -146,7 +146,7 @@ impl ReplicaShown {
     }
 }
 
-impl ValueShown {
+impl ValueInfo {
     /// The set of its own dot.
     pub fn own_dot(&self) -> DotSet {
         DotSet::of_text(&self.dot)
@@ -163,7 +163,7 @@ impl ValueShown {
     }
 }
 
-impl HintShown {
+impl HintInfo {
     /// The dots it brings.
     pub fn dots(&self) -> impl Iterator<Item = DotSet> {
         self.dots.iter().map(|text| DotSet::of_text(text))
@@ -178,17 +178,17 @@ struct DotFormatter<'a> {
 }
 
 impl DotFormatter<'_> {
-    fn replica(&self, member: MemberNumber, replica: bool, inspected: &Inspected) -> ReplicaShown {
+    fn replica(&self, member: MemberNumber, replica: bool, inspected: &Inspected) -> ReplicaInfo {
         let Inspected { clock, entry, hints } = inspected;
         let covered = entry.covered(clock);
         let replaced = |dot: &Dot| covered.contains(*dot) && entry.value(*dot).is_none();
         let residual = Some(entry.residual()).filter(|residual| !residual.is_empty());
-        let hint = |(owed_to, delta): &(MemberNumber, Delta<ValuePreview>)| HintShown {
+        let hint = |(owed_to, delta): &(MemberNumber, Delta<ValuePreview>)| HintInfo {
             owed_to: self.view.name_of(*owed_to),
             dots: delta.dots().map(|dot| dot.to_string()).collect(),
             values: self.values(&delta.values, &Renewals::NONE),
         };
-        ReplicaShown {
+        ReplicaInfo {
             member,
             name: self.view.name_of(member),
             owner: replica,
@@ -201,8 +201,8 @@ impl DotFormatter<'_> {
         }
     }
 
-    fn values(&self, values: &[(Dot, ValuePreview)], renewals: &Renewals) -> Vec<ValueShown> {
-        let shown = |(dot, ValuePreview { meta, head, len }): &(Dot, ValuePreview)| ValueShown {
+    fn values(&self, values: &[(Dot, ValuePreview)], renewals: &Renewals) -> Vec<ValueInfo> {
+        let shown = |(dot, ValuePreview { meta, head, len }): &(Dot, ValuePreview)| ValueInfo {
             dot: dot.to_string(),
             via: self.view.name_of(MemberNumber(dot.actor.member())),
             written_by: meta.writer.clone(),

@@ -17,7 +17,7 @@ use crate::ring::{Slot, Token};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyPage {
     /// The keys. There may be few or none although there are more on later pages.
-    pub keys: Vec<KeyLine>,
+    pub keys: Vec<KeyInfo>,
     /// The cursor of the next page: a number from 1 to 2^64 - 1, in decimal. Empty when there are no more keys.
     pub next: String,
     /// Names of silent members, if a partition has no quorum without them: keys that only they have are missing.
@@ -26,7 +26,7 @@ pub struct KeyPage {
 
 /// One key in a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct KeyLine {
+pub struct KeyInfo {
     /// Its bucket.
     pub bucket: String,
     /// The key.

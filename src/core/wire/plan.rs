@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A possible change. Members are given by name, or by ID as hex.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Proposed {
+pub enum ProposedChange {
     /// A node joins.
     Join {
         /// Its zone.
@@ -71,7 +71,7 @@ pub enum Proposed {
 
 /// The outcome of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changed {
+pub struct ChangeOutcome {
     /// The epoch that has it.
     pub epoch: u32,
     /// Whether anything changed.
@@ -85,7 +85,7 @@ pub struct Changed {
 
 /// The plan of a change. Shares are counted in slots, of which there are 16,384.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlanShown {
+pub struct PlanInfo {
     /// The epoch of the ring that would be changed.
     pub epoch: u32,
     /// How many replicas partitions should have.

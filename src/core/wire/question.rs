@@ -6,7 +6,7 @@ use std::iter::Sum;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Changed, Explanation, KeyPage, PlanShown, Proposed};
+use super::{ChangeOutcome, Explanation, KeyPage, PlanInfo, ProposedChange};
 
 /// A question that no single key's data answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub enum Question {
     /// The plan of ring changes, all of them at once. Changes nothing.
     Plan {
         /// The changes.
-        changes: Vec<Proposed>,
+        changes: Vec<ProposedChange>,
     },
     /// Change the ring, all of it at once. It is decided by a quorum of members, or not at all.
     Change {
@@ -55,7 +55,7 @@ pub enum Question {
         /// will do.
         basis: String,
         /// The changes.
-        changes: Vec<Proposed>,
+        changes: Vec<ProposedChange>,
     },
     /// Continue with these members alone, without a quorum: the others are lost, and are kept out.
     Force {
@@ -78,13 +78,13 @@ pub enum Answer {
     /// To [`Question::Status`].
     Status(Status),
     /// To [`Question::Members`].
-    Members(Vec<MemberLine>),
+    Members(Vec<MemberInfo>),
     /// To [`Question::Ring`].
-    Ring(RingShown),
+    Ring(RingInfo),
     /// To [`Question::Plan`].
-    Plan(PlanShown),
+    Plan(PlanInfo),
     /// To [`Question::Change`] and [`Question::Force`].
-    Changed(Changed),
+    Changed(ChangeOutcome),
     /// To the same, when the outcome is not known in time: it may have been decided, or may yet be. Why, as a sentence.
     Undecided(String),
     /// To [`Question::Doctor`], the gravest first.
@@ -113,7 +113,7 @@ pub struct Finding {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiblingList {
     /// Bucket, key, and how many values it has.
-    pub keys: Vec<SiblingLine>,
+    pub keys: Vec<SiblingInfo>,
     /// Whether the list was cut at the limit.
     pub more: bool,
     /// Names of silent members: keys that only they hold are missing.
@@ -122,7 +122,7 @@ pub struct SiblingList {
 
 /// One key with siblings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct SiblingLine {
+pub struct SiblingInfo {
     /// Its bucket.
     pub bucket: String,
     /// The key.
@@ -244,7 +244,7 @@ impl Sum for HintStats {
 
 /// One member as `members` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberLine {
+pub struct MemberInfo {
     /// Its name for people.
     pub name: String,
     /// Its node id, as hex.
@@ -276,13 +276,13 @@ pub struct MemberLine {
 
 /// The partitions and their replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RingShown {
+pub struct RingInfo {
     /// The ring's epoch.
     pub epoch: u32,
     /// How many replicas partitions should have.
     pub copies: u8,
     /// The partitions, by ascending slot.
-    pub partitions: Vec<PartitionShown>,
+    pub partitions: Vec<PartitionInfo>,
     /// Whether an operator paused rebalancing.
     #[serde(default)]
     pub paused: bool,
@@ -309,7 +309,7 @@ pub struct RingMember {
 
 /// One partition of the ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionShown {
+pub struct PartitionInfo {
     /// Its first slot.
     pub first: u16,
     /// How many slots it has.

@@ -8,13 +8,13 @@ use super::{outlook, verdict};
 use crate::key::Key;
 use crate::render::words::time;
 use crate::render::{Shape, json_line};
-use crate::wire::{Explanation, ReplicaShown};
+use crate::wire::{Explanation, ReplicaInfo};
 
 /// The explanation as JSON: the story's conclusions, then every replica as it answered.
 pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
     let story = Story::of(explanation);
     let shape = Shape::of(key.key());
-    let nodes = |inside: &dyn Fn(&ReplicaShown) -> bool| -> Vec<String> {
+    let nodes = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
         let replicas = explanation.replicas.iter().filter(|replica| inside(replica));
         replicas.map(|replica| replica.name.clone()).collect()
     };

@@ -21,7 +21,7 @@ use crate::key::Key;
 use crate::render::columns::{columns, folded};
 use crate::render::paint::Paint;
 use crate::render::words::{count, day, list, wrapped};
-use crate::wire::{Explanation, ReplicaShown};
+use crate::wire::{Explanation, ReplicaInfo};
 
 /// The explanation as text. `complete` adds flags to the commands that it advises.
 pub(crate) fn explain_text(
@@ -109,9 +109,9 @@ fn holders(story: &Story<'_>, width: usize, paint: Paint) -> String {
     let mut rows = vec![
         ["NODE", "ROLE", "HAS", "LACKS", "REPLACED", "HINTS", &clock].map(str::to_owned).to_vec(),
     ];
-    let mut replicas: Vec<&ReplicaShown> = story.explanation.replicas.iter().collect();
+    let mut replicas: Vec<&ReplicaInfo> = story.explanation.replicas.iter().collect();
     replicas.sort_by_key(|replica| (!replica.owner, &replica.name));
-    let interesting = |replica: &&&ReplicaShown| {
+    let interesting = |replica: &&&ReplicaInfo| {
         replica.owner || !replica.hints.is_empty() || !replica.values.is_empty()
     };
     rows.extend(replicas.iter().filter(interesting).map(|replica| holder(story, replica)));
@@ -140,7 +140,7 @@ fn holders(story: &Story<'_>, width: usize, paint: Paint) -> String {
     table.lines().map(|line| format!("  {line}\n")).collect()
 }
 
-fn holder(story: &Story<'_>, replica: &ReplicaShown) -> Vec<String> {
+fn holder(story: &Story<'_>, replica: &ReplicaInfo) -> Vec<String> {
     let labels = |values: Vec<usize>| match story.labels(&values) {
         labels if labels.is_empty() => "-".to_owned(),
         labels => labels.join(" "),
@@ -163,7 +163,7 @@ fn holder(story: &Story<'_>, replica: &ReplicaShown) -> Vec<String> {
 }
 
 /// The hints that a node keeps for others: `#1 for d and e`.
-fn hints(story: &Story<'_>, replica: &ReplicaShown) -> String {
+fn hints(story: &Story<'_>, replica: &ReplicaInfo) -> String {
     let mut owed: Vec<(String, Vec<&str>)> = Vec::new();
     for hint in &replica.hints {
         let label = |dot: DotSet| match story.values.iter().find(|it| it.shown.own_dot() == dot) {
@@ -182,7 +182,7 @@ fn hints(story: &Story<'_>, replica: &ReplicaShown) -> String {
 }
 
 /// The replicas that answered and lack a live value.
-fn behind<'s>(story: &'s Story<'_>) -> Vec<&'s ReplicaShown> {
+fn behind<'s>(story: &'s Story<'_>) -> Vec<&'s ReplicaInfo> {
     let replicas = story.explanation.replicas.iter().filter(|replica| replica.owner);
     replicas.filter(|replica| !story.lacked_by(replica).is_empty()).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::story::{Story, Told};
 use crate::render::words::{apart, list};
-use crate::wire::ReplicaShown;
+use crate::wire::ReplicaInfo;
 
 /// The reasons for the key's state, in sentences.
 pub(super) fn reasons(story: &Story<'_>) -> Vec<String> {
@@ -97,7 +97,7 @@ fn gone(story: &Story<'_>) -> Vec<String> {
         let seen = |other: &usize| story.values[*other].saw.contains(&at);
         let later: Vec<usize> = (0..story.values.len()).filter(seen).collect();
         let dot = &told.shown.dot;
-        let names = |inside: &dyn Fn(&ReplicaShown) -> bool| -> Vec<String> {
+        let names = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
             let replicas = story.explanation.replicas.iter().filter(|replica| inside(replica));
             replicas.map(|replica| replica.name.clone()).collect()
         };

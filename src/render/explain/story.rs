@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::causality::{Actor, DotSet};
 use crate::ring::MemberNumber;
-use crate::wire::{Explanation, ReplicaShown, ValueShown};
+use crate::wire::{Explanation, ReplicaInfo, ValueInfo};
 
 /// A key's history, as far as the members that answered still know it.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Story<'a> {
 #[derive(Debug)]
 pub(super) struct Told<'a> {
     /// The value's data.
-    pub shown: &'a ValueShown,
+    pub shown: &'a ValueInfo,
     /// `#1` for a live value, `old 1` for one that was replaced.
     pub label: String,
     /// The values among the story's that its writer had seen, by index. All come before it.
@@ -77,7 +77,7 @@ impl<'a> Story<'a> {
             let parents =
                 parents.filter(|parent| !saw[at].iter().any(|w| saw[*w].contains(parent)));
             let earlier = value.context_dots().minus(&value.saw_dots());
-            let same = |other: &&ValueShown| {
+            let same = |other: &&ValueInfo| {
                 !value.operation.is_empty() && other.operation == value.operation
             };
             values.push(Told {
@@ -165,18 +165,18 @@ impl<'a> Story<'a> {
     }
 
     /// The values that a replica has itself, as indices into the story.
-    pub(super) fn held_by(&self, replica: &ReplicaShown) -> Vec<usize> {
+    pub(super) fn held_by(&self, replica: &ReplicaInfo) -> Vec<usize> {
         let held: BTreeSet<&str> = replica.values.iter().map(|value| value.dot.as_str()).collect();
         self.indices(|told| held.contains(told.shown.dot.as_str()))
     }
 
     /// The values that a replica has applied and no longer has.
-    pub(super) fn replaced_at(&self, replica: &ReplicaShown) -> Vec<usize> {
+    pub(super) fn replaced_at(&self, replica: &ReplicaInfo) -> Vec<usize> {
         self.indices(|told| replica.replaced.contains(&told.shown.dot))
     }
 
     /// The live values that a replica has never applied.
-    pub(super) fn lacked_by(&self, replica: &ReplicaShown) -> Vec<usize> {
+    pub(super) fn lacked_by(&self, replica: &ReplicaInfo) -> Vec<usize> {
         let (held, replaced) = (self.held_by(replica), self.replaced_at(replica));
         let mut lacked = self.indices(|told| told.live);
         lacked.retain(|at| !held.contains(at) && !replaced.contains(at));
@@ -195,8 +195,8 @@ impl<'a> Story<'a> {
 }
 
 /// Every value once, from any replica.
-fn all_values(explanation: &Explanation) -> Vec<&ValueShown> {
-    let mut by_dot: BTreeMap<&str, &ValueShown> = BTreeMap::new();
+fn all_values(explanation: &Explanation) -> Vec<&ValueInfo> {
+    let mut by_dot: BTreeMap<&str, &ValueInfo> = BTreeMap::new();
     for replica in &explanation.replicas {
         let hinted = replica.hints.iter().flat_map(|hint| &hint.values);
         for value in replica.values.iter().chain(hinted) {
@@ -212,12 +212,12 @@ fn covered(explanation: &Explanation) -> BTreeSet<&str> {
 }
 
 /// Each value after all that it had seen; otherwise by timestamp, then by dot.
-fn ordered(mut left: Vec<&ValueShown>) -> Vec<&ValueShown> {
+fn ordered(mut left: Vec<&ValueInfo>) -> Vec<&ValueInfo> {
     left.sort_by_key(|value| (value.written_at_ms, value.dot.as_str()));
     let mut placed = Vec::with_capacity(left.len());
     while !left.is_empty() {
         let waiting: BTreeSet<&str> = left.iter().map(|value| value.dot.as_str()).collect();
-        let ready = |value: &&ValueShown| {
+        let ready = |value: &&ValueInfo| {
             !value.saw.iter().any(|dot| *dot != value.dot && waiting.contains(dot.as_str()))
         };
         // "Had seen" has no cycles; if an answer claimed one, the earliest timestamp would go first.

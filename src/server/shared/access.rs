@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::security::{Grant, Role, SecretId, TokenError, number_text};
-use crate::wire::{Failure, Message, Proposed, Question};
+use crate::wire::{Failure, Message, ProposedChange, Question};
 
 /// The rights of a connection's caller.
 #[derive(Debug, Clone)]
@@ -158,8 +158,8 @@ pub(in crate::server) fn audit(
 }
 
 /// A change as the log names it: tokens by the numbers that people see.
-fn change(change: &Proposed) -> String {
-    let Proposed::Revoke { tokens, only } = change else { return format!("{change:?}") };
+fn change(change: &ProposedChange) -> String {
+    let ProposedChange::Revoke { tokens, only } = change else { return format!("{change:?}") };
     let tokens: Vec<String> = tokens.iter().map(|number| number_text(*number)).collect();
     format!("Revoke {{ tokens: [{}], only: {only} }}", tokens.join(", "))
 }

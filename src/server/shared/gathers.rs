@@ -10,7 +10,7 @@ use crate::shard::event::{Gathered, Origin};
 use crate::shard::merge_pages;
 use crate::wire::{
     Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Message, RecoveryState,
-    SiblingLine, SiblingList, Status,
+    SiblingInfo, SiblingList, Status,
 };
 
 /// The connection number that marks parts of an answer; no real connection has it.
@@ -132,7 +132,7 @@ impl Gather {
 #[derive(Debug)]
 pub(in crate::server) enum Parts {
     /// Keys with siblings.
-    Siblings { limit: u32, list: SiblingList, lines: BTreeSet<SiblingLine> },
+    Siblings { limit: u32, list: SiblingList, lines: BTreeSet<SiblingInfo> },
     /// Pages of keys.
     Keys { limit: u32, pages: Vec<KeyPage> },
     /// The status from the control machine, and the sums over the shards.

@@ -6,7 +6,7 @@ use ringdove::causality::Actor;
 use ringdove::control::{Ask, Event};
 use ringdove::ring::Ring;
 use ringdove::ring::steps::Verdict;
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 
 use super::net::{Net, seconds};
 
@@ -71,7 +71,7 @@ impl Shards {
 /// A member leaves, and the others go on without it.
 fn leave(net: &mut Net, name: &str) {
     let left = ring(net, 0).members.len() - 1;
-    let leave = Proposed::Leave { member: name.to_owned(), lost: false };
+    let leave = ProposedChange::Leave { member: name.to_owned(), lost: false };
     net.step(0, Event::Asked(1, Ask::Change { basis: String::new(), changes: vec![leave] }));
     for _ in 0..200 {
         net.run(0.5);
@@ -172,7 +172,7 @@ fn whoever_leads_next_goes_on() {
     let name = ring(&net, place).member(leads).expect("a member").name.clone();
     net.kill(place);
     let other = (place + 1) % 3;
-    let leave = Proposed::Leave { member: name, lost: true };
+    let leave = ProposedChange::Leave { member: name, lost: true };
     net.run(8.0);
     net.step(other, Event::Asked(1, Ask::Change { basis: String::new(), changes: vec![leave] }));
     for _ in 0..100 {
@@ -293,7 +293,7 @@ fn who_left_while_it_was_down_may_bring_back_what_only_it_has() {
             net.start(3);
             assert!(net.run_until(seconds(20.0), |net| ring(net, 0).members.len() == 4));
         } else {
-            let lost = Proposed::Leave { member: "n4".to_owned(), lost: true };
+            let lost = ProposedChange::Leave { member: "n4".to_owned(), lost: true };
             super::changes::change(&mut net, 1, &[lost]).expect("decided");
         }
         shards.run(&mut net, 10);

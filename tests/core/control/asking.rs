@@ -3,7 +3,7 @@
 use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::Epoch;
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 
 use super::changes::{change, five, leave, ring, shards_report};
 use super::net::{Net, seconds};
@@ -39,7 +39,7 @@ fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
         net.run(2.0);
         let leads = leading(&net);
         let asked = (leads + 1 + seed as usize % 4) % 5;
-        let heavier = Proposed::Weight { member: "n2".to_owned(), weight: 3 };
+        let heavier = ProposedChange::Weight { member: "n2".to_owned(), weight: 3 };
         let plan = net.machine(asked).plan_shown(std::slice::from_ref(&heavier)).expect("a plan");
         let planned = Ask::Change { basis: plan.basis, changes: vec![heavier] };
         net.step(asked, Event::Asked(1, planned));
@@ -74,7 +74,7 @@ fn a_change_that_may_have_been_decided_is_not_refused() {
     let leads = (0..5).find(|place| net.nodes[*place].view.as_ref().expect("one").me == leader);
     let leads = leads.expect("it runs");
     let (asked, other) = ((leads + 1) % 5, (leads + 2) % 5);
-    let heavier = Proposed::Weight { member: "n2".to_owned(), weight: 3 };
+    let heavier = ProposedChange::Weight { member: "n2".to_owned(), weight: 3 };
     let plan = net.machine(asked).plan_shown(std::slice::from_ref(&heavier)).expect("a plan");
     let planned = Ask::Change { basis: plan.basis, changes: vec![heavier] };
     net.step(asked, Event::Asked(1, planned));

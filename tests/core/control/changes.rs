@@ -6,7 +6,7 @@ use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::steps::{Report, Stage};
 use ringdove::ring::{Change, Epoch, MemberNumber, Partition, Ring};
-use ringdove::wire::{Changed, Finding, Proposed};
+use ringdove::wire::{ChangeOutcome, Finding, ProposedChange};
 
 use super::net::{Net, seconds};
 
@@ -80,7 +80,7 @@ pub fn go_on_until(net: &mut Net, place: usize, is_so: impl Fn(&Ring) -> bool) {
 }
 
 /// Asks a node, and waits for the answer.
-pub fn ask(net: &mut Net, place: usize, ask: Ask) -> Result<Changed, String> {
+pub fn ask(net: &mut Net, place: usize, ask: Ask) -> Result<ChangeOutcome, String> {
     match outcome(net, place, ask) {
         Outcome::Decided(changed) => Ok(changed),
         Outcome::Refused(why) => Err(why),
@@ -95,12 +95,16 @@ pub fn outcome(net: &mut Net, place: usize, ask: Ask) -> Outcome {
     net.nodes[place].answers[&waits].clone()
 }
 
-pub fn change(net: &mut Net, place: usize, changes: &[Proposed]) -> Result<Changed, String> {
+pub fn change(
+    net: &mut Net,
+    place: usize,
+    changes: &[ProposedChange],
+) -> Result<ChangeOutcome, String> {
     ask(net, place, Ask::Change { basis: String::new(), changes: changes.to_vec() })
 }
 
-pub fn leave(name: &str, lost: bool) -> Proposed {
-    Proposed::Leave { member: name.to_owned(), lost }
+pub fn leave(name: &str, lost: bool) -> ProposedChange {
+    ProposedChange::Leave { member: name.to_owned(), lost }
 }
 
 pub fn five(seed: u64) -> Net {
@@ -155,7 +159,7 @@ fn a_dead_member_is_replaced_by_one_that_joined() {
     net.start(late);
     let joined = |net: &Net| net.nodes[late].view.is_some();
     assert!(net.run_until(seconds(20.0), joined));
-    let replace = Proposed::Replace {
+    let replace = ProposedChange::Replace {
         member: "n5".to_owned(),
         zone: None,
         with: Some("n6".to_owned()),
@@ -171,7 +175,7 @@ fn a_dead_member_is_replaced_by_one_that_joined() {
 fn rows_wait_while_changes_are_paused_and_go_back_when_they_are_given_up() {
     let mut net = five(41);
     change(&mut net, 2, &[leave("n2", false)]).expect("decided");
-    change(&mut net, 3, &[Proposed::Pause]).expect("decided");
+    change(&mut net, 3, &[ProposedChange::Pause]).expect("decided");
     for _ in 0..20 {
         shards_report(&mut net);
         net.run(0.5);
@@ -189,8 +193,8 @@ fn rows_wait_while_changes_are_paused_and_go_back_when_they_are_given_up() {
     assert!(status.moves.join(" ").contains("partitions: paused"), "{:?}", status.moves);
 
     let stays = number(&net, "n2");
-    change(&mut net, 0, &[Proposed::Abort]).expect("decided");
-    change(&mut net, 0, &[Proposed::Resume]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Resume]).expect("decided");
     settle(&mut net, 0);
     let ring = ring(&net, 0);
     assert_eq!(ring.members.len(), 5);
@@ -200,7 +204,7 @@ fn rows_wait_while_changes_are_paused_and_go_back_when_they_are_given_up() {
 #[test]
 fn a_pause_is_told_though_nothing_waits() {
     let mut net = five(55);
-    change(&mut net, 2, &[Proposed::Pause]).expect("decided");
+    change(&mut net, 2, &[ProposedChange::Pause]).expect("decided");
     net.run(1.0);
     let told = |net: &Net, place: usize| {
         let paused = |line: &String| line.contains("Rebalancing is paused");
@@ -209,7 +213,7 @@ fn a_pause_is_told_though_nothing_waits() {
         [status.iter().any(paused), findings.iter().any(|finding| paused(&finding.what))]
     };
     assert!((0..5).all(|place| told(&net, place) == [true; 2]));
-    change(&mut net, 3, &[Proposed::Resume]).expect("decided");
+    change(&mut net, 3, &[ProposedChange::Resume]).expect("decided");
     net.run(1.0);
     assert!((0..5).all(|place| told(&net, place) == [false; 2]));
 }
@@ -267,7 +271,7 @@ fn who_leaves_and_keeps_hints_is_said_to_wait_for_their_delivery() {
 fn a_plan_that_does_not_hold_any_more_is_not_applied() {
     let mut net = five(42);
     let plan = net.machine(1).plan_shown(&[leave("n1", false)]).expect("a plan");
-    change(&mut net, 3, &[Proposed::Weight { member: "n2".to_owned(), weight: 3 }])
+    change(&mut net, 3, &[ProposedChange::Weight { member: "n2".to_owned(), weight: 3 }])
         .expect("decided");
     let planned = Ask::Change { basis: plan.basis, changes: vec![leave("n1", false)] };
     let why = ask(&mut net, 1, planned).expect_err("another ring");
@@ -289,8 +293,8 @@ fn what_cannot_be_changed_is_refused_in_a_sentence() {
         (vec![leave("n1", true)], "n1 answers"),
         (vec![zone("a\u{7}b".to_owned())], "invalid name"),
         (vec![zone("z".repeat(65))], "invalid name"),
-        (vec![Proposed::Weight { member: "n1".to_owned(), weight: 0 }], "weight of 0"),
-        (vec![Proposed::Join { zone: String::new(), weight: 1 }], "join by themselves"),
+        (vec![ProposedChange::Weight { member: "n1".to_owned(), weight: 0 }], "weight of 0"),
+        (vec![ProposedChange::Join { zone: String::new(), weight: 1 }], "join by themselves"),
         ((1..=5).map(|n| leave(&format!("n{n}"), false)).collect(), "no member would be left"),
         (Vec::new(), "no change was named"),
     ] {
@@ -300,15 +304,15 @@ fn what_cannot_be_changed_is_refused_in_a_sentence() {
     }
 }
 
-fn zone(zone: String) -> Proposed {
-    Proposed::Zone { member: "n2".to_owned(), zone }
+fn zone(zone: String) -> ProposedChange {
+    ProposedChange::Zone { member: "n2".to_owned(), zone }
 }
 
 /// Members repeat a report until the ring has it, and no longer.
 #[test]
 fn reports_end_when_the_ring_has_taken_them_in() {
     let mut net = five(49);
-    change(&mut net, 0, &[Proposed::Weight { member: "n4".to_owned(), weight: 3 }])
+    change(&mut net, 0, &[ProposedChange::Weight { member: "n4".to_owned(), weight: 3 }])
         .expect("decided");
     settle(&mut net, 0);
     net.run(3.0);
@@ -329,7 +333,8 @@ fn reports_reach_a_leader_that_their_member_does_not() {
     net.run(10.0);
     // It loses partitions, and reports when it has dropped them.
     let heavier = format!("n{}", other + 1);
-    change(&mut net, other, &[Proposed::Weight { member: heavier, weight: 4 }]).expect("decided");
+    change(&mut net, other, &[ProposedChange::Weight { member: heavier, weight: 4 }])
+        .expect("decided");
     settle(&mut net, leads);
     assert_eq!(net.machine(other).leader(), Some(leader));
 }
@@ -379,7 +384,7 @@ fn a_majority_that_is_gone_for_good_is_gone_on_without() {
     assert!(ring(&net, 4).partitions.iter().all(|at| at.row.len() == 2));
     assert_eq!(net.machine(4).status_part().health, "healthy");
     // The two decide again, and keep out the nodes given up.
-    change(&mut net, 4, &[Proposed::Weight { member: "n4".to_owned(), weight: 2 }])
+    change(&mut net, 4, &[ProposedChange::Weight { member: "n4".to_owned(), weight: 2 }])
         .expect("decided");
     net.start(0);
     net.run(20.0);
@@ -401,7 +406,7 @@ fn a_majority_that_is_gone_for_good_is_gone_on_without() {
     let said = ask(
         &mut net,
         0,
-        Ask::Change { basis: String::new(), changes: vec![Proposed::Manual(true)] },
+        Ask::Change { basis: String::new(), changes: vec![ProposedChange::Manual(true)] },
     );
     assert!(said.as_ref().is_err_and(|why| why.contains("undecided")), "{said:?}");
     net.run(20.0);
@@ -411,7 +416,7 @@ fn a_majority_that_is_gone_for_good_is_gone_on_without() {
 #[test]
 fn who_joins_by_hand_owns_nothing_until_rows_are_planned_anew() {
     let mut net = five(47);
-    change(&mut net, 1, &[Proposed::Manual(true)]).expect("decided");
+    change(&mut net, 1, &[ProposedChange::Manual(true)]).expect("decided");
     let late = net.add(&[0, 1]);
     net.start(late);
     assert!(net.run_until(seconds(20.0), |net| net.nodes[late].view.is_some()));
@@ -419,9 +424,9 @@ fn who_joins_by_hand_owns_nothing_until_rows_are_planned_anew() {
     assert!(rests(ring(&net, late)));
     let new = number(&net, "n6");
     assert_eq!(held(ring(&net, late), new), 0);
-    let plan = net.machine(late).plan_shown(&[Proposed::Rebalance]).expect("a plan");
+    let plan = net.machine(late).plan_shown(&[ProposedChange::Rebalance]).expect("a plan");
     assert!(plan.rows > 0);
-    let planned = Ask::Change { basis: plan.basis, changes: vec![Proposed::Rebalance] };
+    let planned = Ask::Change { basis: plan.basis, changes: vec![ProposedChange::Rebalance] };
     ask(&mut net, late, planned).expect("decided");
     settle(&mut net, late);
     assert!(held(ring(&net, late), new) * 2 > 16384 * 3 / 6);
@@ -431,7 +436,7 @@ fn who_joins_by_hand_owns_nothing_until_rows_are_planned_anew() {
 #[test]
 fn a_wiped_directory_takes_the_place_of_what_it_was() {
     let mut net = five(48);
-    change(&mut net, 1, &[Proposed::Weight { member: "n5".to_owned(), weight: 2 }])
+    change(&mut net, 1, &[ProposedChange::Weight { member: "n5".to_owned(), weight: 2 }])
         .expect("decided");
     settle(&mut net, 0);
     let old = number(&net, "n5");
@@ -462,9 +467,9 @@ fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
     net.wipe(4);
     net.start(4);
     assert!(net.run_until(seconds(30.0), |net| ring(net, 0).members.len() == 6));
-    change(&mut net, 1, &[Proposed::Weight { member: "n2".to_owned(), weight: 3 }])
+    change(&mut net, 1, &[ProposedChange::Weight { member: "n2".to_owned(), weight: 3 }])
         .expect("decided");
-    change(&mut net, 0, &[Proposed::Abort]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
     let aborted = ring(&net, 0).clone();
     let leaves: Vec<_> = aborted.members.iter().filter(|member| member.leaving).collect();
     assert!(leaves.len() == 1 && leaves[0].number == old, "{leaves:?}");
@@ -498,7 +503,7 @@ fn what_a_wiped_node_was_goes_before_who_it_became() {
     change(&mut net, 0, &[leave(&new.to_string(), false)]).expect("decided");
     shards_report(&mut net);
     net.run(5.0);
-    change(&mut net, 0, &[Proposed::Abort]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
     assert!(ring(&net, 0).member(old).is_none_or(|member| member.leaving), "it would stay");
     settle(&mut net, 0);
     assert!(net.run_until(seconds(10.0), |net| ring(net, 0).member(old).is_none()));

@@ -276,7 +276,7 @@ fn addr_chaos() {
         assert!(net.run_slices(8.0, all_up), "seed {seed}");
         for place in 0..count {
             let lines = net.machine(place).members();
-            let right = |(at, line): (usize, &ringdove::wire::MemberLine)| {
+            let right = |(at, line): (usize, &ringdove::wire::MemberInfo)| {
                 line.addr == net.nodes[at].addr.to_string()
             };
             assert!(lines.iter().enumerate().all(right), "seed {seed}: {lines:?}");

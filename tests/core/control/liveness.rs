@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 use ringdove::control::{Effect, Event, Ignored};
 use ringdove::ring::{Change, MemberNumber, NodeId};
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 use ringdove::wire::datagram::Datagram;
 use ringdove::wire::gossip::{Claim, DiskState, GossipHeader, Heartbeat, MemberState};
 
@@ -260,7 +260,7 @@ fn another_clusters_heartbeats_change_nothing() {
         &net.nodes[1].said[heard..]
     );
     let after = net.machine(1).members();
-    let names = |lines: &[ringdove::wire::MemberLine]| -> Vec<(String, String)> {
+    let names = |lines: &[ringdove::wire::MemberInfo]| -> Vec<(String, String)> {
         lines.iter().map(|line| (line.id.clone(), line.addr.clone())).collect()
     };
     assert_eq!(names(&before), names(&after));
@@ -534,16 +534,16 @@ fn owners_that_share_a_zone_are_told_of_where_zones_are_named() {
         assert!(said.is_none_or(|said| said.contains(told.unwrap_or(""))), "{said:?}");
         if zones.contains(&"c") {
             // Members that now share a zone also share partitions, until rebalancing ends.
-            let zone = Proposed::Zone { member: "n2".to_owned(), zone: "a".to_owned() };
-            let back = Proposed::Zone { member: "n4".to_owned(), zone: "b".to_owned() };
-            change(&mut net, 0, &[Proposed::Pause]).expect("decided");
+            let zone = ProposedChange::Zone { member: "n2".to_owned(), zone: "a".to_owned() };
+            let back = ProposedChange::Zone { member: "n4".to_owned(), zone: "b".to_owned() };
+            change(&mut net, 0, &[ProposedChange::Pause]).expect("decided");
             change(&mut net, 0, &[zone, back]).expect("decided");
             let shares = |net: &Net| {
                 let sentences = net.machine(0).status_part().sentences;
                 sentences.iter().any(|line| line.contains("`ringdove plan rebalance`"))
             };
             assert!(shares(&net));
-            change(&mut net, 0, &[Proposed::Resume]).expect("decided");
+            change(&mut net, 0, &[ProposedChange::Resume]).expect("decided");
             settle(&mut net, 0);
             assert!(!shares(&net));
         }

@@ -3,7 +3,7 @@
 use ringdove::control::Event;
 use ringdove::ring::steps::{Limits, Report, Stage};
 use ringdove::ring::{MemberNumber, Partition, Ring};
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 
 use super::changes::{
     change, five, go_on_until, held, leave, number, rests, ring, settle, shards_report, some_report,
@@ -69,7 +69,8 @@ fn a_member_leaves_or_is_replaced_while_another_is_down() {
         }
         goes_down(&mut net, 4);
         let with = Some("n6".to_owned());
-        let replace = Proposed::Replace { member: "n4".to_owned(), zone: None, with, lost: false };
+        let replace =
+            ProposedChange::Replace { member: "n4".to_owned(), zone: None, with, lost: false };
         let wanted = [if replaced { replace } else { leave("n4", false) }];
         let plan = net.machine(0).plan_shown(&wanted).expect("a plan");
         change(&mut net, 0, &wanted).expect("decided");
@@ -101,7 +102,7 @@ fn who_was_down_gets_its_share_when_rows_are_planned_anew() {
         lines.find(|line| line.name == "n5").expect("a member").note
     };
     assert!(note(&net).contains("`ringdove apply rebalance`"), "{}", note(&net));
-    change(&mut net, 0, &[Proposed::Rebalance]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Rebalance]).expect("decided");
     settle(&mut net, 0);
     assert!(held(ring(&net, 0), back).abs_diff(fair) * 50 < fair);
     assert_eq!(note(&net), "");
@@ -242,7 +243,7 @@ fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
     };
     let mut net = (79..).find_map(founded).expect("one of a few");
     let zones = ["a", "a", "a", "b", "b", "b", "c"].iter().enumerate();
-    let zones = zones.map(|(place, zone)| Proposed::Zone {
+    let zones = zones.map(|(place, zone)| ProposedChange::Zone {
         member: format!("n{}", place + 1),
         zone: (*zone).to_owned(),
     });
@@ -254,7 +255,7 @@ fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
     let has_replica_sets = |ring: &Ring| ring.partitions.iter().any(|at| at.is_party(leaver));
     go_on_until(&mut net, 6, |ring| !has_replica_sets(ring));
     // Others exchange data meanwhile.
-    let weight = Proposed::Weight { member: "n5".to_owned(), weight: 3 };
+    let weight = ProposedChange::Weight { member: "n5".to_owned(), weight: 3 };
     change(&mut net, 6, &[weight]).expect("decided");
     assert!(!ring(&net, 6).partitions.iter().all(is_there));
     go_on_until(&mut net, 6, |ring| ring.partitions.iter().all(is_there));
@@ -272,7 +273,7 @@ fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
 fn of_those_who_leave_as_many_go_as_are_not_needed() {
     let mut net = Net::cluster(80, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
-    change(&mut net, 0, &[Proposed::Manual(true)]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");
     for _ in 0..3 {
         let late = net.add(&[0, 1]);
         net.start(late);
@@ -313,7 +314,7 @@ fn who_heard_long_ago_that_a_member_may_go_lets_it_stay() {
     let (first, since) = (ring(&net, 3).partitions[0].first, ring(&net, 3).partitions[0].since);
     let report = Report { first, since, by: leaver, stage: Stage::Delivered };
     [0, 1].into_iter().for_each(|shard| net.step(3, Event::Reported(shard, report)));
-    change(&mut net, 0, &[Proposed::Abort]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
     change(&mut net, 0, &[leave("n5", false)]).expect("decided");
     assert_eq!(ring(&net, 0).partitions[0].since, since, "the report would fit");
     net.cut.clear();

@@ -1,13 +1,13 @@
 //! Plans of ring changes, asked of a member.
 
 use ringdove::ring::SLOTS;
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 
 use super::changes::{change, five, rests, ring, settle, shards_report};
 use super::net::{Net, seconds};
 
-fn leave(member: &str) -> Proposed {
-    Proposed::Leave { member: member.to_owned(), lost: false }
+fn leave(member: &str) -> ProposedChange {
+    ProposedChange::Leave { member: member.to_owned(), lost: false }
 }
 
 #[test]
@@ -15,7 +15,7 @@ fn a_plan_shows_who_would_hold_how_much_and_changes_nothing() {
     let mut net = Net::cluster(1, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let before = net.ring_of(0);
-    let join = Proposed::Join { zone: "attic".to_owned(), weight: 1 };
+    let join = ProposedChange::Join { zone: "attic".to_owned(), weight: 1 };
     let plan = net.machine(0).plan_shown(&[join]).expect("a plan");
     let total: u32 = plan.members.iter().map(|member| member.slots_after).sum();
     assert_eq!(total, 3 * u32::from(SLOTS));
@@ -42,7 +42,7 @@ fn members_that_are_down_put_rows_at_risk_and_send_nothing() {
     assert!(plan.rows > 0 && plan.rows_at_risk == plan.rows, "each has one of three owners down");
     let left = plan.members.iter().find(|member| member.name == gone).expect("listed");
     assert_eq!((left.fate.as_str(), left.slots_after), ("leaves", 0));
-    let all: Vec<Proposed> = names.iter().map(|name| leave(name)).collect();
+    let all: Vec<ProposedChange> = names.iter().map(|name| leave(name)).collect();
     let why = net.machine(0).plan_shown(&all).expect_err("refused");
     assert!(why.contains("no member would be left"), "{why}");
     let why = net.machine(0).plan_shown(&[leave("nobody")]).expect_err("refused");
@@ -67,7 +67,7 @@ fn owned(net: &Net, place: usize) -> Vec<(String, u32, u32)> {
 #[test]
 fn who_has_more_weight_should_own_more() {
     let mut net = five(60);
-    change(&mut net, 0, &[Proposed::Weight { member: "n1".to_owned(), weight: 2 }])
+    change(&mut net, 0, &[ProposedChange::Weight { member: "n1".to_owned(), weight: 2 }])
         .expect("decided");
     settle(&mut net, 0);
     let owned = owned(&net, 0);
@@ -97,7 +97,7 @@ fn a_member_is_called_what_it_was_started_as_last() {
     net.nodes[4].config.name = "n4".to_owned();
     net.start(4);
     assert!(net.run_until(seconds(20.0), called("n4")));
-    let weigh = |name: &str, weight| Proposed::Weight { member: name.to_owned(), weight };
+    let weigh = |name: &str, weight| ProposedChange::Weight { member: name.to_owned(), weight };
     assert!(net.machine(1).plan_shown(&[weigh("hal", 2)]).is_ok());
     let why = net.machine(1).plan_shown(&[weigh("n5", 2)]).expect_err("nobody is called so");
     assert!(why.contains("no member is named n5"), "{why}");
@@ -120,7 +120,7 @@ fn a_member_is_called_what_it_was_started_as_last() {
 fn who_joins_while_joins_are_manual_is_shown_to_own_nothing() {
     let mut net = five(61);
     assert!(!net.machine(0).ring_shown().manual);
-    change(&mut net, 0, &[Proposed::Manual(true)]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");
     let late = net.add(&[0, 1]);
     net.start(late);
     assert!(net.run_until(seconds(20.0), |net| net.machine(0).members().len() == 6));
@@ -135,7 +135,7 @@ fn who_joins_while_joins_are_manual_is_shown_to_own_nothing() {
     assert!(net.run_until(seconds(30.0), |net| !advised(net)), "{}", note(&net));
     net.start(late);
     assert!(net.run_until(seconds(30.0), advised), "{}", note(&net));
-    change(&mut net, 0, &[Proposed::Rebalance]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Rebalance]).expect("decided");
     assert!(note(&net).is_empty() && !net.machine(0).ring_shown().members[5].staged);
 }
 
@@ -171,7 +171,7 @@ fn a_replacement_copies_what_its_plan_says() {
     net.kill(2);
     let down = |net: &Net| net.machine(0).members().iter().any(|line| line.state == "DN");
     assert!(net.run_until(seconds(60.0), down));
-    let replace = |with: Option<&str>, lost| Proposed::Replace {
+    let replace = |with: Option<&str>, lost| ProposedChange::Replace {
         member: "n3".to_owned(),
         zone: None,
         with: with.map(str::to_owned),
@@ -184,7 +184,7 @@ fn a_replacement_copies_what_its_plan_says() {
     };
     let planned = links(&net, None, false);
     // As `plan replace n3` advises.
-    change(&mut net, 0, &[Proposed::Manual(true)]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");
     let late = net.add(&[0, 1]);
     net.start(late);
     assert!(net.run_until(seconds(20.0), |net| net.machine(0).members().len() == 5));
@@ -195,10 +195,11 @@ fn a_replacement_copies_what_its_plan_says() {
         assert!(again.abs_diff(planned) * 20 < planned, "{again} slots, and {planned} before");
     }
     change(&mut net, 0, &[replace(Some("n5"), false)]).expect("decided");
-    change(&mut net, 0, &[Proposed::Manual(false)]).expect("decided");
+    change(&mut net, 0, &[ProposedChange::Manual(false)]).expect("decided");
     let copied = copied(&mut net, 0);
     assert!(copied.abs_diff(planned) * 20 < planned, "{copied} slots copied, {planned} planned");
-    let why = net.machine(0).plan_shown(&[Proposed::Leave { member: "n1".to_owned(), lost: true }]);
+    let why =
+        net.machine(0).plan_shown(&[ProposedChange::Leave { member: "n1".to_owned(), lost: true }]);
     assert!(why.expect_err("it answers").contains("n1 answers"));
 }
 
@@ -218,7 +219,7 @@ fn a_zone_that_the_ring_does_not_have_is_told_at_the_start() {
     net.run(5.0);
     assert_eq!(said(&net), 1, "{:?}", net.nodes[1].said);
     assert!(net.nodes[1].said.iter().any(|said| said.contains("`ringdove apply zone n2 attic`")));
-    let zone = Proposed::Zone { member: "n2".to_owned(), zone: "attic".to_owned() };
+    let zone = ProposedChange::Zone { member: "n2".to_owned(), zone: "attic".to_owned() };
     change(&mut net, 0, &[zone]).expect("decided");
     net.run(2.0);
     net.stop(1);

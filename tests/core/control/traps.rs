@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use ringdove::control::register::{highest, successor};
 use ringdove::control::{Ask, Event};
 use ringdove::ring::MemberNumber;
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::datagram::Datagram;
 use ringdove::wire::gossip::{Claim, MemberState, News};
@@ -219,7 +219,7 @@ fn ring_ops() {
         assert!(net.run_until(seconds(60.0), Net::settled));
 
         let (member, with) = ("n3".to_owned(), Some("n8".to_owned()));
-        let replace = Proposed::Replace { member, zone: None, with, lost: false };
+        let replace = ProposedChange::Replace { member, zone: None, with, lost: false };
         for (place, wanted) in [(0, leave("n2", false)), (5, replace)] {
             let (basis, changes) = (String::new(), vec![wanted]);
             net.step(place, Event::Asked(1, Ask::Change { basis, changes }));
@@ -341,7 +341,7 @@ fn who_stops_in_order_is_missed_at_once() {
 fn knowledge(net: &Net, place: usize) -> Vec<(Option<Claim>, String, String)> {
     let lines = net.machine(place).members();
     let others = lines.iter().filter(|line| line.number > 2);
-    let line = |line: &ringdove::wire::MemberLine| {
+    let line = |line: &ringdove::wire::MemberInfo| {
         let claim = net.machine(place).claim(MemberNumber(line.number));
         (claim, line.addr.clone(), line.name.clone())
     };

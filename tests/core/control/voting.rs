@@ -2,14 +2,14 @@
 
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::{Epoch, Member};
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 
 use super::changes::{change, five, outcome, ring};
 use super::net::{Net, seconds};
 
 /// A change that needs no work of shards.
-fn weight(weight: u32) -> Proposed {
-    Proposed::Weight { member: "n1".to_owned(), weight }
+fn weight(weight: u32) -> ProposedChange {
+    ProposedChange::Weight { member: "n1".to_owned(), weight }
 }
 
 fn ask(weigh: u32) -> Ask {
@@ -107,7 +107,7 @@ fn who_may_have_forgotten_votes_is_told_how_to_come_back() {
 fn a_ring_that_a_disk_refused_is_written_once_it_takes_it() {
     let mut net = five(61);
     net.nodes[3].full = true;
-    change(&mut net, 0, &[Proposed::Manual(true)]).expect("four of five can vote");
+    change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("four of five can vote");
     net.run(5.0);
     assert_eq!((ring(&net, 0).epoch, ring(&net, 3).epoch), (Epoch(2), Epoch(1)));
     let told = "cannot save its ring state: no space";

@@ -187,7 +187,7 @@ fn request() -> impl Strategy<Value = Message> {
         Just(Question::Doctor),
     ];
     let line = ("[a-z]{1,9}", vec(any::<u8>(), 0..40), any::<u16>())
-        .prop_map(|(bucket, key, siblings)| SiblingLine { bucket, key, siblings });
+        .prop_map(|(bucket, key, siblings)| SiblingInfo { bucket, key, siblings });
     let answer = (vec(line, 0..4), any::<bool>(), vec(".{0,9}", 0..3))
         .prop_map(|(keys, more, missing)| Answer::Siblings(SiblingList { keys, more, missing }));
     let code = prop_oneof![
@@ -213,18 +213,25 @@ fn request() -> impl Strategy<Value = Message> {
 }
 
 /// A change of the ring that is asked about.
-fn proposed() -> impl Strategy<Value = Proposed> {
+fn proposed() -> impl Strategy<Value = ProposedChange> {
     prop_oneof![
-        (".{0,9}", any::<u32>()).prop_map(|(zone, weight)| Proposed::Join { zone, weight }),
-        (".{0,9}", any::<bool>()).prop_map(|(member, lost)| Proposed::Leave { member, lost }),
-        (".{0,9}", option::of(".{0,9}"), option::of(".{0,9}"), any::<bool>())
-            .prop_map(|(member, zone, with, lost)| Proposed::Replace { member, zone, with, lost }),
-        any::<bool>().prop_map(Proposed::Manual),
+        (".{0,9}", any::<u32>()).prop_map(|(zone, weight)| ProposedChange::Join { zone, weight }),
+        (".{0,9}", any::<bool>()).prop_map(|(member, lost)| ProposedChange::Leave { member, lost }),
+        (".{0,9}", option::of(".{0,9}"), option::of(".{0,9}"), any::<bool>()).prop_map(
+            |(member, zone, with, lost)| ProposedChange::Replace { member, zone, with, lost }
+        ),
+        any::<bool>().prop_map(ProposedChange::Manual),
         (vec(any::<u32>(), 0..3), any::<bool>())
-            .prop_map(|(tokens, only)| Proposed::Revoke { tokens, only }),
-        select(vec![Proposed::Rebalance, Proposed::Pause, Proposed::Resume, Proposed::Abort]),
-        (".{0,9}", any::<u32>()).prop_map(|(member, weight)| Proposed::Weight { member, weight }),
-        (".{0,9}", ".{0,9}").prop_map(|(member, zone)| Proposed::Zone { member, zone }),
+            .prop_map(|(tokens, only)| ProposedChange::Revoke { tokens, only }),
+        select(vec![
+            ProposedChange::Rebalance,
+            ProposedChange::Pause,
+            ProposedChange::Resume,
+            ProposedChange::Abort
+        ]),
+        (".{0,9}", any::<u32>())
+            .prop_map(|(member, weight)| ProposedChange::Weight { member, weight }),
+        (".{0,9}", ".{0,9}").prop_map(|(member, zone)| ProposedChange::Zone { member, zone }),
     ]
 }
 

@@ -209,7 +209,7 @@ pub fn sample(kind: Kind) -> Sample {
             key: b"ann".to_vec(),
         })),
         Kind::Answer => pack(Message::Answer(Answer::Siblings(SiblingList {
-            keys: vec![SiblingLine {
+            keys: vec![SiblingInfo {
                 bucket: "cart".to_owned(),
                 key: b"ann".to_vec(),
                 siblings: 2,

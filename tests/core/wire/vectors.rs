@@ -10,8 +10,8 @@ use data_encoding::HEXLOWER;
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::ring::MemberNumber;
 use ringdove::wire::{
-    Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintShown, Kind, Message,
-    PeerMessage, ReplicaShown, Store, ValueShown, encode_for,
+    Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Message, PeerMessage,
+    ReplicaInfo, Store, ValueInfo, encode_for,
 };
 
 use super::samples::{Sample, sample, with_renewals};
@@ -107,7 +107,7 @@ fn renewals_keep_to_their_vectors() {
 fn an_explanation_has_its_dots_as_text_like_the_first_release() {
     let dot = |member, counter| Dot::new(Actor::new(member, 0x0a0b_0c0d_0e0f), counter);
     let clock: DotSet = [dot(1, 1), dot(1, 2), dot(1, 4), dot(2, 1)].into_iter().collect();
-    let value = ValueShown {
+    let value = ValueInfo {
         dot: dot(1, 4).to_string(),
         via: "blue".to_owned(),
         written_by: "till-3".to_owned(),
@@ -119,12 +119,12 @@ fn an_explanation_has_its_dots_as_text_like_the_first_release() {
         head: b"tea".to_vec(),
         len: 3,
     };
-    let hint = HintShown {
+    let hint = HintInfo {
         owed_to: "red".to_owned(),
         dots: vec![dot(1, 4).to_string()],
         values: vec![value.clone()],
     };
-    let replica = ReplicaShown {
+    let replica = ReplicaInfo {
         member: MemberNumber(1),
         name: "blue".to_owned(),
         owner: true,

@@ -6,7 +6,7 @@ use super::*;
 
 fn revoke(client: &Client, token: &Token) {
     let changes =
-        vec![Proposed::Revoke { tokens: vec![token.claims().unwrap().number], only: false }];
+        vec![ProposedChange::Revoke { tokens: vec![token.claims().unwrap().number], only: false }];
     let changed = rt::block_on(client.ask(Question::Change { basis: String::new(), changes }));
     assert!(matches!(changed, Ok(Answer::Changed(changed)) if changed.changed));
 }

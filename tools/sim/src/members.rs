@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use ringdove::control::{Ask, Event};
 use ringdove::ring::{ClusterId, Epoch, View};
-use ringdove::wire::Proposed;
+use ringdove::wire::ProposedChange;
 
 use crate::Violation;
 use crate::dice::Dice;
@@ -128,7 +128,8 @@ impl Crowd {
         if !self.agree("the founders", AGREE) {
             return;
         }
-        let manual = Ask::Change { basis: String::new(), changes: vec![Proposed::Manual(true)] };
+        let manual =
+            Ask::Change { basis: String::new(), changes: vec![ProposedChange::Manual(true)] };
         self.step(0, Event::Asked(1, manual));
         self.run_for(Duration::from_secs(2));
         // One in ten comes later.

@@ -19,7 +19,7 @@ use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
     Answer, Count, Counted, Explanation, FailureCode, Inspect, Inspected, Message, PeerMessage,
-    Question, RecoveryState, SiblingLine, SiblingList, UnreadableKey,
+    Question, RecoveryState, SiblingInfo, SiblingList, UnreadableKey,
 };
 
 use inspect::{inspect_locally, local_counts};
@@ -257,7 +257,7 @@ impl Gathers {
             }
             Gathering::Siblings { limit, keys, more } => {
                 let more = more || keys.len() > limit;
-                let line = |(key, siblings): (Key, u16)| SiblingLine {
+                let line = |(key, siblings): (Key, u16)| SiblingInfo {
                     bucket: key.bucket().to_owned(),
                     key: key.key().to_vec(),
                     siblings,

@@ -13,7 +13,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::config::ShardConfig;
-use crate::wire::{KeyLine, KeyPage, Level, ListedSlot};
+use crate::wire::{KeyInfo, KeyPage, Level, ListedSlot};
 
 impl PageDraft {
     /// The page as far as all parts reach, and the members that are missing in it.
@@ -67,7 +67,7 @@ impl ReplicaList {
 }
 
 /// Adds the keys of a slot that have a live value, in the order of the ring.
-fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<KeyLine>) {
+fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<KeyInfo>) {
     let expired: BTreeSet<Dot> = copies.iter().flat_map(|copy| &copy.expired).copied().collect();
     let mut keys: BTreeMap<(Token, &Key), Vec<Option<&Entry<()>>>> = BTreeMap::new();
     for (at, copy) in copies.iter().enumerate() {
@@ -88,7 +88,7 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
         let values = live.iter().filter(is_unexpired).count();
         if token <= through && values > 0 {
             let siblings = u16::try_from(values).unwrap_or(u16::MAX);
-            lines.push(KeyLine {
+            lines.push(KeyInfo {
                 bucket: key.bucket().to_owned(),
                 key: key.key().to_vec(),
                 siblings,

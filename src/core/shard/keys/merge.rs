@@ -2,7 +2,7 @@
 
 use crate::key::Key;
 use crate::ring::Token;
-use crate::wire::{KeyLine, KeyPage};
+use crate::wire::{KeyInfo, KeyPage};
 
 /// The aim for the keys of one page, in bytes: it must fit into a frame.
 const PAGE_BYTES: usize = 4 << 20;
@@ -32,12 +32,12 @@ pub fn merge_pages(parts: Vec<KeyPage>, limit: u32) -> KeyPage {
     }
 }
 
-fn token_of(line: &KeyLine) -> Token {
+fn token_of(line: &KeyInfo) -> Token {
     Token::of(&Key::new(&line.bucket, &line.key).expect("a shard lists keys that it has"))
 }
 
 /// The first key that has no room on the page. All keys of one token are on it, or none of them.
-fn first_beyond(lines: &[(Token, KeyLine)], limit: usize) -> Option<usize> {
+fn first_beyond(lines: &[(Token, KeyInfo)], limit: usize) -> Option<usize> {
     let (mut bytes, mut begun) = (0, 0);
     for (at, (token, line)) in lines.iter().enumerate() {
         if lines[begun].0 != *token {
@@ -55,8 +55,8 @@ fn first_beyond(lines: &[(Token, KeyLine)], limit: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn line(number: u32) -> KeyLine {
-        KeyLine { bucket: "b".into(), key: number.to_string().into_bytes(), siblings: 1 }
+    fn line(number: u32) -> KeyInfo {
+        KeyInfo { bucket: "b".into(), key: number.to_string().into_bytes(), siblings: 1 }
     }
 
     fn tokens(page: &KeyPage) -> Vec<Token> {
@@ -64,7 +64,7 @@ mod tests {
     }
 
     /// The keys that two shards have, in the order of the ring.
-    fn shards(numbers: std::ops::Range<u32>) -> [Vec<KeyLine>; 2] {
+    fn shards(numbers: std::ops::Range<u32>) -> [Vec<KeyInfo>; 2] {
         let mut all: Vec<_> = numbers.map(line).collect();
         all.sort_by_key(token_of);
         let (even, odd) = all.into_iter().partition(|line| token_of(line).slot().shard(2) == 0);

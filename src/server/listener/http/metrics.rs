@@ -21,7 +21,7 @@ use crate::server::shared::inbox::{Books, Mailbox, Permit};
 use crate::server::shared::local_client::LocalClient;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::DiskState;
-use crate::wire::{Answer, HintStats, LogStats, MemberLine, Message, Question, Status};
+use crate::wire::{Answer, HintStats, LogStats, MemberInfo, Message, Question, Status};
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
 /// metrics before it makes `/health/live` fail.
@@ -255,7 +255,7 @@ fn cluster(page: &mut Page, context: &NodeContext, status: &Status) {
 }
 
 /// Members by state, and when each was heard last.
-fn members(page: &mut Page, members: &[MemberLine]) {
+fn members(page: &mut Page, members: &[MemberInfo]) {
     let mut states: BTreeMap<[(&str, &str); 2], u32> = BTreeMap::new();
     for reachable in ["up", "down"] {
         for state in ["normal", "joining", "growing", "leaving"] {
@@ -286,7 +286,7 @@ fn members(page: &mut Page, members: &[MemberLine]) {
 }
 
 /// How far the clock of each member is from this node's.
-fn clocks(page: &mut Page, context: &NodeContext, members: &[MemberLine]) {
+fn clocks(page: &mut Page, context: &NodeContext, members: &[MemberInfo]) {
     let offsets = context.clock_offsets();
     let measured = members.iter().filter_map(|member| {
         let labels = [("member", member.name.as_str()), ("id", member.id.as_str())];
