@@ -23,7 +23,7 @@ use async_channel::{Receiver, Sender};
 use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
-use super::dial::Opened;
+use super::dial::DialedConnection;
 use super::permits::{Permit, Permits};
 use crate::rt::{self, TcpStream};
 use crate::security::{ReadingHalf, WritingHalf};
@@ -185,8 +185,8 @@ impl Shared {
 
 impl Connection {
     /// Starts the tasks of a connection that was just opened.
-    pub(super) fn start(opened: Opened) -> Self {
-        let Opened { stream, welcome, buffer } = opened;
+    pub(super) fn start(opened: DialedConnection) -> Self {
+        let DialedConnection { stream, welcome, buffer } = opened;
         let permits = Permits::new(IN_FLIGHT_MAX);
         let shared = Shared { state: Mutex::default(), permits, reads: AtomicU64::new(0) };
         let shared = Arc::new(shared);

@@ -15,17 +15,17 @@ use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
 const GREETING_BYTES_MAX: usize = 64 * 1024;
 /// The time that one address of a name has before the next is tried as well, as RFC 8305 recommends.
-const ADDRESS_PAUSE: Duration = Duration::from_millis(250);
+const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
 
 /// The introduction of a client to every node.
 #[derive(Debug)]
-pub(super) struct Caller {
+pub(super) struct ClientIdentity {
     pub hello: Hello,
     pub credentials: Option<Credentials>,
 }
 
 /// A connection that both sides have agreed on.
-pub(super) struct Opened {
+pub(super) struct DialedConnection {
     pub stream: Stream,
     pub welcome: Welcome,
     /// Bytes that came after the welcome.
@@ -34,32 +34,36 @@ pub(super) struct Opened {
 
 /// Why a client was not let in.
 #[derive(Debug)]
-pub(super) struct NotIn {
+pub(super) struct DialError {
     /// The reason, for people.
     pub why: String,
     /// Whether a node is there and does not take the client's credentials.
-    pub refused: bool,
+    pub access_denied: bool,
 }
 
-impl From<String> for NotIn {
+impl From<String> for DialError {
     fn from(why: String) -> Self {
-        NotIn { why, refused: false }
+        DialError { why, access_denied: false }
     }
 }
 
 /// Dials `host:port` and shakes hands within `limit`, which all addresses of a name share.
 pub(super) async fn dial(
     endpoint: &str,
-    caller: &Caller,
+    caller: &ClientIdentity,
     limit: Duration,
-) -> Result<Opened, NotIn> {
-    match rt::timeout(limit, reach(endpoint, caller, limit)).await {
+) -> Result<DialedConnection, DialError> {
+    match rt::timeout(limit, dial_addresses(endpoint, caller, limit)).await {
         Ok(result) => result,
         Err(rt::TimedOut) => Err(format!("no answer within {limit:?}").into()),
     }
 }
 
-async fn reach(endpoint: &str, caller: &Caller, limit: Duration) -> Result<Opened, NotIn> {
+async fn dial_addresses(
+    endpoint: &str,
+    caller: &ClientIdentity,
+    limit: Duration,
+) -> Result<DialedConnection, DialError> {
     let addrs = rt::resolve(endpoint).await.map_err(|error| match error.kind() {
         io::ErrorKind::InvalidInput => "not HOST:PORT with a port up to 65535".to_owned(),
         _ => format!("the name has no address: {error}"),
@@ -67,10 +71,10 @@ async fn reach(endpoint: &str, caller: &Caller, limit: Duration) -> Result<Opene
     let attempts = addrs.into_iter().map(|addr| async move {
         let (stream, hello) = connect(addr, caller, limit).await?;
         rt::end_when_gone(stream.socket()).map_err(|error| error.to_string())?;
-        greet(stream, &hello).await
+        handshake(stream, &hello).await
     });
-    let mut attempts = Staggered::new(attempts, ADDRESS_PAUSE);
-    let mut why = NotIn::from("the name has no address".to_owned());
+    let mut attempts = Staggered::new(attempts, ADDRESS_STAGGER);
+    let mut why = DialError::from("the name has no address".to_owned());
     while let Some(outcome) = attempts.next().await {
         match outcome {
             Ok(opened) => return Ok(opened),
@@ -83,41 +87,43 @@ async fn reach(endpoint: &str, caller: &Caller, limit: Duration) -> Result<Opene
 /// Connects, and returns the hello for that node: with a token if the node has proved itself.
 async fn connect(
     addr: SocketAddr,
-    caller: &Caller,
+    caller: &ClientIdentity,
     limit: Duration,
-) -> Result<(Stream, Hello), NotIn> {
+) -> Result<(Stream, Hello), DialError> {
     let hello = caller.hello.clone();
     let Some(credentials) = &caller.credentials else {
         let socket = rt::connect(addr, limit).await.map_err(|error| error.to_string())?;
         return Ok((socket.into(), hello));
     };
     let connected = credentials.connect(addr, limit).await;
-    let (stream, token) = connected
-        .map_err(|why| NotIn { why: why.to_string(), refused: !matches!(why, NoTls::Io(_)) })?;
+    let (stream, token) = connected.map_err(|why| DialError {
+        why: why.to_string(),
+        access_denied: !matches!(why, NoTls::Io(_)),
+    })?;
     Ok((stream, Hello { token: Some(Credential(token.to_text().to_string())), ..hello }))
 }
 
-async fn greet(mut stream: Stream, hello: &Hello) -> Result<Opened, NotIn> {
+async fn handshake(mut stream: Stream, hello: &Hello) -> Result<DialedConnection, DialError> {
     let mut bytes = Vec::new();
     Greeting::Hello(hello.clone()).encode(&mut bytes).map_err(|error| error.to_string())?;
     stream.write_all(&bytes).await.map_err(|error| error.to_string())?;
     stream.flush().await.map_err(|error| error.to_string())?;
     let mut buffer = BytesMut::new();
-    match greeting(&mut stream, &mut buffer).await? {
+    match read_greeting(&mut stream, &mut buffer).await? {
         Greeting::Welcome(welcome) => {
             welcome.check(hello).map_err(|refused| refused.message)?;
-            Ok(Opened { stream, welcome, buffer })
+            Ok(DialedConnection { stream, welcome, buffer })
         }
-        Greeting::Refused(refused) => Err(NotIn {
+        Greeting::Refused(refused) => Err(DialError {
             why: format!("it refused: {}", refused.message),
             // The other reasons are those of a node that lacks room, or speaks another protocol.
-            refused: refused.why == Refusal::Other,
+            access_denied: refused.why == Refusal::Other,
         }),
         Greeting::Hello(_) => Err("it answered a hello with a hello".to_owned().into()),
     }
 }
 
-async fn greeting(stream: &mut Stream, buffer: &mut BytesMut) -> Result<Greeting, String> {
+async fn read_greeting(stream: &mut Stream, buffer: &mut BytesMut) -> Result<Greeting, String> {
     let mut chunk = vec![0; 4096];
     loop {
         let frame = wire::split_raw(buffer).map_err(|error| error.to_string())?;

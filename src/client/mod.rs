@@ -41,10 +41,10 @@ mod checks;
 mod connection;
 mod dial;
 mod error;
+mod failover;
 mod permits;
 mod pool;
 mod request;
-mod rotation;
 mod stable;
 mod staggered;
 mod submit;
@@ -68,7 +68,7 @@ use crate::security::Credentials;
 use crate::wire::{
     Answer, Basis, Get, Hello, Level, Message, NAME_BYTES_MAX, Purpose, Put, Question, Welcome,
 };
-use dial::Caller;
+use dial::ClientIdentity;
 use pool::Pool;
 use request::millis;
 
@@ -136,15 +136,18 @@ impl Client {
         let purpose = Purpose::Client { name: options.name.clone() };
         let patience_ms = Some(millis(options.connect_timeout));
         let hello = Hello { patience_ms, ..Hello::new(purpose) };
-        let pool =
-            Arc::new(Pool::new(endpoints, Caller { hello, credentials }, options.connect_timeout));
+        let pool = Arc::new(Pool::new(
+            endpoints,
+            ClientIdentity { hello, credentials },
+            options.connect_timeout,
+        ));
         pool.connection().await?;
         Ok(Client { pool, options: Arc::new(options) })
     }
 
     /// The connected node's description of itself in the handshake; `None` while there is no connection.
     pub fn node(&self) -> Option<Welcome> {
-        self.pool.open().map(|connection| connection.welcome.clone())
+        self.pool.usable_connection().map(|connection| connection.welcome.clone())
     }
 
     /// A read.

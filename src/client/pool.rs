@@ -7,22 +7,22 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
-use super::dial::{Caller, NotIn, Opened, dial};
+use super::dial::{ClientIdentity, DialError, DialedConnection, dial};
 use super::error::NO_ACCESS;
+use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
 use super::permits::Permits;
-use super::rotation::{HOME, Rotation};
 use super::staggered::Staggered;
 use super::{ClientError, EndpointError};
 use crate::rt;
 
 /// If connecting takes longer than this share of the time, the next endpoint is tried as well.
-const SHARE: u32 = 4;
+const STAGGER_DIVISOR: u32 = 4;
 
 /// The endpoints, and the connection in use.
 #[derive(Debug)]
 pub(super) struct Pool {
     endpoints: Vec<String>,
-    caller: Arc<Caller>,
+    identity: Arc<ClientIdentity>,
     connect_timeout: Duration,
     current: Mutex<Current>,
     dialling: Permits,
@@ -32,7 +32,7 @@ pub(super) struct Pool {
 struct Current {
     /// The connection in use, and its endpoint.
     connection: Option<(usize, Arc<Connection>)>,
-    rotation: Rotation,
+    failover: FailoverOrder,
 }
 
 impl Current {
@@ -42,26 +42,30 @@ impl Current {
     }
 
     /// Stops using the connection.
-    fn leave(&mut self) {
+    fn abandon(&mut self) {
         if let Some((at, _)) = self.connection.take() {
-            self.rotation.left(at, Instant::now());
+            self.failover.on_disconnected(at, Instant::now());
         }
     }
 
-    fn install(&mut self, at: usize, opened: Opened) -> Arc<Connection> {
+    fn install(&mut self, at: usize, opened: DialedConnection) -> Arc<Connection> {
         let connection = Arc::new(Connection::start(opened));
         self.connection = Some((at, Arc::clone(&connection)));
-        self.rotation.opened(at, Instant::now(), rand::random());
+        self.failover.on_connected(at, Instant::now(), rand::random());
         connection
     }
 }
 
 impl Pool {
-    pub(super) fn new(endpoints: Vec<String>, caller: Caller, connect_timeout: Duration) -> Self {
-        let rotation = Rotation::new(endpoints.len());
-        let current = Mutex::new(Current { connection: None, rotation });
+    pub(super) fn new(
+        endpoints: Vec<String>,
+        caller: ClientIdentity,
+        connect_timeout: Duration,
+    ) -> Self {
+        let rotation = FailoverOrder::new(endpoints.len());
+        let current = Mutex::new(Current { connection: None, failover: rotation });
         let caller = Arc::new(caller);
-        Pool { endpoints, caller, connect_timeout, current, dialling: Permits::new(1) }
+        Pool { endpoints, identity: caller, connect_timeout, current, dialling: Permits::new(1) }
     }
 
     /// The number of endpoints.
@@ -74,7 +78,7 @@ impl Pool {
     }
 
     /// The connection in use, if new requests may go through it.
-    pub(super) fn open(&self) -> Option<Arc<Connection>> {
+    pub(super) fn usable_connection(&self) -> Option<Arc<Connection>> {
         self.current().usable()
     }
 
@@ -85,13 +89,13 @@ impl Pool {
         }
         let _turn = self.dialling.take().await;
         // Another request may have opened one while this one waited for its turn.
-        if let Some(connection) = self.open() {
+        if let Some(connection) = self.usable_connection() {
             return Ok(connection);
         }
         let order = {
             let mut current = self.current();
-            current.leave();
-            current.rotation.order(rand::random_range(0..self.len()))
+            current.abandon();
+            current.failover.order(rand::random_range(0..self.len()))
         };
         // Boxed, because dialling is rare and its future large: every request's future contains this one.
         let (at, opened) = Box::pin(self.dial_round(order)).await?;
@@ -102,44 +106,50 @@ impl Pool {
     fn in_use(self: &Arc<Self>) -> Option<Arc<Connection>> {
         let mut current = self.current();
         let connection = current.usable()?;
-        if current.rotation.is_away() && current.rotation.returns(Instant::now(), rand::random()) {
+        if current.failover.is_failed_over()
+            && current.failover.should_fail_back(Instant::now(), rand::random())
+        {
             drop(current);
-            self.go_home();
+            self.fail_back();
         }
         Some(connection)
     }
 
     /// Dials the first endpoint while requests go on elsewhere, and uses it once it serves.
-    fn go_home(self: &Arc<Self>) {
-        let (endpoint, caller) = (self.endpoints[HOME].clone(), Arc::clone(&self.caller));
+    fn fail_back(self: &Arc<Self>) {
+        let (endpoint, caller) =
+            (self.endpoints[PREFERRED_ENDPOINT].clone(), Arc::clone(&self.identity));
         let (limit, pool) = (self.connect_timeout, Arc::downgrade(self));
         let returning = async move {
             let Ok(opened) = dial(&endpoint, &caller, limit).await else { return };
             // The client may be dropped by now.
             if let Some(pool) = pool.upgrade().filter(|_| opened.welcome.serving) {
-                pool.current().install(HOME, opened);
+                pool.current().install(PREFERRED_ENDPOINT, opened);
             }
         };
         rt::spawn(returning).detach();
     }
 
     /// Stops using this connection. Requests under way on it may still be answered.
-    pub(super) fn leave(&self, left: &Arc<Connection>) {
+    pub(super) fn abandon(&self, left: &Arc<Connection>) {
         let mut current = self.current();
         if current.connection.as_ref().is_some_and(|(_, connection)| Arc::ptr_eq(connection, left))
         {
-            current.leave();
+            current.abandon();
         }
     }
 
     /// Tries every endpoint once, in this order. A node that serves is preferred, but one that does not serve yet can
     /// at least say why it waits.
-    async fn dial_round(&self, order: Vec<usize>) -> Result<(usize, Opened), ClientError> {
+    async fn dial_round(
+        &self,
+        order: Vec<usize>,
+    ) -> Result<(usize, DialedConnection), ClientError> {
         let attempts = order.into_iter().map(|at| async move {
-            self.current().rotation.dialled(at);
-            (at, dial(&self.endpoints[at], &self.caller, self.connect_timeout).await)
+            self.current().failover.on_dial(at);
+            (at, dial(&self.endpoints[at], &self.identity, self.connect_timeout).await)
         });
-        let mut attempts = Staggered::new(attempts, self.connect_timeout / SHARE);
+        let mut attempts = Staggered::new(attempts, self.connect_timeout / STAGGER_DIVISOR);
         let mut tried = Vec::new();
         let mut idle = None;
         while let Some((at, outcome)) = attempts.next().await {
@@ -153,9 +163,11 @@ impl Pool {
         }
         idle.ok_or_else(|| {
             tried.sort_unstable_by_key(|(at, _)| *at);
-            let tried = tried.into_iter().map(|(at, NotIn { why, refused })| EndpointError {
-                endpoint: self.endpoints[at].clone(),
-                why: if refused { format!("{NO_ACCESS}{why}") } else { why },
+            let tried = tried.into_iter().map(|(at, DialError { why, access_denied: refused })| {
+                EndpointError {
+                    endpoint: self.endpoints[at].clone(),
+                    why: if refused { format!("{NO_ACCESS}{why}") } else { why },
+                }
             });
             ClientError::Unreachable { tried: tried.collect() }
         })

@@ -66,7 +66,7 @@ impl Client {
                 Ok(Message::Failure(failure)) if is_of_node(failure) => {
                     let elsewhere = self.pool.len() > 1;
                     if elsewhere {
-                        self.pool.leave(&connection);
+                        self.pool.abandon(&connection);
                     }
                     let pause = if elsewhere && tries > 0 { Duration::ZERO } else { PAUSE };
                     // A full disk stays full for longer than a node takes to start.
