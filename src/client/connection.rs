@@ -36,13 +36,13 @@ const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
 /// The interval at which late requests are ended, while any request waits.
-const SWEEP: Duration = Duration::from_millis(50);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The reason why a request that was sent has no answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Lost {
+pub(super) enum NoReply {
     /// Its time is over.
-    Late,
+    TimedOut,
     /// The node has sent nothing at all since the request, until [`Patience::word`]. The request may still be answered:
     /// await it again.
     Silent,
@@ -54,11 +54,11 @@ pub(super) enum Lost {
 
 /// The reason why a request was not sent.
 #[derive(Debug)]
-pub(super) enum NotSent {
+pub(super) enum SendError {
     /// The connection had ended, or fallen silent, before.
     Unusable,
     /// It does not fit into a frame.
-    NoFrame(WireError),
+    Encode(WireError),
 }
 
 /// An open connection. Its tasks end when it and all its requests are dropped.
@@ -74,9 +74,9 @@ pub(super) struct Connection {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadlines {
     /// For its answer.
-    pub answer: Instant,
+    pub reply: Instant,
     /// For any bytes from the node, if the request can be retried elsewhere: then it ends as [`Lost::Silent`], once.
-    pub word: Option<Instant>,
+    pub silence: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -91,17 +91,17 @@ struct Shared {
 struct State {
     outbox: Vec<u8>,
     /// Requests that wait for room in the outbox.
-    crowded: Vec<Waker>,
-    waiting: HashMap<u64, Waiting>,
+    blocked_senders: Vec<Waker>,
+    waiting: HashMap<u64, WaitingRequest>,
     last_request: u64,
-    broken: Option<Lost>,
+    broken: Option<NoReply>,
     /// Whether an answer was late, or the node sent nothing for too long.
     silent: bool,
 }
 
 #[derive(Debug)]
-struct Waiting {
-    patience: Deadlines,
+struct WaitingRequest {
+    deadlines: Deadlines,
     /// [`Shared::reads`] when it was sent.
     reads: u64,
     progress: Progress,
@@ -111,9 +111,9 @@ struct Waiting {
 enum Progress {
     Sent(Option<Waker>),
     /// The node was silent for too long, and the request's future has not reported it yet.
-    Doubted,
+    NodeSilent,
     Answered(Box<Message>),
-    Late,
+    TimedOut,
 }
 
 impl State {
@@ -131,7 +131,7 @@ impl Shared {
     fn swap_outbox(&self, empty: &mut Vec<u8>) {
         let mut state = self.state();
         std::mem::swap(empty, &mut state.outbox);
-        let crowded = std::mem::take(&mut state.crowded);
+        let crowded = std::mem::take(&mut state.blocked_senders);
         drop(state);
         crowded.into_iter().for_each(Waker::wake);
     }
@@ -140,15 +140,15 @@ impl Shared {
     fn expire(&self, now: Instant) -> bool {
         let reads = self.reads.load(Ordering::Relaxed);
         let mut state = self.state();
-        let State { waiting, silent, crowded, .. } = &mut *state;
+        let State { waiting, silent, blocked_senders: crowded, .. } = &mut *state;
         let mut wakers = Vec::new();
         for waiting in waiting.values_mut() {
             let Progress::Sent(waker) = &mut waiting.progress else { continue };
             let unheard = waiting.reads == reads;
-            let progress = if waiting.patience.answer <= now {
-                Progress::Late
-            } else if waiting.patience.word.take_if(|word| *word <= now).is_some() && unheard {
-                Progress::Doubted
+            let progress = if waiting.deadlines.reply <= now {
+                Progress::TimedOut
+            } else if waiting.deadlines.silence.take_if(|word| *word <= now).is_some() && unheard {
+                Progress::NodeSilent
             } else {
                 continue;
             };
@@ -168,11 +168,11 @@ impl Shared {
     }
 
     /// Ends the connection for all requests. The first reason stays.
-    fn give_up(&self, why: Lost) {
+    fn fail_all(&self, why: NoReply) {
         let mut state = self.state();
         state.broken.get_or_insert(why);
         state.outbox = Vec::new();
-        let mut wakers = std::mem::take(&mut state.crowded);
+        let mut wakers = std::mem::take(&mut state.blocked_senders);
         for waiting in state.waiting.values_mut() {
             if let Progress::Sent(waker) = &mut waiting.progress {
                 wakers.extend(waker.take());
@@ -210,20 +210,20 @@ impl Connection {
         self: &Arc<Self>,
         frame: &mut Frame,
         patience: Deadlines,
-    ) -> Result<Sent, NotSent> {
-        let permit = self.shared.permits.take().await.ok_or(NotSent::Unusable)?;
-        self.room().await;
+    ) -> Result<SentRequest, SendError> {
+        let permit = self.shared.permits.acquire().await.ok_or(SendError::Unusable)?;
+        self.wait_for_outbox_space().await;
         let mut state = self.shared.state();
         if !state.is_usable() {
-            return Err(NotSent::Unusable);
+            return Err(SendError::Unusable);
         }
         state.last_request += 1;
         frame.request = state.last_request;
         let writer_sleeps = state.outbox.is_empty();
-        wire::encode(frame, &mut state.outbox).map_err(NotSent::NoFrame)?;
+        wire::encode(frame, &mut state.outbox).map_err(SendError::Encode)?;
         let sweeper_sleeps = state.waiting.is_empty();
         let reads = self.shared.reads.load(Ordering::Relaxed);
-        let waiting = Waiting { patience, reads, progress: Progress::Sent(None) };
+        let waiting = WaitingRequest { deadlines: patience, reads, progress: Progress::Sent(None) };
         state.waiting.insert(frame.request, waiting);
         drop(state);
         // A full channel means that the task will look anyway.
@@ -233,16 +233,16 @@ impl Connection {
         if sweeper_sleeps {
             let _ = self.wake_sweeper.try_send(());
         }
-        Ok(Sent { connection: Arc::clone(self), request: frame.request, _permit: permit })
+        Ok(SentRequest { connection: Arc::clone(self), request: frame.request, _permit: permit })
     }
 
-    async fn room(&self) {
+    async fn wait_for_outbox_space(&self) {
         poll_fn(|context| {
             let mut state = self.shared.state();
             if state.outbox.len() < OUTBOX_BYTES_MAX || !state.is_usable() {
                 return Poll::Ready(());
             }
-            state.crowded.push(context.waker().clone());
+            state.blocked_senders.push(context.waker().clone());
             Poll::Pending
         })
         .await;
@@ -251,32 +251,32 @@ impl Connection {
 
 /// A request that was sent: a future of its answer.
 #[derive(Debug)]
-pub(super) struct Sent {
+pub(super) struct SentRequest {
     connection: Arc<Connection>,
     request: u64,
     _permit: Permit,
 }
 
-impl Sent {
+impl SentRequest {
     /// The connection that carries it.
     pub(super) fn connection(&self) -> &Arc<Connection> {
         &self.connection
     }
 }
 
-impl Future for Sent {
-    type Output = Result<Message, Lost>;
+impl Future for SentRequest {
+    type Output = Result<Message, NoReply>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.connection.shared.state();
         let State { waiting, broken, .. } = &mut *state;
         let waiting = waiting.get_mut(&self.request).expect("it waits until it is dropped");
-        match std::mem::replace(&mut waiting.progress, Progress::Late) {
+        match std::mem::replace(&mut waiting.progress, Progress::TimedOut) {
             Progress::Answered(message) => Poll::Ready(Ok(*message)),
-            Progress::Late => Poll::Ready(Err(Lost::Late)),
-            Progress::Doubted => {
+            Progress::TimedOut => Poll::Ready(Err(NoReply::TimedOut)),
+            Progress::NodeSilent => {
                 waiting.progress = Progress::Sent(None);
-                Poll::Ready(Err(Lost::Silent))
+                Poll::Ready(Err(NoReply::Silent))
             }
             Progress::Sent(_) => match broken {
                 Some(lost) => Poll::Ready(Err(lost.clone())),
@@ -289,7 +289,7 @@ impl Future for Sent {
     }
 }
 
-impl Drop for Sent {
+impl Drop for SentRequest {
     fn drop(&mut self) {
         self.connection.shared.state().waiting.remove(&self.request);
     }
@@ -315,7 +315,7 @@ async fn write(
                 stream.flush().await
             };
             if let Err(error) = sent.await {
-                shared.give_up(Lost::Broken(format!("the connection broke: {error}")));
+                shared.fail_all(NoReply::Broken(format!("the connection broke: {error}")));
                 let _ = socket.shutdown(Shutdown::Both);
                 return;
             }
@@ -337,18 +337,18 @@ async fn read(
     let mut chunk = vec![0; READ_BYTES];
     let why = loop {
         if let Err(error) = deliver(&mut buffer, &shared) {
-            break Lost::Protocol(error.to_string());
+            break NoReply::Protocol(error.to_string());
         }
         match stream.read(&mut chunk).await {
-            Ok(0) => break Lost::Broken("the node closed the connection".to_owned()),
+            Ok(0) => break NoReply::Broken("the node closed the connection".to_owned()),
             Ok(len) => {
                 shared.reads.fetch_add(1, Ordering::Relaxed);
                 buffer.extend_from_slice(&chunk[..len]);
             }
-            Err(error) => break Lost::Broken(format!("the connection broke: {error}")),
+            Err(error) => break NoReply::Broken(format!("the connection broke: {error}")),
         }
     };
-    shared.give_up(why);
+    shared.fail_all(why);
     let _ = socket.shutdown(Shutdown::Both);
 }
 
@@ -361,8 +361,8 @@ fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
         let waker = match &mut waiting.progress {
             Progress::Sent(waker) => waker.take(),
             // It was woken already.
-            Progress::Doubted => None,
-            Progress::Answered(_) | Progress::Late => continue,
+            Progress::NodeSilent => None,
+            Progress::Answered(_) | Progress::TimedOut => continue,
         };
         waiting.progress = Progress::Answered(Box::new(frame.message));
         drop(state);
@@ -376,9 +376,9 @@ fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
 /// Ends requests that waited too long. Asleep while none waits.
 async fn sweep(shared: Arc<Shared>, woken: Receiver<()>) {
     while woken.recv().await.is_ok() {
-        rt::sleep(SWEEP).await;
+        rt::sleep(SWEEP_INTERVAL).await;
         while shared.expire(Instant::now()) {
-            rt::sleep(SWEEP).await;
+            rt::sleep(SWEEP_INTERVAL).await;
         }
     }
 }

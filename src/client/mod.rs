@@ -36,7 +36,6 @@
 //! Invariant: an unknown outcome is reported as unknown, never as a success or a failure. Not here: the replicas of a
 //! key. Every node takes every request and forwards it.
 
-mod answer;
 mod checks;
 mod connection;
 mod dial;
@@ -45,6 +44,7 @@ mod failover;
 mod permits;
 mod pool;
 mod request;
+mod response;
 mod stable;
 mod staggered;
 mod submit;
@@ -57,9 +57,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use answer::{GetResponse, PutResponse};
 pub use error::{ClientError, EndpointError, NotStable, Unknown};
 pub use request::{GetRequest, PutRequest};
+pub use response::{GetResponse, PutResponse};
 pub use stable::StableRequest;
 pub use submit::Pending;
 

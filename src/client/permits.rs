@@ -5,8 +5,8 @@ use async_channel::{Receiver, Sender};
 /// A limited number of permits. Further callers wait, in order.
 #[derive(Debug)]
 pub(super) struct Permits {
-    free: Receiver<()>,
-    back: Sender<()>,
+    available: Receiver<()>,
+    release: Sender<()>,
 }
 
 /// One permit. Returned when dropped.
@@ -19,18 +19,18 @@ impl Permits {
         for _ in 0..count {
             back.try_send(()).expect("a channel of this capacity has room for as many");
         }
-        Permits { free, back }
+        Permits { available: free, release: back }
     }
 
     /// Waits for a permit. `None` once the limit is closed.
-    pub(super) async fn take(&self) -> Option<Permit> {
-        self.free.recv().await.ok()?;
-        Some(Permit(self.back.clone()))
+    pub(super) async fn acquire(&self) -> Option<Permit> {
+        self.available.recv().await.ok()?;
+        Some(Permit(self.release.clone()))
     }
 
     /// Ends all waiting for permits, now and later.
     pub(super) fn close(&self) {
-        self.free.close();
+        self.available.close();
     }
 }
 

@@ -87,7 +87,7 @@ impl Pool {
         if let Some(connection) = self.in_use() {
             return Ok(connection);
         }
-        let _turn = self.dialling.take().await;
+        let _turn = self.dialling.acquire().await;
         // Another request may have opened one while this one waited for its turn.
         if let Some(connection) = self.usable_connection() {
             return Ok(connection);

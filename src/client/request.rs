@@ -152,7 +152,7 @@ impl<'a> PutRequest<'a> {
         let operation = self.put.operation;
         let repeatable = self.put.basis != Basis::Overwrite;
         match client.submit(self.into_message()).await? {
-            Message::PutReply(reply) => Ok(PutResponse::of(reply, operation)),
+            Message::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
             other => {
                 let why = format!("the node answered a put with {}", other.kind());
                 Err(super::terms::unknown(operation, repeatable, why, None))

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_lite::{FutureExt, future};
 
 use super::checks::{check_level, check_protocol, check_put};
-use super::connection::{Deadlines, Lost, NotSent, Sent};
+use super::connection::{Deadlines, NoReply, SendError, SentRequest};
 use super::request::millis;
 use super::terms::{RetryPolicy, SideEffect};
 use super::{Client, ClientError};
@@ -39,7 +39,7 @@ impl Client {
         let deadline = Instant::now() + terms.timeout;
         let mut tries = self.pool.len() + 1;
         // The earlier attempt of a read, at a silent node. That node may still be the first to answer.
-        let mut earlier: Option<Sent> = None;
+        let mut earlier: Option<SentRequest> = None;
         loop {
             let elsewhere = self.pool.len() > 1 && tries > 1;
             let mut sent = match self.send_by(deadline, &mut frame, &terms, elsewhere).await {
@@ -57,11 +57,11 @@ impl Client {
             };
             let left = deadline.saturating_duration_since(Instant::now() + GRACE);
             match &ended {
-                Err(Lost::Silent) => {
+                Err(NoReply::Silent) => {
                     shorten(&mut frame.message, left);
                     earlier = Some(sent);
                 }
-                Err(Lost::Broken(_) | Lost::Protocol(_))
+                Err(NoReply::Broken(_) | NoReply::Protocol(_))
                     if terms.stake == SideEffect::Nothing && tries > 0 => {}
                 Ok(Message::Failure(failure)) if is_of_node(failure) => {
                     let elsewhere = self.pool.len() > 1;
@@ -99,12 +99,12 @@ impl Client {
         frame: &mut Frame,
         terms: &RetryPolicy,
         elsewhere: bool,
-    ) -> Result<Sent, ClientError> {
+    ) -> Result<SentRequest, ClientError> {
         let now = Instant::now();
         let half = deadline.saturating_duration_since(now) / 2;
         let patience = Deadlines {
-            answer: deadline.max(now + terms.takes()),
-            word: (elsewhere && terms.stake == SideEffect::Nothing)
+            reply: deadline.max(now + terms.takes()),
+            silence: (elsewhere && terms.stake == SideEffect::Nothing)
                 .then(|| now + half.max(SILENCE)),
         };
         let sent = within(deadline, self.send(frame, patience)).await;
@@ -139,14 +139,18 @@ impl Client {
         Ok((frame, RetryPolicy { timeout: timeout + GRACE, stake }))
     }
 
-    async fn send(&self, frame: &mut Frame, patience: Deadlines) -> Result<Sent, ClientError> {
+    async fn send(
+        &self,
+        frame: &mut Frame,
+        patience: Deadlines,
+    ) -> Result<SentRequest, ClientError> {
         loop {
             let connection = self.pool.connection().await?;
             check_protocol(&frame.message, &connection.welcome)?;
             match connection.send(frame, patience).await {
                 Ok(sent) => return Ok(sent),
-                Err(NotSent::Unusable) => {}
-                Err(NotSent::NoFrame(error)) => {
+                Err(SendError::Unusable) => {}
+                Err(SendError::Encode(error)) => {
                     return Err(ClientError::Invalid(error.to_string()));
                 }
             }
@@ -158,7 +162,7 @@ impl Client {
 #[derive(Debug)]
 #[must_use = "await it for the reply"]
 pub struct Pending {
-    sent: Sent,
+    sent: SentRequest,
     terms: RetryPolicy,
 }
 
@@ -186,7 +190,7 @@ fn is_of_node(failure: &Failure) -> bool {
 }
 
 /// The answer to a request. If there is none, this future never ends.
-async fn answer_of(sent: Sent) -> Result<Message, Lost> {
+async fn answer_of(sent: SentRequest) -> Result<Message, NoReply> {
     match sent.await {
         Ok(message) => Ok(message),
         Err(_) => future::pending().await,

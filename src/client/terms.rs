@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::connection::Lost;
+use super::connection::NoReply;
 use super::{ClientError, PutResponse, Unknown};
 use crate::wire::{Answer, Message, Outcome, Question};
 
@@ -55,15 +55,15 @@ impl RetryPolicy {
         }
     }
 
-    pub(super) fn outcome(&self, ended: Result<Message, Lost>) -> Result<Message, ClientError> {
+    pub(super) fn outcome(&self, ended: Result<Message, NoReply>) -> Result<Message, ClientError> {
         if let Ok(Message::Failure(failure)) = ended {
             return Err(ClientError::Refused(failure));
         }
         match self.stake {
             SideEffect::Nothing => ended.map_err(|lost| match lost {
-                Lost::Late | Lost::Silent => ClientError::Timeout { after: self.timeout },
-                Lost::Broken(why) => ClientError::Broken(why),
-                Lost::Protocol(why) => ClientError::Protocol(why),
+                NoReply::TimedOut | NoReply::Silent => ClientError::Timeout { after: self.timeout },
+                NoReply::Broken(why) => ClientError::Broken(why),
+                NoReply::Protocol(why) => ClientError::Protocol(why),
             }),
             SideEffect::Value { operation, repeatable, strict } => match ended {
                 Ok(Message::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
@@ -76,7 +76,7 @@ impl RetryPolicy {
                         "{said} of {} required {who} confirmed the write in time",
                         reply.needed
                     );
-                    let reply = PutResponse::of(reply, operation);
+                    let reply = PutResponse::from_reply(reply, operation);
                     Err(unknown(operation, repeatable, why, Some(reply)))
                 }
                 Ok(message) => Ok(message),
@@ -95,13 +95,13 @@ impl RetryPolicy {
     }
 
     /// The reason why the outcome of a change is unknown.
-    fn unheard(&self, lost: Lost) -> String {
+    fn unheard(&self, lost: NoReply) -> String {
         match lost {
-            Lost::Late | Lost::Silent => {
+            NoReply::TimedOut | NoReply::Silent => {
                 format!("no answer within {:?}", self.timeout.max(self.takes()))
             }
-            Lost::Broken(why) => why,
-            Lost::Protocol(why) => format!("the node broke the protocol: {why}"),
+            NoReply::Broken(why) => why,
+            NoReply::Protocol(why) => format!("the node broke the protocol: {why}"),
         }
     }
 }

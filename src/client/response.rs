@@ -7,7 +7,7 @@ use crate::wire::{GetReply, Outcome, PutReply, Source};
 
 /// A value shorter than this is copied out of the frame that brought it, so that keeping it does not keep the whole
 /// frame.
-const SHARED_FROM: usize = 16 * 1024;
+const ZERO_COPY_BYTES_MIN: usize = 16 * 1024;
 
 /// The result of a read. No values means not found, which is a valid answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl From<GetReply> for GetResponse {
     fn from(reply: GetReply) -> Self {
         let GetReply { mut values, omitted, context, answered, needed, source } = reply;
         for (_, value) in &mut values {
-            if value.bytes.len() < SHARED_FROM {
+            if value.bytes.len() < ZERO_COPY_BYTES_MIN {
                 value.bytes = Bytes::copy_from_slice(&value.bytes);
             }
         }
@@ -85,12 +85,12 @@ pub struct PutResponse {
 impl From<(PutReply, u128)> for PutResponse {
     /// The reply to the write with this operation ID.
     fn from((reply, operation): (PutReply, u128)) -> Self {
-        PutResponse::of(reply, operation)
+        PutResponse::from_reply(reply, operation)
     }
 }
 
 impl PutResponse {
-    pub(super) fn of(reply: PutReply, operation: u128) -> Self {
+    pub(super) fn from_reply(reply: PutReply, operation: u128) -> Self {
         let PutReply { outcome, dot, context, owners: replicas, fallbacks, needed, siblings } =
             reply;
         PutResponse {
