@@ -45,10 +45,10 @@ mod permits;
 mod pool;
 mod request;
 mod response;
+mod retry_policy;
 mod stable;
 mod staggered;
 mod submit;
-mod terms;
 #[cfg(test)]
 mod tests;
 

@@ -155,7 +155,7 @@ impl<'a> PutRequest<'a> {
             Message::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
             other => {
                 let why = format!("the node answered a put with {}", other.kind());
-                Err(super::terms::unknown(operation, repeatable, why, None))
+                Err(super::retry_policy::unknown(operation, repeatable, why, None))
             }
         }
     }

@@ -21,9 +21,9 @@ use crate::wire::{Answer, Basis, Explanation, Level, Question};
 
 /// The time that one read may wait for the replicas. Only when it ends does it send them the values that they lack, so
 /// a longer read would only delay that.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a read that ended at once because a replica is down.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A write or delete that will wait for all replicas once it is sent; await it.
 #[derive(Debug, Clone)]
@@ -52,8 +52,9 @@ impl<'a> StableRequest<'a> {
         let overwrites = put.put.basis == Basis::Overwrite;
         let done = put.send().await?;
         let until = Instant::now() + wait;
-        let seen = client.see_everywhere(&key, &done, until).await;
-        let beside = |got: &GetResponse| if overwrites { beside(got, &done) } else { 0 };
+        let seen = client.poll_all_replicas(&key, &done, until).await;
+        let beside =
+            |got: &GetResponse| if overwrites { count_concurrent_values(got, &done) } else { 0 };
         let ended = match seen.map(|got| beside(&got)) {
             Ok(0) => Ok(()),
             Ok(1) => {
@@ -67,7 +68,7 @@ impl<'a> StableRequest<'a> {
         match ended {
             Ok(()) => Ok(done),
             Err(why) => {
-                let lacking = client.names_lacking(&key, &done).await;
+                let lacking = client.lagging_replica_names(&key, &done).await;
                 Err(ClientError::NotStable(Box::new(NotStable { done, after: wait, lacking, why })))
             }
         }
@@ -86,7 +87,7 @@ impl<'a> IntoFuture for StableRequest<'a> {
 impl Client {
     /// Reads until every replica has seen everything that the write's context covers, and returns their values then.
     /// Returns the last error when the time is over, or when further reads cannot help.
-    async fn see_everywhere(
+    async fn poll_all_replicas(
         &self,
         key: &Key,
         done: &PutResponse,
@@ -96,31 +97,31 @@ impl Client {
             let left = until.saturating_duration_since(Instant::now());
             let look = self.get(key).level(Level::All).floor(done.context.clone());
             let began = Instant::now();
-            let error = match look.timeout(left.min(LOOK)).send().await {
+            let error = match look.timeout(left.min(POLL_TIMEOUT)).send().await {
                 Ok(got) => return Ok(got),
                 Err(error) => error,
             };
             if !error.retryable() || Instant::now() >= until {
                 return Err(error);
             }
-            let pause = PAUSE.saturating_sub(began.elapsed());
+            let pause = POLL_BACKOFF.saturating_sub(began.elapsed());
             rt::sleep(pause.min(until.saturating_duration_since(Instant::now()))).await;
         }
     }
 
     /// The names of the replicas that do not answer, or have not applied the write. Empty when that is unknown.
-    async fn names_lacking(&self, key: &Key, done: &PutResponse) -> Vec<String> {
+    async fn lagging_replica_names(&self, key: &Key, done: &PutResponse) -> Vec<String> {
         let question =
             Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
         match self.ask(question).await {
-            Ok(Answer::Explain(explanation)) => lacking(&explanation, done.dot),
+            Ok(Answer::Explain(explanation)) => lagging_replicas(&explanation, done.dot),
             Ok(_) | Err(_) => Vec::new(),
         }
     }
 }
 
 /// The number of values beside a write whose writers had not seen it.
-fn beside(got: &GetResponse, done: &PutResponse) -> usize {
+fn count_concurrent_values(got: &GetResponse, done: &PutResponse) -> usize {
     let Some(dot) = done.dot else { return 0 };
     let saw = |value: &Value| value.meta.context.names(dot);
     // Another attempt at this same write may be shown instead of it.
@@ -131,7 +132,7 @@ fn beside(got: &GetResponse, done: &PutResponse) -> usize {
 }
 
 /// The replicas that did not answer, or have not applied this dot.
-fn lacking(explanation: &Explanation, dot: Option<Dot>) -> Vec<String> {
+fn lagging_replicas(explanation: &Explanation, dot: Option<Dot>) -> Vec<String> {
     let owner = |number: &MemberNumber| {
         let replica = explanation.replicas.iter().find(|replica| replica.member == *number);
         let has = replica.zip(dot).is_some_and(|(replica, dot)| replica.has_applied(dot));

@@ -13,7 +13,7 @@ use futures_lite::{FutureExt, future};
 use super::checks::{check_level, check_protocol, check_put};
 use super::connection::{Deadlines, NoReply, SendError, SentRequest};
 use super::request::millis;
-use super::terms::{RetryPolicy, SideEffect};
+use super::retry_policy::{RetryPolicy, SideEffect};
 use super::{Client, ClientError};
 use crate::ring::{Epoch, Slot, Token};
 use crate::rt;
@@ -21,13 +21,13 @@ use crate::wire::{Basis, Failure, FailureCode, Frame, Get, Message, Put};
 
 /// The client waits this much longer than the time that it gives the node, so that the node's own report of a time-out
 /// arrives.
-const GRACE: Duration = Duration::from_millis(500);
+const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
 
 /// The pause before a node that is not ready is asked again.
-const PAUSE: Duration = Duration::from_millis(50);
+const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The least time that a node may be silent before a read is sent to another one, too.
-const SILENCE: Duration = Duration::from_secs(1);
+const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Sends a `Put`, `Get` or `Question` and waits for its reply. A read is retried elsewhere when its connection
@@ -53,29 +53,30 @@ impl Client {
             tries = tries.saturating_sub(1);
             let ended = match earlier.take() {
                 None => (&mut sent).await,
-                Some(silent) => (&mut sent).or(answer_of(silent)).await,
+                Some(silent) => (&mut sent).or(reply_or_pending(silent)).await,
             };
-            let left = deadline.saturating_duration_since(Instant::now() + GRACE);
+            let left = deadline.saturating_duration_since(Instant::now() + TIMEOUT_GRACE);
             match &ended {
                 Err(NoReply::Silent) => {
-                    shorten(&mut frame.message, left);
+                    cap_timeout(&mut frame.message, left);
                     earlier = Some(sent);
                 }
                 Err(NoReply::Broken(_) | NoReply::Protocol(_))
-                    if terms.stake == SideEffect::Nothing && tries > 0 => {}
-                Ok(Message::Failure(failure)) if is_of_node(failure) => {
+                    if terms.side_effect == SideEffect::Nothing && tries > 0 => {}
+                Ok(Message::Failure(failure)) if is_node_local(failure) => {
                     let elsewhere = self.pool.len() > 1;
                     if elsewhere {
                         self.pool.abandon(&connection);
                     }
-                    let pause = if elsewhere && tries > 0 { Duration::ZERO } else { PAUSE };
+                    let pause =
+                        if elsewhere && tries > 0 { Duration::ZERO } else { NOT_READY_BACKOFF };
                     // A full disk stays full for longer than a node takes to start.
                     let waits = failure.code == FailureCode::NotReady || pause.is_zero();
                     if left <= pause || !waits {
                         return terms.outcome(ended);
                     }
                     rt::sleep(pause).await;
-                    shorten(&mut frame.message, left - pause);
+                    cap_timeout(&mut frame.message, left - pause);
                 }
                 _ => return terms.outcome(ended),
             }
@@ -89,7 +90,7 @@ impl Client {
         let (mut frame, terms) = self.prepare(message)?;
         let deadline = Instant::now() + terms.timeout;
         let sent = self.send_by(deadline, &mut frame, &terms, false).await?;
-        Ok(Pending { sent, terms })
+        Ok(Pending { sent, policy: terms })
     }
 
     /// Sends a request by the deadline. A read that can be retried `elsewhere` gives up a silent node early.
@@ -103,9 +104,9 @@ impl Client {
         let now = Instant::now();
         let half = deadline.saturating_duration_since(now) / 2;
         let patience = Deadlines {
-            reply: deadline.max(now + terms.takes()),
-            silence: (elsewhere && terms.stake == SideEffect::Nothing)
-                .then(|| now + half.max(SILENCE)),
+            reply: deadline.max(now + terms.min_timeout()),
+            silence: (elsewhere && terms.side_effect == SideEffect::Nothing)
+                .then(|| now + half.max(HEDGE_DELAY_MIN)),
         };
         let sent = within(deadline, self.send(frame, patience)).await;
         sent.unwrap_or(Err(ClientError::Timeout { after: terms.timeout }))
@@ -118,11 +119,11 @@ impl Client {
                 let repeatable = put.basis != Basis::Overwrite;
                 let (operation, strict) = (put.operation, put.strict);
                 let stake = SideEffect::Value { operation, repeatable, strict };
-                (Some(&put.key), wait(put.timeout_ms), stake)
+                (Some(&put.key), duration_of(put.timeout_ms), stake)
             }
             Message::Get(get) => {
                 check_level(get.level)?;
-                (Some(&get.key), wait(get.timeout_ms), SideEffect::Nothing)
+                (Some(&get.key), duration_of(get.timeout_ms), SideEffect::Nothing)
             }
             Message::Question(question) => (None, self.options.timeout, SideEffect::of(question)),
             other => {
@@ -136,7 +137,7 @@ impl Client {
         let token = key.map_or(Token(0), Token::of);
         let slot: Slot = token.slot();
         let frame = Frame { slot, epoch: Epoch(0), request: 0, token, message };
-        Ok((frame, RetryPolicy { timeout: timeout + GRACE, stake }))
+        Ok((frame, RetryPolicy { timeout: timeout + TIMEOUT_GRACE, side_effect: stake }))
     }
 
     async fn send(
@@ -163,7 +164,7 @@ impl Client {
 #[must_use = "await it for the reply"]
 pub struct Pending {
     sent: SentRequest,
-    terms: RetryPolicy,
+    policy: RetryPolicy,
 }
 
 impl Future for Pending {
@@ -171,12 +172,12 @@ impl Future for Pending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let ended = std::task::ready!(Pin::new(&mut self.sent).poll(context));
-        Poll::Ready(self.terms.outcome(ended))
+        Poll::Ready(self.policy.outcome(ended))
     }
 }
 
 /// Whether the node did nothing for a reason that other nodes do not have.
-fn is_of_node(failure: &Failure) -> bool {
+fn is_node_local(failure: &Failure) -> bool {
     match failure.code {
         FailureCode::NotReady | FailureCode::DiskFull | FailureCode::ReadOnly => true,
         FailureCode::Refused
@@ -190,7 +191,7 @@ fn is_of_node(failure: &Failure) -> bool {
 }
 
 /// The answer to a request. If there is none, this future never ends.
-async fn answer_of(sent: SentRequest) -> Result<Message, NoReply> {
+async fn reply_or_pending(sent: SentRequest) -> Result<Message, NoReply> {
     match sent.await {
         Ok(message) => Ok(message),
         Err(_) => future::pending().await,
@@ -207,12 +208,12 @@ async fn within<T>(deadline: Instant, future: impl Future<Output = T>) -> Result
 }
 
 /// Limits the node's time to the time left, so that its own report of a time-out still arrives.
-fn shorten(message: &mut Message, left: Duration) {
+fn cap_timeout(message: &mut Message, left: Duration) {
     if let Message::Put(Put { timeout_ms, .. }) | Message::Get(Get { timeout_ms, .. }) = message {
         *timeout_ms = millis(left).min(*timeout_ms);
     }
 }
 
-fn wait(timeout_ms: u32) -> Duration {
+fn duration_of(timeout_ms: u32) -> Duration {
     Duration::from_millis(u64::from(timeout_ms))
 }

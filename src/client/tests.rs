@@ -1,7 +1,7 @@
 //! The client against a node that plays a script: frames over a real loopback socket, and every way in which a node can
 //! fail a client.
 
-mod elsewhere;
+mod failover;
 mod node;
 mod stable;
 mod ttl;

@@ -10,13 +10,13 @@ use crate::wire::{Answer, Message, Outcome, Question};
 
 /// The least time that the client waits for the outcome of a change of the ring. A node waits 20 seconds for it,
 /// because it may have to wait for the next leader; when nothing can be decided it reports that soon.
-const DECISION: Duration = Duration::from_secs(22);
+const RING_CHANGE_TIMEOUT: Duration = Duration::from_secs(22);
 
 /// Facts about a request that decide how it ended.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetryPolicy {
     pub(super) timeout: Duration,
-    pub(super) stake: SideEffect,
+    pub(super) side_effect: SideEffect,
 }
 
 /// The thing that a request changes. A request that changes something is sent once.
@@ -48,9 +48,9 @@ impl SideEffect {
 
 impl RetryPolicy {
     /// The least time that the node may take once it has the request.
-    pub(super) fn takes(&self) -> Duration {
-        match self.stake {
-            SideEffect::Ring => DECISION,
+    pub(super) fn min_timeout(&self) -> Duration {
+        match self.side_effect {
+            SideEffect::Ring => RING_CHANGE_TIMEOUT,
             SideEffect::Nothing | SideEffect::Value { .. } => Duration::ZERO,
         }
     }
@@ -59,7 +59,7 @@ impl RetryPolicy {
         if let Ok(Message::Failure(failure)) = ended {
             return Err(ClientError::Refused(failure));
         }
-        match self.stake {
+        match self.side_effect {
             SideEffect::Nothing => ended.map_err(|lost| match lost {
                 NoReply::TimedOut | NoReply::Silent => ClientError::Timeout { after: self.timeout },
                 NoReply::Broken(why) => ClientError::Broken(why),
@@ -80,7 +80,9 @@ impl RetryPolicy {
                     Err(unknown(operation, repeatable, why, Some(reply)))
                 }
                 Ok(message) => Ok(message),
-                Err(lost) => Err(unknown(operation, repeatable, self.unheard(lost), None)),
+                Err(lost) => {
+                    Err(unknown(operation, repeatable, self.describe_no_reply(lost), None))
+                }
             },
             SideEffect::Ring => match ended {
                 Ok(Message::Answer(Answer::Undecided(why))) => Err(ClientError::Undecided(why)),
@@ -89,16 +91,16 @@ impl RetryPolicy {
                     let why = format!("the node answered with {}", other.kind());
                     Err(undecided(&why))
                 }
-                Err(lost) => Err(undecided(&self.unheard(lost))),
+                Err(lost) => Err(undecided(&self.describe_no_reply(lost))),
             },
         }
     }
 
     /// The reason why the outcome of a change is unknown.
-    fn unheard(&self, lost: NoReply) -> String {
+    fn describe_no_reply(&self, lost: NoReply) -> String {
         match lost {
             NoReply::TimedOut | NoReply::Silent => {
-                format!("no answer within {:?}", self.timeout.max(self.takes()))
+                format!("no answer within {:?}", self.timeout.max(self.min_timeout()))
             }
             NoReply::Broken(why) => why,
             NoReply::Protocol(why) => format!("the node broke the protocol: {why}"),
