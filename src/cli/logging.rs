@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::args::Command;
 use super::paint::Paint;
 use super::redacted::redacted;
-use crate::server::AUDIT;
+use crate::server::AUDIT_TARGET;
 
 /// A line of the log as JSON.
 #[derive(Debug, Serialize)]
@@ -72,7 +72,7 @@ fn levels_and_pattern(filter: &str) -> (&str, Option<Regex>) {
 /// Logs warnings, or the levels in `RINGDOVE_LOG`. With `RINGDOVE_LOG_FORMAT=json` each line is a JSON document.
 pub(super) fn begin(command: &Command) {
     // The demo cuts and kills on purpose, so the nodes' warnings about it are not useful.
-    let standard = format!("warn,{AUDIT}=info");
+    let standard = format!("warn,{AUDIT_TARGET}=info");
     let unless_said = if matches!(command, Command::Demo(_)) { "off" } else { &standard };
     let filter = std::env::var("RINGDOVE_LOG").unwrap_or_else(|_| unless_said.to_owned());
     let (levels, pattern) = levels_and_pattern(&filter);

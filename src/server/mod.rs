@@ -41,4 +41,4 @@ pub use network::fronts::Fronts;
 pub use network::links::Links;
 pub use node::Node;
 #[cfg(feature = "cli")]
-pub(crate) use shared::access::AUDIT;
+pub(crate) use shared::access::AUDIT_TARGET;

@@ -41,8 +41,8 @@ pub(in crate::server) async fn follow(
                 "{name} leads to {addr} now; this node advertises that instead of {current}"
             );
             context.set_addr(addr);
-            context.secrets.move_to(addr.ip());
-            context.control.advertised(addr);
+            context.secrets.add_address(addr.ip());
+            context.control.address_changed(addr);
         }
     }
 }

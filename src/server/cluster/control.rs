@@ -23,9 +23,11 @@ use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::Growth;
 use crate::server::network::lanes::lane_count;
 use crate::server::shared::context::NodeContext;
-use crate::server::shared::control_box::{ControlInbox, News, PendingQuestion, Said};
+use crate::server::shared::control_mailbox::{
+    ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
+};
+use crate::server::shared::driver_context::Clock;
 use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
-use crate::server::shared::surroundings::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{Answer, Failure, FailureCode, Frame, LogStats, Message, Question};
@@ -37,8 +39,8 @@ const PLANS: usize = 1;
 enum Next {
     Time,
     Datagram(io::Result<Packet>),
-    News(News),
-    Said(Said),
+    News(ControlEvent),
+    Said(ReceivedMessage),
     Ask(Box<PendingQuestion>),
     Stop { orderly: bool },
 }
@@ -114,7 +116,7 @@ impl ControlLoop {
                     Next::Datagram(Ok(packet)) => {
                         let from = packet.from;
                         if self.context.links.open(from, self.context.advertise)
-                            && let strangers = &self.context.secrets.strangers
+                            && let strangers = &self.context.secrets.auth_failures
                             && let Some(bytes) = self.datagrams.open(packet, strangers).await
                         {
                             self.step(Event::Datagram(from, bytes)).await;
@@ -166,7 +168,7 @@ impl ControlLoop {
             self.control.set_secrecy(self.datagrams.secrecy());
             self.lines.close();
             for driver in self.context.drivers.iter() {
-                driver.complete(Completion::Secrets);
+                driver.complete(Completion::SecretsChanged);
             }
         }
     }
@@ -186,7 +188,7 @@ impl ControlLoop {
         if !self.growth.is_due(now) {
             return;
         }
-        let logs = || self.context.drivers.iter().map(Mailbox::books).map(|books| books.log);
+        let logs = || self.context.drivers.iter().map(Mailbox::stats).map(|books| books.log);
         // A shard that has not begun yet has told nothing, and would seem to grow.
         if logs().any(|log| log.bytes == 0) {
             return;
@@ -198,7 +200,7 @@ impl ControlLoop {
     }
 
     fn count_requests(&mut self) {
-        let frames = self.context.drivers.iter().map(|driver| driver.books().frames);
+        let frames = self.context.drivers.iter().map(|driver| driver.stats().frames);
         self.control.set_request_frames(frames.sum());
     }
 
@@ -210,20 +212,20 @@ impl ControlLoop {
         };
         let datagram = async { Next::Datagram(self.datagrams.receive().await) };
         let news = async {
-            match self.inbox.news.recv().await {
-                Ok(News::Stop { orderly }) => Next::Stop { orderly },
+            match self.inbox.events.recv().await {
+                Ok(ControlEvent::Stop { orderly }) => Next::Stop { orderly },
                 Err(_) => Next::Stop { orderly: false },
                 Ok(news) => Next::News(news),
             }
         };
         let said = async {
-            match self.inbox.said.recv().await {
+            match self.inbox.messages.recv().await {
                 Ok(said) => Next::Said(said),
                 Err(_) => Next::Stop { orderly: false },
             }
         };
         let ask = async {
-            match self.inbox.asks.recv().await {
+            match self.inbox.questions.recv().await {
                 Ok(asked) => Next::Ask(Box::new(asked)),
                 Err(_) => Next::Stop { orderly: false },
             }
@@ -232,9 +234,9 @@ impl ControlLoop {
         time.or(news.or(said.or(datagram.or(ask)))).await
     }
 
-    async fn on_news(&mut self, news: News) {
+    async fn on_news(&mut self, news: ControlEvent) {
         match news {
-            News::LaneOpened { member, number, shards } => {
+            ControlEvent::LaneOpened { member, number, shards } => {
                 let count = lane_count(self.context.shards, shards);
                 let lanes = self.lanes.entry(member);
                 let lanes = lanes.or_insert(Lanes { open: BTreeSet::new(), count });
@@ -243,23 +245,31 @@ impl ControlLoop {
                     self.step(Event::Lane(member, true)).await;
                 }
             }
-            News::LaneLost { member, number } => {
+            ControlEvent::LaneLost { member, number } => {
                 let Some(lanes) = self.lanes.get_mut(&member) else { return };
                 let was_whole = lanes.whole();
                 if lanes.open.remove(&number) && was_whole {
                     self.step(Event::Lane(member, false)).await;
                 }
             }
-            News::LineOpened { from, protocol, stream } => {
+            ControlEvent::ControlLinkOpened { from, protocol, stream } => {
                 self.lines.opened(&self.context, from, protocol, stream);
             }
-            News::Advertised(addr) => self.step(Event::Advertised(addr)).await,
-            News::Resolved(seed, addrs) => self.step(Event::Resolved(seed, addrs)).await,
-            News::Reported(shard, report) => self.step(Event::Reported(shard, report)).await,
-            News::Seen(shard, actors) => self.step(Event::Seen(shard, actors)).await,
-            News::Refused(shard, said) => self.step(Event::Refused(shard, said)).await,
-            News::Disk(shard, disk) => self.step(Event::Disk(shard, disk)).await,
-            News::Stop { .. } => {}
+            ControlEvent::AddressChanged(addr) => self.step(Event::Advertised(addr)).await,
+            ControlEvent::SeedResolved(seed, addrs) => {
+                self.step(Event::Resolved(seed, addrs)).await
+            }
+            ControlEvent::TransitionReported(shard, report) => {
+                self.step(Event::Reported(shard, report)).await
+            }
+            ControlEvent::ActorsSeen(shard, actors) => self.step(Event::Seen(shard, actors)).await,
+            ControlEvent::RetirementVotes(shard, said) => {
+                self.step(Event::Refused(shard, said)).await
+            }
+            ControlEvent::DiskStateChanged(shard, disk) => {
+                self.step(Event::Disk(shard, disk)).await
+            }
+            ControlEvent::Stop { .. } => {}
         }
     }
 
@@ -304,7 +314,7 @@ impl ControlLoop {
                         log::warn!("seed {seed} cannot be resolved: {error}");
                         Vec::new()
                     });
-                    control.resolved(seed, addrs);
+                    control.seed_resolved(seed, addrs);
                 };
                 rt::spawn(resolve).detach();
             }
@@ -319,7 +329,7 @@ impl ControlLoop {
                 }
                 // The driver receives the view before any client that is let in now.
                 if reaches_quorums(&view) && !self.control.is_behind() {
-                    self.context.startup_gate.open();
+                    self.context.startup_gate.connections();
                 }
             }
             Effect::Dial(routes) => {
@@ -332,7 +342,7 @@ impl ControlLoop {
             }
             Effect::Refuse(actors) => {
                 for driver in self.context.drivers.iter() {
-                    driver.complete(Completion::Refuse(actors.clone()));
+                    driver.complete(Completion::FenceActors(actors.clone()));
                 }
             }
             Effect::Answer(waits, outcome) => {

@@ -20,7 +20,7 @@ use crate::rt;
 use crate::security::Stream;
 use crate::server::network::greet;
 use crate::server::shared::context::NodeContext;
-use crate::server::shared::control_box::Said;
+use crate::server::shared::control_mailbox::ReceivedMessage;
 use crate::wire::control::ControlMessage;
 use crate::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 
@@ -37,7 +37,7 @@ const AT_ONCE: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(in crate::server) struct ControlLinks {
     open: BTreeMap<NodeId, Line>,
-    said: async_channel::Sender<Said>,
+    said: async_channel::Sender<ReceivedMessage>,
 }
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ struct Outgoing {
 
 impl ControlLinks {
     /// No lines yet. Messages that arrive on them go to `said`.
-    pub(in crate::server) fn new(said: async_channel::Sender<Said>) -> Self {
+    pub(in crate::server) fn new(said: async_channel::Sender<ReceivedMessage>) -> Self {
         ControlLinks { open: BTreeMap::new(), said }
     }
 
@@ -130,7 +130,7 @@ async fn dial(
     to: NodeId,
     at: SocketAddr,
     messages: async_channel::Receiver<Outgoing>,
-    said: async_channel::Sender<Said>,
+    said: async_channel::Sender<ReceivedMessage>,
 ) {
     let ended = async {
         let opened = connect(&context, to, at).await?;
@@ -145,7 +145,7 @@ async fn dial(
 
 /// Opens a connection, and returns it with the protocol that both nodes speak.
 async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Result<(Stream, u16)> {
-    if !context.links.open(context.advertise, at) || !context.hears(to) {
+    if !context.links.open(context.advertise, at) || !context.is_link_open(to) {
         return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
     }
     let hello = context.hello(Purpose::Control { from: context.caller(to) });
@@ -170,22 +170,22 @@ async fn carry(
     other: NodeId,
     (stream, spoken): (Stream, u16),
     messages: async_channel::Receiver<Outgoing>,
-    said: async_channel::Sender<Said>,
+    said: async_channel::Sender<ReceivedMessage>,
 ) -> io::Result<()> {
     stream.socket().set_nodelay(true)?;
     rt::end_when_unheard(stream.socket())?;
     let secret = stream.secret();
     // The other node may keep the connection open, or may have opened it just before the change.
-    let outdated = context.secrets.until(|secrets| {
+    let outdated = context.secrets.wait_until(|secrets| {
         let error = || Err(io::Error::other("the secret that it was opened with has been removed"));
-        (!secrets.takes_member(secret)).then(error)
+        (!secrets.accepts_member(secret)).then(error)
     });
     let (mut reading, mut writing) = stream.split();
     let hear = async {
         loop {
             let message = read(&mut reading).await?;
             // A cut drops everything.
-            if context.hears(other) && said.send((other, Box::new(message))).await.is_err() {
+            if context.is_link_open(other) && said.send((other, Box::new(message))).await.is_err() {
                 return Ok(());
             }
         }
@@ -198,7 +198,7 @@ async fn carry(
                     "the other node does not speak protocol {protocol}"
                 )));
             }
-            if context.hears(other) {
+            if context.is_link_open(other) {
                 writing.write_all(&bytes).await?;
                 writing.flush().await?;
             }

@@ -76,7 +76,7 @@ impl Datagrams {
         match self.envelope.open(packet.from, &packet.bytes) {
             Opened::Datagram(bytes) => return Some(bytes),
             Opened::Send(to, packets) => self.send_all(to, packets).await,
-            Opened::Foreign => strangers.note(packet.from),
+            Opened::Foreign => strangers.record(packet.from),
             Opened::Nothing => {}
         }
         None

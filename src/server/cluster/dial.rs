@@ -188,7 +188,7 @@ impl KeptLane {
 
     async fn connect(&self) -> io::Result<Stream> {
         let (context, route) = (&self.context, &self.route);
-        if !context.links.open(context.advertise, route.addr) || !context.hears(route.id) {
+        if !context.links.open(context.advertise, route.addr) || !context.is_link_open(route.id) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
         }
         context.secrets.connect(route.addr, CONNECT).await
@@ -221,7 +221,7 @@ impl KeptLane {
         let secret = link.secret;
         let (member, number, shards) = (self.route.member, self.number, welcome.shards);
         let protocol = welcome.protocol;
-        let lane = NewLane { member, number, shards, protocol, link, alive: Some(alive) };
+        let lane = NewLane { member, number, shards, protocol, link, guard: Some(alive) };
         let (shard, _) = shards_of_lane(number, self.context.shards, shards);
         self.context.drivers[usize::from(shard)].complete(Completion::Lane(lane));
         (self.open, self.secret) = (Some(open), secret);

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use crate::server::data::segment_worker::SegmentWorker;
 use crate::server::data::syncer::{SyncMode, Syncer};
+use crate::server::shared::driver_context::DriverContext;
 use crate::server::shared::inbox::Completion;
-use crate::server::shared::surroundings::DriverContext;
 use crate::shard::Shard;
 use crate::shard::event::Event;
 use crate::storage::{Batch, Disk, LogEnd, SegmentJobResult};
@@ -48,7 +48,7 @@ impl<D: Disk> Appending<D> {
     pub(in crate::server) fn start(context: DriverContext, end: LogEnd) -> io::Result<Self> {
         let number = context.number;
         let mailbox = context.drivers[usize::from(number)].clone();
-        let position = Arc::clone(&context.position);
+        let position = Arc::clone(&context.synced_position);
         let done = move |synced: Result<Batch, String>| match synced {
             Ok(upto) => {
                 position.store(upto.0, Ordering::Release);
@@ -97,7 +97,7 @@ impl<D: Disk> Appending<D> {
         match shard.flush() {
             Ok(None) => None,
             Ok(Some(job)) => {
-                self.context.counters.appends.one();
+                self.context.counters.appends.increment();
                 let upto = job.upto;
                 self.syncer.hand(job);
                 (self.context.sync != SyncMode::Always).then_some(Event::Appended(upto))
@@ -165,7 +165,7 @@ impl<D: Disk> Appending<D> {
         };
         if disk != self.told_disk {
             self.told_disk = disk;
-            self.context.control.disk(self.context.number, disk);
+            self.context.control.disk_state_changed(self.context.number, disk);
         }
     }
 

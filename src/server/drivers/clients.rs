@@ -9,12 +9,12 @@ use bytes::BytesMut;
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
-use crate::server::metrics::timings::{End, Kind};
+use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::audit;
-use crate::server::shared::gathers::GATHER;
-use crate::server::shared::inbox::{Completion, Quiet, frame_of};
-use crate::server::shared::local_client::DESK;
-use crate::server::shared::requests::{Destination, InvalidRequest, checked};
+use crate::server::shared::gathers::GATHER_CONNECTION;
+use crate::server::shared::inbox::{Completion, DrainGuard, frame_of};
+use crate::server::shared::local_client::LOCAL_CONNECTION;
+use crate::server::shared::validation::{Destination, InvalidRequest, validate};
 use crate::shard::event::{Event, Origin};
 use crate::storage::Disk;
 use crate::wire::{self, Answer, Failure, FailureCode, Frame, Message, WireError};
@@ -22,7 +22,7 @@ use crate::wire::{self, Answer, Failure, FailureCode, Frame, Message, WireError}
 impl<D: Disk> Driver<D> {
     /// A whole frame came in from a client.
     pub(in crate::server) fn client_frame(&mut self, at: usize, mut bytes: BytesMut) {
-        self.context.counters.client_frames.raise(1);
+        self.context.counters.client_frames.add_single_writer(1);
         let len = bytes.len();
         // If only the body is invalid, the header can be read, and the client can be told which request failed.
         let request = wire::peek(&bytes).ok().flatten().map_or(0, |header| header.request);
@@ -41,7 +41,8 @@ impl<D: Disk> Driver<D> {
             return;
         };
         let allowed = access.check(&frame.message, self.now.wall_ms);
-        let begun = InFlight { bytes: len, kind: Kind::of(&frame.message), at: self.now.elapsed };
+        let begun =
+            InFlight { bytes: len, kind: RequestKind::of(&frame.message), at: self.now.elapsed };
         if !waiting.begin(request, begun) {
             let why = format!("request {request} is under way on this connection already");
             return self.malformed(at, request, &why);
@@ -57,7 +58,7 @@ impl<D: Disk> Driver<D> {
         if let Some(client) = self.sockets.connections.get_mut(at) {
             audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
         }
-        match checked(frame) {
+        match validate(frame) {
             // It was not usual.
             Ok((frame, Destination::Key(_)))
                 if frame.slot.shard(self.shards) == self.context.number =>
@@ -82,7 +83,7 @@ impl<D: Disk> Driver<D> {
                 if shard == self.context.number {
                     return self.step_request(origin, frame);
                 }
-                self.context.counters.handoffs.one();
+                self.context.counters.handoffs.increment();
                 let other = &self.context.drivers[usize::from(shard)];
                 if !other.request(origin, frame) {
                     let words = "this key's shard is overloaded; nothing was done; try again later";
@@ -105,14 +106,14 @@ impl<D: Disk> Driver<D> {
 
     /// Passes a reply to the driver that received the request, and from there to the client.
     pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame) {
-        if origin.connection == DESK {
+        if origin.connection == LOCAL_CONNECTION {
             return self.answers.push((origin.request, frame.message));
         }
         if origin.driver != self.context.number {
-            self.context.counters.handoffs.one();
+            self.context.counters.handoffs.increment();
             return self.outbox.push((origin.driver, Completion::Reply(origin, Box::new(frame))));
         }
-        if origin.connection == GATHER {
+        if origin.connection == GATHER_CONNECTION {
             return self.gather_reply(origin, frame.message);
         }
         // A client that has closed meanwhile gets no reply.
@@ -130,7 +131,7 @@ impl<D: Disk> Driver<D> {
         };
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let took = self.now.elapsed.saturating_sub(begun.at);
-        timings.count(begun.kind, End::of(&frame.message), took);
+        timings.record(begun.kind, RequestOutcome::of(&frame.message), took);
         if let Err(error) = connection.queue(&Frame { request: origin.request, ..frame }) {
             let words = format!("the answer does not fit into a frame: {error}");
             let failure = Message::Failure(Failure::new(FailureCode::Refused, words));
@@ -143,7 +144,7 @@ impl<D: Disk> Driver<D> {
     /// An answer to a client's request is in its buffer.
     pub(in crate::server) fn answered(&mut self, at: usize) {
         self.sockets.account_memory(at);
-        self.context.counters.frames_out.raise(1);
+        self.context.counters.frames_out.add_single_writer(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
         self.report_quiet();
@@ -155,7 +156,7 @@ impl<D: Disk> Driver<D> {
         if matches!(connection.role, Role::Lane(_)) {
             return self.close(at, why);
         }
-        self.context.counters.clients_refused.one();
+        self.context.counters.clients_refused.increment();
         let words = format!("{why}; this request had no effect, and the connection closes");
         let failure = Failure::new(FailureCode::Refused, words);
         let queued = connection.queue(&frame_of(request, Message::Failure(failure)));
@@ -164,7 +165,7 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Refuses requests from now on.
-    pub(in crate::server) fn on_stop(&mut self, quiet: Quiet) {
+    pub(in crate::server) fn on_stop(&mut self, quiet: DrainGuard) {
         self.stopping = true;
         self.quiet = Some(quiet);
         self.report_quiet();

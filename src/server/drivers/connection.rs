@@ -15,7 +15,7 @@ use crate::ring::MemberNumber;
 use crate::security::{Link, Received, SecretId, Tls, receive, send};
 use crate::server::metrics::metrics::Counters;
 use crate::server::shared::access::Access;
-use crate::server::shared::inbox::{Alive, NewClient, NewLane};
+use crate::server::shared::inbox::{LaneGuard, NewClient, NewLane};
 use crate::server::shared::secrets::NodeSecrets;
 use crate::wire::{self, Frame, WireError};
 
@@ -66,7 +66,7 @@ pub(in crate::server) struct Lane {
     /// Whether its frames count.
     pub(in crate::server) state: LaneState,
     /// Dropped with the connection, which tells the task that dialled.
-    _alive: Option<Alive>,
+    _alive: Option<LaneGuard>,
 }
 
 /// The result of a read.
@@ -126,13 +126,13 @@ pub(in crate::server) struct Connection {
 impl Connection {
     /// A client's connection.
     pub(in crate::server) fn client(client: NewClient) -> Self {
-        let waiting = Waiting::new(client.place);
+        let waiting = Waiting::new(client.permit);
         Connection::new(client.link, Role::Client(waiting), client.access)
     }
 
     /// The connection of a client that speaks the Redis protocol.
     pub(in crate::server) fn redis(mut client: NewClient, settings: Settings) -> Self {
-        let waiting = Waiting::new(client.place);
+        let waiting = Waiting::new(client.permit);
         let first = std::mem::take(&mut client.link.ahead);
         let redis = Redis::new(Session::new(settings), waiting, first);
         Connection::new(client.link, Role::Redis(Box::new(redis)), client.access)
@@ -140,9 +140,9 @@ impl Connection {
 
     /// A member's connection.
     pub(in crate::server) fn lane(lane: NewLane) -> Self {
-        let NewLane { member, number, protocol, alive, .. } = lane;
+        let NewLane { member, number, protocol, guard: alive, .. } = lane;
         let role = Lane { member, number, protocol, state: LaneState::Whole, _alive: alive };
-        Connection::new(lane.link, Role::Lane(role), Access::Free)
+        Connection::new(lane.link, Role::Lane(role), Access::Unrestricted)
     }
 
     fn new(link: Link, role: Role, access: Access) -> Self {
@@ -249,7 +249,7 @@ impl Connection {
         counters: &Counters,
     ) -> io::Result<bool> {
         let Role::Redis(redis) = &mut self.role else { return Ok(false) };
-        counters.reads.one();
+        counters.reads.increment();
         match receive(&mut self.socket, &mut self.tls, buffer) {
             Ok(Received { len: 0, .. }) => {
                 redis.input.ended = true;
@@ -283,7 +283,7 @@ impl Connection {
         if kept == buffer.len() {
             return Ok(Filled::Bytes { len: kept, more: true });
         }
-        counters.reads.one();
+        counters.reads.increment();
         match receive(&mut self.socket, &mut self.tls, &mut buffer[kept..]) {
             Ok(Received { len: 0, .. }) => Ok(Filled::Kept { len: kept, ended: true }),
             Ok(Received { len, more }) => {
@@ -310,7 +310,7 @@ impl Connection {
         let have = self.rest.len();
         // The buffer doubles, because a header alone does not justify megabytes of memory.
         self.rest.resize(whole.min(have * 2), 0);
-        counters.reads.one();
+        counters.reads.increment();
         let received = receive(&mut self.socket, &mut self.tls, &mut self.rest[have..]);
         self.rest.truncate(have + received.as_ref().map_or(0, |received| received.len));
         match received {
@@ -414,7 +414,7 @@ impl Connection {
     /// Writes waiting bytes until the socket takes no more.
     pub(in crate::server) fn write(&mut self, counters: &Counters) -> io::Result<()> {
         while self.unsent() > 0 {
-            counters.writes.one();
+            counters.writes.increment();
             let bytes = &self.out[self.sent..];
             match send(&mut self.socket, &mut self.tls, bytes) {
                 Ok(written) => {

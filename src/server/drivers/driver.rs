@@ -24,11 +24,11 @@ use super::sockets::Sockets;
 use crate::causality::Actor;
 use crate::resp::Request;
 #[cfg(feature = "http")]
-use crate::server::metrics::figures::Figures;
+use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
+use crate::server::shared::driver_context::DriverContext;
 use crate::server::shared::gathers::Gathers;
-use crate::server::shared::inbox::{Books, Completion, Inbox, InboxItem, Quiet};
-use crate::server::shared::surroundings::DriverContext;
+use crate::server::shared::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
 use crate::shard::event::{Effect, Event, Now};
 use crate::shard::{Shard, ShardConfig};
 use crate::storage::{Disk, Store};
@@ -59,7 +59,7 @@ pub(in crate::server) struct Driver<D: Disk> {
     /// Whether requests are refused because the node is about to end.
     pub(in crate::server) stopping: bool,
     /// Dropped once no client waits for an answer.
-    pub(in crate::server) quiet: Option<Quiet>,
+    pub(in crate::server) quiet: Option<DrainGuard>,
     inbox: Inbox,
     log: Appending<D>,
     /// The buffer into which sockets are read.
@@ -134,13 +134,18 @@ impl<D: Disk> Driver<D> {
 
     fn tell_books(&self) {
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
-        self.inbox.tell_books(Books { hints, copied, log, frames: self.shard.request_frames() });
+        self.inbox.publish_stats(ShardStats {
+            hints,
+            copied,
+            log,
+            frames: self.shard.request_frames(),
+        });
     }
 
     #[cfg(feature = "http")]
-    fn figures(&self) -> Figures {
+    fn figures(&self) -> ShardGauges {
         let (key_memory, key_memory_max) = self.shard.key_memory();
-        Figures {
+        ShardGauges {
             shard: self.shard.metrics(),
             keys: self.shard.store().key_count(),
             key_memory,
@@ -155,7 +160,7 @@ impl<D: Disk> Driver<D> {
         let left = std::mem::take(&mut self.sockets.left);
         self.shard.worked(elapsed.saturating_sub(self.now.elapsed), left);
         let timeout = until.map(|until| until.saturating_sub(elapsed));
-        self.context.counters.rounds.one();
+        self.context.counters.rounds.increment();
         match self.sockets.poll.poll(events, timeout) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
             polled => polled,
@@ -204,7 +209,7 @@ impl<D: Disk> Driver<D> {
             self.context.drivers[usize::from(driver)].complete(completion);
         }
         for (request, message) in self.answers.drain(..) {
-            self.context.desk.answer(request, message);
+            self.context.local_client.answer(request, message);
         }
         self.sockets.write_dirty();
         Ok(())
@@ -237,7 +242,7 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn tell_retired(&mut self, old: Actor, new: Actor) {
         let drivers = 0..self.context.drivers.len() as u16;
         let others = drivers.filter(|driver| *driver != self.context.number);
-        self.outbox.extend(others.map(|driver| (driver, Completion::Retire(old, new))));
+        self.outbox.extend(others.map(|driver| (driver, Completion::ActorRetired(old, new))));
     }
 
     fn drain_inbox(&mut self) {
@@ -267,16 +272,16 @@ impl<D: Disk> Driver<D> {
             Completion::Segment(made) => {
                 self.log.on_segment(&mut self.shard, made, self.now.elapsed)
             }
-            Completion::Refuse(actors) => self.step(Event::Refuse(actors)),
-            Completion::Retire(old, new) => self.step(Event::Retire(old, new)),
+            Completion::FenceActors(actors) => self.step(Event::Refuse(actors)),
+            Completion::ActorRetired(old, new) => self.step(Event::Retire(old, new)),
             Completion::Client(client) => {
                 self.let_in(Connection::client(client));
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
-            Completion::Secrets => self.close_outdated(),
+            Completion::SecretsChanged => self.close_outdated(),
             Completion::Lane(lane) => self.on_new_lane(lane),
             #[cfg(feature = "http")]
-            Completion::Look(reply_to) => {
+            Completion::ReportGauges(reply_to) => {
                 // A task that no longer waits needs no answer.
                 let _ = reply_to.try_send(self.figures());
             }

@@ -108,7 +108,7 @@ impl<D: Disk> Driver<D> {
     /// Disconnects the clients that hold most memory until the total is within its limit.
     pub(in crate::server) fn evict_largest_clients(&mut self) {
         while let Some(at) = self.sockets.heaviest() {
-            self.context.counters.clients_refused.one();
+            self.context.counters.clients_refused.increment();
             self.close(at, "it held too much");
         }
     }

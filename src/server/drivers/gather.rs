@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use crate::server::shared::gathers::{GATHER, NodeSums, Parts, Then};
+use crate::server::shared::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
 use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
@@ -20,14 +20,15 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn gather(&mut self, reply_to: Origin, frame: Frame, parts: Parts) {
         let (due, missing) = (self.now.elapsed + PATIENCE, usize::from(self.shards));
         let id = self.gathers.begin(reply_to, due, missing, parts, &frame.message);
-        let origin = Origin { driver: self.context.number, connection: GATHER, request: id };
+        let origin =
+            Origin { driver: self.context.number, connection: GATHER_CONNECTION, request: id };
         let part = |message| Frame { message, ..frame_of(id, Message::Peer(PeerMessage::Stored)) };
         let others = (0..).zip(self.context.drivers.iter());
         let others = others.filter(|(number, _)| *number != self.context.number);
         let busy = others
             .filter(|(_, driver)| !driver.request(origin, part(frame.message.clone())))
             .count();
-        if !self.gathers.goes_on_without(id, busy) {
+        if !self.gathers.tolerates_missing(id, busy) {
             return self.close_gather(id, Some(too_busy()));
         }
         self.step(Event::Client(origin, part(frame.message)));
@@ -45,18 +46,25 @@ impl<D: Disk> Driver<D> {
             let other = &self.context.drivers[usize::from(origin.driver)];
             return other.complete(Completion::Gathered(origin, part));
         }
-        let then = self.gathers.count(origin.request, part);
+        let then = self.gathers.add_shard_counts(origin.request, part);
         self.go_on(origin.request, then);
     }
 
-    fn go_on(&mut self, id: u64, then: Then) {
+    fn go_on(&mut self, id: u64, then: NextStep) {
         match then {
-            Then::Wait => {}
-            Then::Finish(failure) => self.close_gather(id, failure),
-            Then::Ask(question, recovering) => {
-                let origin =
-                    Origin { driver: self.context.number, connection: GATHER, request: id };
-                if !self.context.control.ask_knowing(origin, frame_of(id, *question), recovering) {
+            NextStep::Wait => {}
+            NextStep::Finish(failure) => self.close_gather(id, failure),
+            NextStep::Ask(question, recovering) => {
+                let origin = Origin {
+                    driver: self.context.number,
+                    connection: GATHER_CONNECTION,
+                    request: id,
+                };
+                if !self.context.control.ask_with_recovering(
+                    origin,
+                    frame_of(id, *question),
+                    recovering,
+                ) {
                     self.close_gather(id, Some(too_busy()));
                 }
             }
@@ -77,7 +85,7 @@ impl<D: Disk> Driver<D> {
         let answered = match failure {
             Some(failure) => Err(failure),
             None => {
-                let books = || self.context.drivers.iter().map(Mailbox::books);
+                let books = || self.context.drivers.iter().map(Mailbox::stats);
                 let hints = books().map(|books| books.hints).sum();
                 let copied = books().map(|books| books.copied).sum();
                 let free = free_bytes(&self.context.data).unwrap_or(0);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::server::metrics::timings::Kind;
+use crate::server::metrics::timings::RequestKind;
 use crate::server::shared::inbox::Permit;
 
 /// Requests of one client that may be under way; with more, the node stops reading from it.
@@ -29,7 +29,7 @@ pub(in crate::server) struct InFlight {
     /// Its size.
     pub(in crate::server) bytes: usize,
     /// Its kind.
-    pub(in crate::server) kind: Kind,
+    pub(in crate::server) kind: RequestKind,
     /// When it came, on the node's clock.
     pub(in crate::server) at: Duration,
 }
@@ -99,9 +99,9 @@ mod tests {
 
     #[test]
     fn requests_beyond_the_limit_are_read_only_to_be_refused() {
-        let permit = Permit::take(&Arc::default(), 1).expect("a place");
+        let permit = Permit::try_acquire(&Arc::default(), 1).expect("a place");
         let mut waiting = Waiting::new(permit);
-        let begun = |bytes| InFlight { bytes, kind: Kind::Get, at: Duration::ZERO };
+        let begun = |bytes| InFlight { bytes, kind: RequestKind::Get, at: Duration::ZERO };
         let with = |no_time| Pressure { no_memory: false, no_time };
         for request in 0..CLIENT_REQUESTS as u64 {
             assert!(!waiting.is_full(with(false)));

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
 use crate::ring::{MemberNumber, Slot, View};
-use crate::server::network::lanes::{Way, lane_count};
+use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::shared::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::storage::Disk;
@@ -19,13 +19,13 @@ use crate::wire::{self, Frame, Message};
 impl<D: Disk> Driver<D> {
     /// Handles a new view from the control machine.
     pub(in crate::server) fn on_view(&mut self, view: View) {
-        let fallen = self.lanes.fallen(&view);
+        let fallen = self.lanes.newly_down(&view);
         self.lanes.view = Some(view);
         self.close_outdated();
         for member in fallen {
             // It does not answer heartbeats. Frames in its old connections may arrive in an hour or never, and would
             // delay newer frames once it is back. A new connection is better.
-            for at in self.lanes.of(member) {
+            for at in self.lanes.connections_to(member) {
                 self.close(at, "the member does not answer");
             }
         }
@@ -33,7 +33,7 @@ impl<D: Disk> Driver<D> {
     }
 
     fn tell_view(&mut self) {
-        if let Some(view) = self.lanes.told() {
+        if let Some(view) = self.lanes.view_for_shard() {
             self.step(Event::View(view));
         }
     }
@@ -69,7 +69,7 @@ impl<D: Disk> Driver<D> {
         match connection.filter(|connection| connection.secret() != new.link.secret) {
             Some(Connection { role: Role::Lane(lane), .. }) => {
                 lane.state = LaneState::Replaced;
-                self.lanes.gone(old, member, new.number);
+                self.lanes.remove_closed(old, member, new.number);
                 self.sockets.expire(old, self.now.elapsed);
                 self.step(Event::LaneLost(member));
                 self.tell_view();
@@ -86,10 +86,10 @@ impl<D: Disk> Driver<D> {
         lane: u16,
         why: &str,
     ) {
-        if !self.lanes.gone(at, member, lane) {
+        if !self.lanes.remove_closed(at, member, lane) {
             return;
         }
-        self.context.counters.lanes_lost.one();
+        self.context.counters.lanes_lost.increment();
         log::info!("lane {lane} to member {member} broke: {why}");
         self.context.control.lane_lost(member, lane);
         self.step(Event::LaneLost(member));
@@ -103,7 +103,10 @@ impl<D: Disk> Driver<D> {
         slot: Slot,
         is_bulk: bool,
     ) -> Option<usize> {
-        let at = self.lanes.to(member, slot).filter(|at| self.passes(*at, member, Way::To));
+        let at = self
+            .lanes
+            .connection_for(member, slot)
+            .filter(|at| self.passes(*at, member, Direction::To));
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
         let room = connection.map(|connection| (connection.full(), connection.full_for_bulk()));
         match (at, room) {
@@ -115,7 +118,7 @@ impl<D: Disk> Driver<D> {
             }
             _ => {}
         }
-        self.context.counters.frames_lost.one();
+        self.context.counters.frames_lost.increment();
         None
     }
 
@@ -125,14 +128,14 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         match connection.queue(&frame) {
             Ok(bytes) => {
-                self.context.counters.frames_out.raise(1);
+                self.context.counters.frames_out.add_single_writer(1);
                 if frame.message.is_sync() {
                     self.context.counters.sync_bytes_out.add(bytes);
                 }
                 self.sockets.mark_dirty(at);
             }
             Err(error) => {
-                self.context.counters.frames_lost.one();
+                self.context.counters.frames_lost.increment();
                 log::error!("a frame for member {member} is lost: {error}");
             }
         }
@@ -145,9 +148,9 @@ impl<D: Disk> Driver<D> {
         member: MemberNumber,
         mut frame: BytesMut,
     ) {
-        self.context.counters.lane_frames.raise(1);
-        if !self.passes(at, member, Way::From) {
-            return self.context.counters.frames_lost.one();
+        self.context.counters.lane_frames.add_single_writer(1);
+        if !self.passes(at, member, Direction::From) {
+            return self.context.counters.frames_lost.increment();
         }
         let frame = match wire::split(&mut frame) {
             Ok(Some(frame)) => frame,
@@ -165,8 +168,13 @@ impl<D: Disk> Driver<D> {
 
     /// Whether the links let a frame through. A lost frame marks its lane as lossy, and the lane is closed once the
     /// link is open again. Until then neither side notices the cut.
-    pub(in crate::server) fn passes(&mut self, at: usize, member: MemberNumber, way: Way) -> bool {
-        let hears = self.lanes.hears(&self.context.links, member, way);
+    pub(in crate::server) fn passes(
+        &mut self,
+        at: usize,
+        member: MemberNumber,
+        way: Direction,
+    ) -> bool {
+        let hears = self.lanes.is_link_open(&self.context.links, member, way);
         let Some(Connection { role: Role::Lane(lane), .. }) = self.sockets.connections.get_mut(at)
         else {
             return false;

@@ -21,7 +21,7 @@ impl<D: Disk> Driver<D> {
             return None;
         }
         if !matches!(connection.role, Role::Lane(_)) {
-            self.context.counters.clients_let_in.one();
+            self.context.counters.clients_let_in.increment();
         }
         self.sockets.add(connection)
     }

@@ -11,10 +11,10 @@ use super::driver::Driver;
 use super::in_flight::InFlight;
 use crate::ring::MemberNumber;
 use crate::security;
-use crate::server::metrics::timings::{End, Kind};
-use crate::server::network::lanes::Way;
-use crate::server::shared::gathers::GATHER;
-use crate::server::shared::local_client::DESK;
+use crate::server::metrics::timings::{RequestKind, RequestOutcome};
+use crate::server::network::lanes::Direction;
+use crate::server::shared::gathers::GATHER_CONNECTION;
+use crate::server::shared::local_client::LOCAL_CONNECTION;
 use crate::shard::event::{Effect, Event, Origin};
 use crate::shard::{Sender, To};
 use crate::storage::Disk;
@@ -39,10 +39,10 @@ impl<D: Disk> Driver<D> {
                 let role = if reads { security::Role::Read } else { security::Role::Write };
                 let key =
                     || wire::MessageRef::read(header.kind, &frame[wire::HEADER_BYTES..])?.key();
-                if !connection.access.covers(role, key, self.now.wall_ms) {
+                if !connection.access.allows_key(role, key, self.now.wall_ms) {
                     return false;
                 }
-                let kind = if reads { Kind::Get } else { Kind::Put };
+                let kind = if reads { RequestKind::Get } else { RequestKind::Put };
                 let begun = InFlight { bytes: frame.len(), kind, at: self.now.elapsed };
                 let request = header.request;
                 if self.stopping || !waiting.begin(request, begun) {
@@ -51,7 +51,7 @@ impl<D: Disk> Driver<D> {
                 let origin = Origin { driver: self.context.number, connection: id, request };
                 let taken = self.take(Sender::Client(origin), header, frame);
                 if taken {
-                    self.context.counters.client_frames.raise(1);
+                    self.context.counters.client_frames.add_single_writer(1);
                 } else if let Some(Connection { role: Role::Client(waiting), .. }) =
                     self.sockets.connections.get_mut(at)
                 {
@@ -61,10 +61,10 @@ impl<D: Disk> Driver<D> {
             }
             Role::Lane(lane) => {
                 let member = lane.member;
-                let taken = self.passes(at, member, Way::From)
+                let taken = self.passes(at, member, Direction::From)
                     && self.take(Sender::Member(member), header, frame);
                 if taken {
-                    self.context.counters.lane_frames.raise(1);
+                    self.context.counters.lane_frames.add_single_writer(1);
                 }
                 taken
             }
@@ -99,7 +99,7 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         if connection.takes_bytes() {
             connection.push(frame);
-            self.context.counters.frames_out.raise(1);
+            self.context.counters.frames_out.add_single_writer(1);
             self.sockets.mark_dirty(at);
         } else {
             self.send(member, as_message(frame));
@@ -107,8 +107,8 @@ impl<D: Disk> Driver<D> {
     }
 
     fn post_reply(&mut self, origin: Origin, frame: &[u8]) {
-        let here =
-            origin.driver == self.context.number && ![DESK, GATHER].contains(&origin.connection);
+        let here = origin.driver == self.context.number
+            && ![LOCAL_CONNECTION, GATHER_CONNECTION].contains(&origin.connection);
         // A client that has closed meanwhile gets no reply.
         let at = self.sockets.connections.at(origin.connection).filter(|_| here);
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
@@ -127,8 +127,9 @@ impl<D: Disk> Driver<D> {
         let took = self.now.elapsed.saturating_sub(begun.at);
         connection.push(frame);
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        let end = if wire::is_failure(frame) { End::Refused } else { End::Ok };
-        timings.count_alone(begun.kind, end, took);
+        let end =
+            if wire::is_failure(frame) { RequestOutcome::Refused } else { RequestOutcome::Ok };
+        timings.record_single_writer(begun.kind, end, took);
         self.answered(at);
     }
 
@@ -168,9 +169,13 @@ impl<D: Disk> Driver<D> {
             Effect::Send(member, frame) => self.send(member, frame),
             Effect::Reply(origin, frame) => self.reply(origin, frame),
             Effect::Gathered(origin, gathered) => self.gathered(origin, gathered),
-            Effect::Report(report) => self.context.control.reported(self.context.number, report),
-            Effect::Seen(actors) => self.context.control.seen(self.context.number, actors),
-            Effect::Refused(said) => self.context.control.refused(self.context.number, said),
+            Effect::Report(report) => {
+                self.context.control.transition_reported(self.context.number, report)
+            }
+            Effect::Seen(actors) => self.context.control.actors_seen(self.context.number, actors),
+            Effect::Refused(said) => {
+                self.context.control.retirement_votes(self.context.number, said)
+            }
             Effect::Retired(old, new) => self.tell_retired(old, new),
         }
     }

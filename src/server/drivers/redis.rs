@@ -18,11 +18,11 @@ use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::metrics::memory;
 use crate::server::metrics::metrics::Counters;
-use crate::server::metrics::timings::{End, Kind};
+use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::Access;
+use crate::server::shared::driver_context::DriverContext;
 use crate::server::shared::inbox::{NewClient, frame_of};
-use crate::server::shared::requests::{InvalidRequest, checked};
-use crate::server::shared::surroundings::DriverContext;
+use crate::server::shared::validation::{InvalidRequest, validate};
 use crate::shard::event::Origin;
 use crate::storage::Disk;
 use crate::wire::{Failure, FailureCode, Message};
@@ -49,7 +49,7 @@ fn figures(context: &DriverContext, uptime: Duration) -> NodeStats {
 impl<D: Disk> Driver<D> {
     /// A client has connected.
     pub(in crate::server) fn on_redis(&mut self, client: NewClient, id: u64) {
-        let must = client.access.is_unknown();
+        let must = client.access.is_unauthenticated();
         let login = if must { Login::Needed } else { Login::NotNeeded };
         let settings = Settings { login, ..Settings::new(id, rand::random()) };
         if let Some(at) = self.let_in(Connection::redis(client, settings))
@@ -65,17 +65,17 @@ impl<D: Disk> Driver<D> {
         let secrets = &self.context.secrets;
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let is_refused = connection.as_redis().is_some_and(|(it, _)| it.session.refuses(arguments));
-        if is_refused || matches!(connection.access, Access::Free) {
+        if is_refused || matches!(connection.access, Access::Unrestricted) {
             return;
         }
         let granted = match change {
-            Change::LogOut => Ok((Access::Unknown, Login::Needed)),
+            Change::LogOut => Ok((Access::Unauthenticated, Login::Needed)),
             Change::LogIn(token) => secrets
                 .grant(&String::from_utf8_lossy(token), self.now.wall_ms)
                 .map(|access| (access, Login::Done)),
         };
         // After a wrong token the client keeps none that it had.
-        let refused = |why: TokenError| (Access::Unknown, Login::Refused(why.to_string()));
+        let refused = |why: TokenError| (Access::Unauthenticated, Login::Refused(why.to_string()));
         let (access, login) = granted.unwrap_or_else(refused);
         connection.access = access;
         if let Some((redis, _)) = connection.as_redis() {
@@ -113,7 +113,7 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
         let (takes, unsent) = (connection.takes_commands(pressure), connection.unsent());
         let (is_backed_up, is_stranger) =
-            (connection.is_backed_up(pressure), connection.access.is_unknown());
+            (connection.is_backed_up(pressure), connection.access.is_unauthenticated());
         let was_dismissed = connection.closing;
         connection.stalled = !takes && !was_dismissed;
         let Some((redis, _)) = connection.as_redis() else { return false };
@@ -156,7 +156,8 @@ impl<D: Disk> Driver<D> {
             if !connection.takes_commands(pressure) {
                 return;
             }
-            let most = if connection.access.is_unknown() { STRANGER_BYTES } else { usize::MAX };
+            let most =
+                if connection.access.is_unauthenticated() { STRANGER_BYTES } else { usize::MAX };
             let Some((redis, out)) = connection.as_redis() else { return };
             if let Some((arguments, _)) = redis.deferred.take() {
                 self.run_command(at, arguments);
@@ -184,7 +185,7 @@ impl<D: Disk> Driver<D> {
                 Ok(Parsed::Needs(_)) => return,
                 Err(error) => {
                     redis.session.end(&error, out);
-                    self.context.counters.clients_refused.one();
+                    self.context.counters.clients_refused.increment();
                     return self.replied(at);
                 }
             }
@@ -202,7 +203,7 @@ impl<D: Disk> Driver<D> {
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
-        self.context.counters.client_frames.raise(1);
+        self.context.counters.client_frames.add_single_writer(1);
         self.asked.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
         self.ask_for_redis();
@@ -215,7 +216,7 @@ impl<D: Disk> Driver<D> {
             let Some(it) = self.sockets.connections.get_mut(at) else { continue };
             let allowed = it.access.check(&message, self.now.wall_ms);
             let Some((redis, _)) = it.as_redis() else { continue };
-            let (bytes, kind) = (message_bytes(&message), Kind::of(&message));
+            let (bytes, kind) = (message_bytes(&message), RequestKind::of(&message));
             let begun = InFlight { bytes, kind, at: self.now.elapsed };
             assert!(redis.waiting.begin(request, begun), "a session numbers its requests");
             let origin = Origin { driver: self.context.number, connection, request };
@@ -228,7 +229,7 @@ impl<D: Disk> Driver<D> {
                 self.fail(origin, denied.into());
                 continue;
             }
-            match checked(frame_of(request, message)) {
+            match validate(frame_of(request, message)) {
                 Ok((frame, way)) => self.dispatch(origin, frame, way),
                 Err(InvalidRequest::Key(error)) => {
                     self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
@@ -246,7 +247,7 @@ impl<D: Disk> Driver<D> {
         let begun = redis.waiting.end(request).expect("a request has one answer");
         let took = self.now.elapsed.saturating_sub(begun.at);
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
-        timings.count(begun.kind, End::of(&answer), took);
+        timings.record(begun.kind, RequestOutcome::of(&answer), took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
         self.asked.extend(requests.into_iter().map(|request| (id, request)));
@@ -258,7 +259,7 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn replied(&mut self, at: usize) {
         self.sockets.account_memory(at);
         self.sockets.weigh_expected(at);
-        self.context.counters.frames_out.raise(1);
+        self.context.counters.frames_out.add_single_writer(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::connection::Role;
 use super::driver::Driver;
-use crate::server::metrics::timings::{End, Kind};
+use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::storage::Disk;
 use crate::wire;
 
@@ -31,10 +31,11 @@ impl<D: Disk> Driver<D> {
             reply.clear();
             self.shard.shed_request(&header, &mut reply);
             connection.push(&reply);
-            let kind = if header.kind == wire::Kind::Get { Kind::Get } else { Kind::Put };
-            timings.count_alone(kind, End::Refused, Duration::ZERO);
-            self.context.counters.client_frames.raise(1);
-            self.context.counters.frames_out.raise(1);
+            let kind =
+                if header.kind == wire::Kind::Get { RequestKind::Get } else { RequestKind::Put };
+            timings.record_single_writer(kind, RequestOutcome::Refused, Duration::ZERO);
+            self.context.counters.client_frames.add_single_writer(1);
+            self.context.counters.frames_out.add_single_writer(1);
             bytes = rest;
         }
         self.sockets.mark_dirty(at);

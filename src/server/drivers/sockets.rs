@@ -117,7 +117,7 @@ impl Sockets {
             self.strangers.pop_front();
             let at = self.connections.at(id);
             let client = at.and_then(|at| self.connections.get_mut(at));
-            if client.is_some_and(|client| client.access.is_unknown()) {
+            if client.is_some_and(|client| client.access.is_unauthenticated()) {
                 self.doomed.push((id, "it showed no token in time"));
             }
         }

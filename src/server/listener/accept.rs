@@ -13,7 +13,7 @@ use futures_lite::FutureExt;
 use super::admit::Caller;
 use crate::rt::{self, TcpListener, TcpStream};
 use crate::security::is_foreign;
-use crate::server::metrics::descriptors::{Places, raise_limit};
+use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::network::fronts::{self, Front};
 use crate::server::shared::access::Access;
 use crate::server::shared::context::NodeContext;
@@ -27,7 +27,7 @@ const EXHAUSTED: Duration = Duration::from_millis(100);
 /// Accepts connections until it is dropped.
 pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeContext>) {
     let next_driver = Arc::new(AtomicUsize::new(0));
-    let places = Places::of(raise_limit(), context.shards);
+    let places = ConnectionLimits::of(raise_limit(), context.shards);
     // Logs a lasting problem only once.
     let (mut refused, mut crowded) = (false, false);
     loop {
@@ -44,7 +44,8 @@ pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeConte
             }
         };
         refused = false;
-        let Some(permit) = Permit::take(&context.halfway, places.handshakes) else {
+        let Some(permit) = Permit::try_acquire(&context.handshakes_in_flight, places.handshakes)
+        else {
             if !std::mem::replace(&mut crowded, true) {
                 log::warn!(
                     "{} connections are in their handshake; further ones are dropped",
@@ -69,7 +70,7 @@ async fn receive(
     stream: TcpStream,
     context: &Arc<NodeContext>,
     next_driver: &AtomicUsize,
-    places: Places,
+    places: ConnectionLimits,
     halfway: Permit,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
@@ -85,7 +86,7 @@ async fn receive(
         }
     };
     let caller = rt::timeout(PATIENCE, recognise(stream, front, context)).await??;
-    if matches!(caller.access, Access::Free) && !context.secrets.take_plain() {
+    if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
         return rt::timeout(PATIENCE, caller.refuse_plain()).await?;
     }
     let admitted = caller.admit(context, (next_driver, places.clients), halfway);
@@ -96,21 +97,21 @@ async fn receive(
 async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io::Result<Caller> {
     let protection = context.secrets.current();
     let Some(protection) = protection.filter(|_| front == Front::Tls) else {
-        return Ok(Caller { stream: stream.into(), front, access: Access::Free });
+        return Ok(Caller { stream: stream.into(), front, access: Access::Unrestricted });
     };
     let from = stream.peer_addr()?;
-    let strangers = &context.secrets.strangers;
+    let strangers = &context.secrets.auth_failures;
     let accepted = protection.accept(stream).await;
     let mut stream = accepted.inspect_err(|error| {
         if is_foreign(error) {
-            strangers.note(from);
+            strangers.record(from);
         }
     })?;
     if stream.is_member() {
-        strangers.forgive(from);
+        strangers.reset(from);
     }
     let front = stream.first(fronts::front_of).await?;
-    Ok(Caller { stream, front, access: Access::Unknown })
+    Ok(Caller { stream, front, access: Access::Unauthenticated })
 }
 
 /// Waits for a caller that says nothing yet: programs open connections ahead of need. Meanwhile it counts as a client. `None`
@@ -118,16 +119,18 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
 async fn first_word(
     stream: &TcpStream,
     context: &NodeContext,
-    places: Places,
+    places: ConnectionLimits,
 ) -> io::Result<Option<(Front, Permit)>> {
-    let Some(_open) = context.open.join() else { return Ok(None) };
-    let Some(_place) = Permit::take(&context.clients, places.clients) else { return Ok(None) };
+    let Some(_open) = context.connections.join() else { return Ok(None) };
+    let Some(_place) = Permit::try_acquire(&context.clients, places.clients) else {
+        return Ok(None);
+    };
     let spoke = async { fronts::recognise(stream).await.map(Some) };
     let stops = async {
-        context.open.finishing().await;
+        context.connections.finishing().await;
         Ok(None)
     };
     let front = spoke.or(stops).await?;
-    let halfway = Permit::take(&context.halfway, places.handshakes);
+    let halfway = Permit::try_acquire(&context.handshakes_in_flight, places.handshakes);
     Ok(front.zip(halfway))
 }

@@ -19,8 +19,8 @@ use crate::server::network::greet;
 use crate::server::network::lanes::lane_number;
 use crate::server::shared::access::{Access, NEEDS_TLS, NO_TOKEN};
 use crate::server::shared::context::NodeContext;
+use crate::server::shared::driver_context::wall_ms;
 use crate::server::shared::inbox::{Completion, NewClient, NewLane, Permit};
-use crate::server::shared::surroundings::wall_ms;
 use crate::wire::{Greeting, Hello, Purpose, Refusal, Refused, Welcome};
 
 /// The answers of a front that is closed.
@@ -93,7 +93,7 @@ impl Caller {
         if let Some(words) = closed {
             return self.turn_away(Reason::Forbidden, words).await;
         }
-        let Some(place) = Permit::take(&context.clients, clients_max) else {
+        let Some(place) = Permit::try_acquire(&context.clients, clients_max) else {
             return self.turn_away(Reason::Busy, &too_many(clients_max)).await;
         };
         drop(halfway);
@@ -162,22 +162,22 @@ async fn greet(
     };
     if let Purpose::Lane { from, .. } | Purpose::Control { from } = &hello.purpose {
         // Whatever it says of itself.
-        if access.is_unknown() && !stream.is_member() {
+        if access.is_unauthenticated() && !stream.is_member() {
             return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await;
         }
-        if !context.hears(from.node) {
+        if !context.is_link_open(from.node) {
             // A cut drops everything, even a refusal.
             return Ok(());
         }
     }
-    let welcome = match context.answer(&hello) {
+    let welcome = match context.answer_hello(&hello) {
         Ok(welcome) => welcome,
         Err(refused) => return refuse(stream, refused).await,
     };
     match hello.purpose {
         Purpose::Client { .. } => {
             let refused = match access_of(access, &hello, context) {
-                Ok(access) => match Permit::take(&context.clients, clients_max) {
+                Ok(access) => match Permit::try_acquire(&context.clients, clients_max) {
                     Some(permit) => {
                         // Clients that wait at the startup gate do not hold up other handshakes.
                         drop(halfway);
@@ -200,14 +200,14 @@ async fn greet(
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
             let number = lane_number((to_shard, context.shards), (shard, shards));
             let link = stream.take()?;
-            let lane = NewLane { member, number, shards, protocol, link, alive: None };
+            let lane = NewLane { member, number, shards, protocol, link, guard: None };
             context.drivers[usize::from(to_shard)].complete(Completion::Lane(lane));
             Ok(())
         }
         Purpose::Control { from } => {
             let protocol = welcome.protocol;
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
-            context.control.line_opened(from.node, protocol, stream);
+            context.control.control_link_opened(from.node, protocol, stream);
             Ok(())
         }
     }
@@ -218,7 +218,7 @@ fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Acc
     if !context.fronts.native {
         return Err(Refused::new(Refusal::Other, NATIVE_CLOSED));
     }
-    if !access.is_unknown() {
+    if !access.is_unauthenticated() {
         return Ok(access);
     }
     let Some(pass) = &hello.token else { return Err(Refused::new(Refusal::Other, NO_TOKEN)) };

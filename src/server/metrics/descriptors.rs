@@ -10,9 +10,9 @@ const CLIENTS_MAX: usize = 10_000;
 /// The most connections that may be in their handshake.
 const HANDSHAKES_MAX: usize = 512;
 /// The needs of a node besides its shards: sockets, threads, notes, members.
-const NODE: usize = 32;
+const NODE_DESCRIPTORS: usize = 32;
 /// The needs of a shard: its poll, its lanes, files that are being made.
-const SHARD: usize = 16;
+const SHARD_DESCRIPTORS: usize = 16;
 /// The files that a shard keeps open, if there are descriptors for them: the segments of a log of 64 GiB.
 const LOG_FILES_MAX: usize = 1024;
 
@@ -35,26 +35,29 @@ pub(in crate::server) fn log_files(limit: usize, shards: u16) -> usize {
     (limit / 4 / usize::from(shards)).clamp(8, LOG_FILES_MAX)
 }
 
-fn needs(limit: usize, shards: u16) -> usize {
-    NODE + (SHARD + log_files(limit, shards)) * usize::from(shards)
+fn reserved_descriptors(limit: usize, shards: u16) -> usize {
+    NODE_DESCRIPTORS + (SHARD_DESCRIPTORS + log_files(limit, shards)) * usize::from(shards)
 }
 
 /// The number of connections that a node accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::server) struct Places {
+pub(in crate::server) struct ConnectionLimits {
     /// Of clients.
     pub(in crate::server) clients: usize,
     /// In their handshake.
     pub(in crate::server) handshakes: usize,
 }
 
-impl Places {
+impl ConnectionLimits {
     /// The places in a node with this many shards, in a process that may open `limit` files.
     pub(in crate::server) fn of(limit: usize, shards: u16) -> Self {
-        let own = needs(limit, shards);
+        let own = reserved_descriptors(limit, shards);
         let free = limit.saturating_sub(own).max(limit / 4);
         let handshakes = HANDSHAKES_MAX.min(free / 4).max(1);
-        Places { clients: CLIENTS_MAX.min(free - free.min(handshakes)).max(1), handshakes }
+        ConnectionLimits {
+            clients: CLIENTS_MAX.min(free - free.min(handshakes)).max(1),
+            handshakes,
+        }
     }
 }
 
@@ -71,11 +74,14 @@ mod tests {
 
     #[test]
     fn clients_leave_the_node_what_it_needs() {
-        assert_eq!(Places::of(1 << 20, 16), Places { clients: 10_000, handshakes: 512 });
+        assert_eq!(
+            ConnectionLimits::of(1 << 20, 16),
+            ConnectionLimits { clients: 10_000, handshakes: 512 }
+        );
         for limit in [100, 256, 1024, 4096] {
             for shards in [1, 4, 16] {
-                let Places { clients, handshakes } = Places::of(limit, shards);
-                let own = needs(limit, shards);
+                let ConnectionLimits { clients, handshakes } = ConnectionLimits::of(limit, shards);
+                let own = reserved_descriptors(limit, shards);
                 assert!(
                     clients > 0 && clients + handshakes <= limit.saturating_sub(own).max(limit / 4)
                 );

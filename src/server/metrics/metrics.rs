@@ -14,12 +14,12 @@ impl Counter {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    pub(in crate::server) fn one(&self) {
+    pub(in crate::server) fn increment(&self) {
         self.add(1);
     }
 
     /// The same as [`Counter::add`] where only one thread raises the counter: then no other processor must be asked.
-    pub(in crate::server) fn raise(&self, more: u64) {
+    pub(in crate::server) fn add_single_writer(&self, more: u64) {
         self.0.store(self.get() + more, Ordering::Relaxed);
     }
 

@@ -5,7 +5,7 @@
 pub(super) mod cgroup;
 pub(super) mod descriptors;
 #[cfg(feature = "http")]
-pub(super) mod figures;
+pub(super) mod gauges;
 pub(super) mod memory;
 pub(super) mod metrics;
 pub(super) mod timings;

@@ -8,13 +8,13 @@ use super::metrics::Counter;
 use crate::wire::{Answer, Message, Outcome, Renew};
 
 /// The upper bounds of the classes of times, in seconds; one more class has all that took longer.
-pub(in crate::server) const BOUNDS: [f64; 14] =
+pub(in crate::server) const BUCKET_BOUNDS: [f64; 14] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
-const CLASSES: usize = BOUNDS.len() + 1;
+const BUCKET_COUNT: usize = BUCKET_BOUNDS.len() + 1;
 
 /// The kinds of requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::server) enum Kind {
+pub(in crate::server) enum RequestKind {
     /// The read of a key.
     Get,
     /// The write of a key.
@@ -25,29 +25,31 @@ pub(in crate::server) enum Kind {
     Question,
 }
 
-impl Kind {
+impl RequestKind {
     /// All kinds and their names, in the order of their numbers.
-    pub(in crate::server) const ALL: [(Kind, &str); 4] = [
-        (Kind::Get, "get"),
-        (Kind::Put, "put"),
-        (Kind::Delete, "delete"),
-        (Kind::Question, "question"),
+    pub(in crate::server) const ALL: [(RequestKind, &str); 4] = [
+        (RequestKind::Get, "get"),
+        (RequestKind::Put, "put"),
+        (RequestKind::Delete, "delete"),
+        (RequestKind::Question, "question"),
     ];
 
     /// The kind of a request.
     pub(in crate::server) fn of(request: &Message) -> Self {
         match request {
-            Message::Get(_) => Kind::Get,
-            Message::Put(put) if put.value.is_none() && Renew::of(put).is_none() => Kind::Delete,
-            Message::Put(_) => Kind::Put,
-            _ => Kind::Question,
+            Message::Get(_) => RequestKind::Get,
+            Message::Put(put) if put.value.is_none() && Renew::of(put).is_none() => {
+                RequestKind::Delete
+            }
+            Message::Put(_) => RequestKind::Put,
+            _ => RequestKind::Question,
         }
     }
 }
 
 /// The ways in which a request can end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::server) enum End {
+pub(in crate::server) enum RequestOutcome {
     /// It was answered.
     Ok,
     /// It had no effect.
@@ -56,18 +58,23 @@ pub(in crate::server) enum End {
     Unknown,
 }
 
-impl End {
+impl RequestOutcome {
     /// All ends and their names, in the order of their numbers.
-    pub(in crate::server) const ALL: [(End, &str); 3] =
-        [(End::Ok, "ok"), (End::Refused, "refused"), (End::Unknown, "unknown")];
+    pub(in crate::server) const ALL: [(RequestOutcome, &str); 3] = [
+        (RequestOutcome::Ok, "ok"),
+        (RequestOutcome::Refused, "refused"),
+        (RequestOutcome::Unknown, "unknown"),
+    ];
 
     /// The end that a reply tells of.
     pub(in crate::server) fn of(reply: &Message) -> Self {
         match reply {
-            Message::Failure(_) => End::Refused,
-            Message::PutReply(reply) if reply.outcome == Outcome::Unknown => End::Unknown,
-            Message::Answer(Answer::Undecided(_)) => End::Unknown,
-            _ => End::Ok,
+            Message::Failure(_) => RequestOutcome::Refused,
+            Message::PutReply(reply) if reply.outcome == Outcome::Unknown => {
+                RequestOutcome::Unknown
+            }
+            Message::Answer(Answer::Undecided(_)) => RequestOutcome::Unknown,
+            _ => RequestOutcome::Ok,
         }
     }
 }
@@ -75,9 +82,9 @@ impl End {
 /// The requests of one front, or of one driver.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Timings {
-    ends: [[Counter; End::ALL.len()]; Kind::ALL.len()],
-    classes: [[Counter; CLASSES]; Kind::ALL.len()],
-    microseconds: [Counter; Kind::ALL.len()],
+    outcomes: [[Counter; RequestOutcome::ALL.len()]; RequestKind::ALL.len()],
+    buckets: [[Counter; BUCKET_COUNT]; RequestKind::ALL.len()],
+    microseconds: [Counter; RequestKind::ALL.len()],
 }
 
 /// The sums of the timings of one kind of requests.
@@ -85,44 +92,57 @@ pub(in crate::server) struct Timings {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(in crate::server) struct Sums {
     /// How many ended in each way.
-    pub(in crate::server) ends: [u64; End::ALL.len()],
+    pub(in crate::server) outcomes: [u64; RequestOutcome::ALL.len()],
     /// How many are in each class of times.
-    pub(in crate::server) classes: [u64; CLASSES],
+    pub(in crate::server) buckets: [u64; BUCKET_COUNT],
     /// The time that all took together, in seconds.
     pub(in crate::server) seconds: f64,
 }
 
 impl Timings {
     /// Counts a request that has ended.
-    pub(in crate::server) fn count(&self, kind: Kind, end: End, took: Duration) {
+    pub(in crate::server) fn record(&self, kind: RequestKind, end: RequestOutcome, took: Duration) {
         self.counters(kind, end, took).into_iter().for_each(|(counter, more)| counter.add(more));
     }
 
     /// The same where only one thread counts.
-    pub(in crate::server) fn count_alone(&self, kind: Kind, end: End, took: Duration) {
-        self.counters(kind, end, took).into_iter().for_each(|(counter, more)| counter.raise(more));
+    pub(in crate::server) fn record_single_writer(
+        &self,
+        kind: RequestKind,
+        end: RequestOutcome,
+        took: Duration,
+    ) {
+        self.counters(kind, end, took)
+            .into_iter()
+            .for_each(|(counter, more)| counter.add_single_writer(more));
     }
 
-    fn counters(&self, kind: Kind, end: End, took: Duration) -> [(&Counter, u64); 3] {
+    fn counters(
+        &self,
+        kind: RequestKind,
+        end: RequestOutcome,
+        took: Duration,
+    ) -> [(&Counter, u64); 3] {
         let seconds = took.as_secs_f64();
-        let class = BOUNDS.iter().position(|bound| seconds <= *bound).unwrap_or(BOUNDS.len());
+        let class =
+            BUCKET_BOUNDS.iter().position(|bound| seconds <= *bound).unwrap_or(BUCKET_BOUNDS.len());
         let kind = kind as usize;
         let took = took.as_micros() as u64;
         [
-            (&self.ends[kind][end as usize], 1),
-            (&self.classes[kind][class], 1),
+            (&self.outcomes[kind][end as usize], 1),
+            (&self.buckets[kind][class], 1),
             (&self.microseconds[kind], took),
         ]
     }
 
     /// Adds the counts of one kind to `sums`.
     #[cfg(feature = "http")]
-    pub(in crate::server) fn add_to(&self, kind: Kind, sums: &mut Sums) {
+    pub(in crate::server) fn add_to(&self, kind: RequestKind, sums: &mut Sums) {
         let add = |sums: &mut [u64], counters: &[Counter]| {
             sums.iter_mut().zip(counters).for_each(|(sum, counter)| *sum += counter.get());
         };
-        add(&mut sums.ends, &self.ends[kind as usize]);
-        add(&mut sums.classes, &self.classes[kind as usize]);
+        add(&mut sums.outcomes, &self.outcomes[kind as usize]);
+        add(&mut sums.buckets, &self.buckets[kind as usize]);
         sums.seconds += self.microseconds[kind as usize].get() as f64 / 1e6;
     }
 }
@@ -135,16 +155,16 @@ mod tests {
     fn a_request_is_in_one_class_and_one_end() {
         let timings = Timings::default();
         for took in [0, 500, 501, 2_000_000, 60_000_000] {
-            timings.count(Kind::Put, End::Ok, Duration::from_micros(took));
+            timings.record(RequestKind::Put, RequestOutcome::Ok, Duration::from_micros(took));
         }
-        timings.count(Kind::Put, End::Unknown, Duration::from_secs(5));
+        timings.record(RequestKind::Put, RequestOutcome::Unknown, Duration::from_secs(5));
         let mut sums = Sums::default();
-        timings.add_to(Kind::Put, &mut sums);
-        assert_eq!(sums.ends, [5, 0, 1]);
-        assert_eq!(sums.classes, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 1]);
+        timings.add_to(RequestKind::Put, &mut sums);
+        assert_eq!(sums.outcomes, [5, 0, 1]);
+        assert_eq!(sums.buckets, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 1]);
         assert!((sums.seconds - 67.001_001).abs() < 1e-9, "{}", sums.seconds);
         let mut others = Sums::default();
-        timings.add_to(Kind::Get, &mut others);
+        timings.add_to(RequestKind::Get, &mut others);
         assert_eq!(others, Sums::default());
     }
 }

@@ -18,15 +18,15 @@ use std::time::Duration;
 use crate::rt::{self, TcpStream};
 
 /// How many bytes tell most callers apart.
-const TELLING: usize = 4;
+const SNIFF_BYTES: usize = 4;
 /// The most bytes that are looked at: enough for `GET` with the longest key.
-const LOOKED_AT_MAX: usize = 8 << 10;
+const MAX_SNIFF_BYTES: usize = 8 << 10;
 /// The pause before looking again when a connection's first bytes are not there yet.
-const PAUSE: Duration = Duration::from_millis(2);
+const SNIFF_RETRY_DELAY: Duration = Duration::from_millis(2);
 /// How often it looks before it stops waiting for more bytes.
-const LOOKS: usize = 2_000;
+const MAX_SNIFF_ATTEMPTS: usize = 2_000;
 /// The first four bytes of every method that HTTP knows.
-const METHODS: [&[u8; TELLING]; 10] =
+const METHODS: [&[u8; SNIFF_BYTES]; 10] =
     [b"GET ", b"PUT ", b"POST", b"HEAD", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"QUER"];
 
 /// The protocols that a node speaks with clients. Its port is the same for all of them.
@@ -62,8 +62,8 @@ pub(in crate::server) enum Front {
 
 /// Waits for a connection's first bytes and tells what the caller speaks. Leaves the bytes unread.
 pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front> {
-    let (mut first, mut len) = (vec![0; LOOKED_AT_MAX], 0);
-    for _ in 0..LOOKS {
+    let (mut first, mut len) = (vec![0; MAX_SNIFF_BYTES], 0);
+    for _ in 0..MAX_SNIFF_ATTEMPTS {
         len = stream.peek(&mut first).await?;
         if len == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -71,7 +71,7 @@ pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front
         match front_of(&first[..len]) {
             Some(front) => return Ok(front),
             // `peek` returns at once with what there is.
-            None => rt::sleep(PAUSE).await,
+            None => rt::sleep(SNIFF_RETRY_DELAY).await,
         }
     }
     likely_front(&first[..len]).ok_or_else(|| io::ErrorKind::TimedOut.into())
@@ -83,9 +83,9 @@ pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
     match first {
         [22, 3, 1..=4, _, ..] => return Some(Front::Tls),
         [letter, _, 1..=u8::MAX, _, ..] if letter.is_ascii_alphabetic() => {}
-        _ if first.iter().take(TELLING).all(is_text) => {}
+        _ if first.iter().take(SNIFF_BYTES).all(is_text) => {}
         // Whatever it is, a native greeting explains best why it is refused.
-        _ => return (first.len() >= TELLING).then_some(Front::Native),
+        _ => return (first.len() >= SNIFF_BYTES).then_some(Front::Native),
     }
     // Both protocols skip empty lines.
     let text = first.trim_ascii_start();
@@ -101,7 +101,7 @@ pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
         (_, Some(line)) if is_request_line(line) => Some(Front::Http),
         _ => Some(Front::Redis),
     };
-    if first.len() < LOOKED_AT_MAX {
+    if first.len() < MAX_SNIFF_BYTES {
         front
     } else {
         front.or_else(|| likely_front(first)).or(Some(Front::Http))
@@ -135,7 +135,7 @@ mod tests {
                 assert_eq!(front_of(start), front, "{}", start.escape_ascii());
             }
         };
-        let long = [&b"GET /"[..], &[b'a'; LOOKED_AT_MAX]].concat();
+        let long = [&b"GET /"[..], &[b'a'; MAX_SNIFF_BYTES]].concat();
         all_are(Some(Front::Http), &[b"GET / HTTP/1.1\r\n", b"\r\nGET /a b HTTP/1.0\n", &long]);
         all_are(
             Some(Front::Http),

@@ -66,24 +66,28 @@ impl Lanes {
     }
 
     /// The connection for this member and slot.
-    pub(in crate::server) fn to(&self, member: MemberNumber, slot: Slot) -> Option<usize> {
+    pub(in crate::server) fn connection_for(
+        &self,
+        member: MemberNumber,
+        slot: Slot,
+    ) -> Option<usize> {
         let peer = self.peers.get(&member)?;
-        peer.open[self.place(slot.shard(peer.count))]
+        peer.open[self.index_of(slot.shard(peer.count))]
     }
 
     /// The connection of this member's lane.
     pub(in crate::server) fn open(&self, member: MemberNumber, lane: u16) -> Option<usize> {
-        self.peers.get(&member)?.open[self.place(lane)]
+        self.peers.get(&member)?.open[self.index_of(lane)]
     }
 
     /// The place of a lane among this shard's lanes to one member. The number of shards is a power of two.
-    fn place(&self, lane: u16) -> usize {
+    fn index_of(&self, lane: u16) -> usize {
         assert_eq!(lane & (self.shards - 1), self.shard, "the lane is one of this shard's");
         usize::from(lane >> self.shards.trailing_zeros())
     }
 
     /// Whether all lanes from this shard to a member are open.
-    pub(in crate::server) fn whole(&self, member: MemberNumber) -> bool {
+    pub(in crate::server) fn all_open(&self, member: MemberNumber) -> bool {
         let peer = self.peers.get(&member);
         peer.is_some_and(|peer| peer.open.iter().all(Option::is_some))
     }
@@ -104,30 +108,35 @@ impl Lanes {
     }
 
     /// Notes that a connection is gone. `false` when another one had already replaced it.
-    pub(in crate::server) fn gone(&mut self, at: usize, member: MemberNumber, lane: u16) -> bool {
+    pub(in crate::server) fn remove_closed(
+        &mut self,
+        at: usize,
+        member: MemberNumber,
+        lane: u16,
+    ) -> bool {
         let Some(peer) = self.peers.get_mut(&member) else { return false };
-        let place = &mut peer.open[usize::from(lane / self.shards)];
-        place.take_if(|open| *open == at).is_some()
+        let index_of = &mut peer.open[usize::from(lane / self.shards)];
+        index_of.take_if(|open| *open == at).is_some()
     }
 
     /// The connections to a member.
-    pub(in crate::server) fn of(&self, member: MemberNumber) -> Vec<usize> {
+    pub(in crate::server) fn connections_to(&self, member: MemberNumber) -> Vec<usize> {
         let peer = self.peers.get(&member);
         peer.map(|peer| peer.open.iter().flatten().copied().collect()).unwrap_or_default()
     }
 
     /// Members in the new view that were up in the old one and are not any more.
-    pub(in crate::server) fn fallen(&self, new: &View) -> Vec<MemberNumber> {
+    pub(in crate::server) fn newly_down(&self, new: &View) -> Vec<MemberNumber> {
         let Some(old) = &self.view else { return Vec::new() };
         let peers = old.peers.keys().filter(|member| old.is_up(**member) && !new.is_up(**member));
         peers.copied().collect()
     }
 
     /// The view for the shard: a member without all its lanes is down.
-    pub(in crate::server) fn told(&self) -> Option<View> {
+    pub(in crate::server) fn view_for_shard(&self) -> Option<View> {
         let mut view = self.view.clone()?;
         for (member, peer) in &mut view.peers {
-            if !self.whole(*member) {
+            if !self.all_open(*member) {
                 peer.liveness = Liveness::Down;
             }
         }
@@ -135,15 +144,20 @@ impl Lanes {
     }
 
     /// Whether the links let frames to or from a member through.
-    pub(in crate::server) fn hears(&self, links: &Links, member: MemberNumber, way: Way) -> bool {
+    pub(in crate::server) fn is_link_open(
+        &self,
+        links: &Links,
+        member: MemberNumber,
+        way: Direction,
+    ) -> bool {
         if links.all_open() {
             return true;
         }
         let Some(view) = &self.view else { return true };
         let addr = |member| view.ring.member(member).map(|member| member.addr);
         match (addr(view.me), addr(member), way) {
-            (Some(me), Some(peer), Way::To) => links.open(me, peer),
-            (Some(me), Some(peer), Way::From) => links.open(peer, me),
+            (Some(me), Some(peer), Direction::To) => links.open(me, peer),
+            (Some(me), Some(peer), Direction::From) => links.open(peer, me),
             (None, _, _) | (_, None, _) => true,
         }
     }
@@ -151,7 +165,7 @@ impl Lanes {
 
 /// The direction of a frame, seen from here.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::server) enum Way {
+pub(in crate::server) enum Direction {
     To,
     From,
 }

@@ -7,4 +7,4 @@ pub(super) mod greet;
 pub(super) mod lanes;
 pub(super) mod links;
 pub(super) mod listen;
-pub(super) mod open;
+pub(super) mod task_connections;

@@ -33,14 +33,14 @@ use super::data::options::NodeOptions;
 use super::listener::accept;
 use super::metrics::metrics::{Counters, Metrics};
 use super::network::listen::listen;
-use super::network::open::Open;
-use super::shared::access::AUDIT;
+use super::network::task_connections::TaskConnections;
+use super::shared::access::AUDIT_TARGET;
 use super::shared::context::{Identity, NodeContext, StartupGate};
-use super::shared::control_box::control_box;
+use super::shared::control_mailbox::control_channel;
+use super::shared::driver_context::Clock;
 use super::shared::inbox::Completion;
 use super::shared::notices::Notices;
 use super::shared::secrets::NodeSecrets;
-use super::shared::surroundings::Clock;
 use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
@@ -159,23 +159,23 @@ impl Node {
         let directory = Arc::new(directory);
         let kept_logs = report_kept(&directory, notices.clone());
 
-        let (control_box, control_inbox, said) = control_box();
+        let (control_box, control_inbox, said) = control_channel();
         let context = Arc::new(NodeContext {
             name,
             advertise,
             shards: directory.shards,
             links: config.links.clone(),
             drivers: prepared.iter().map(|one| one.mailbox.clone()).collect(),
-            desk: Arc::default(),
+            local_client: Arc::default(),
             secrets,
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
             http: super::shared::http_state::HttpState::of(&config),
-            open: Open::new(),
+            connections: TaskConnections::new(),
             control: control_box,
             clients: Arc::new(AtomicUsize::new(0)),
-            halfway: Arc::new(AtomicUsize::new(0)),
+            handshakes_in_flight: Arc::new(AtomicUsize::new(0)),
             closed: AtomicBool::new(false),
             startup_gate: StartupGate::new(if was_member { FIRST_CONTACT } else { Duration::ZERO }),
             clock_offsets: Mutex::default(),
@@ -244,7 +244,7 @@ impl Node {
 
     /// The counts of the hints that it has kept for others since it started.
     pub fn hints(&self) -> HintStats {
-        self.context.drivers.iter().map(|driver| driver.books().hints).sum()
+        self.context.drivers.iter().map(|driver| driver.stats().hints).sum()
     }
 
     /// Stops in order: it refuses new requests, finishes those under way (for two seconds at most), and makes all
@@ -294,7 +294,7 @@ impl Node {
                     hangups.next().await?;
                     match self.context.secrets.current() {
                         Some(_) => {
-                            log::info!(target: AUDIT, "SIGHUP: reading the secrets and the certificate")
+                            log::info!(target: AUDIT_TARGET, "SIGHUP: reading the secrets and the certificate")
                         }
                         None => {
                             log::warn!("SIGHUP has no effect, because this node has no secret file")
@@ -321,10 +321,10 @@ impl Node {
         self.context.closed.store(true, Ordering::Release);
         rt::block_on(accepting.cancel());
         if orderly {
-            self.context.open.finish();
+            self.context.connections.finish();
             self.wait_for_clients();
         } else {
-            rt::block_on(self.context.open.end(Duration::ZERO));
+            rt::block_on(self.context.connections.end(Duration::ZERO));
         }
         self.context.control.stop(orderly);
         for driver in self.context.drivers.iter() {
@@ -338,13 +338,13 @@ impl Node {
         if orderly {
             directory.note_stop(positions.iter().map(|end| end.load(Ordering::Acquire)).collect());
         }
-        self.context.desk.close();
-        rt::block_on(self.context.open.end(LAST_ANSWERS));
+        self.context.local_client.close();
+        rt::block_on(self.context.connections.end(LAST_ANSWERS));
     }
 
     /// Whether requests from inside the node are under way, or their answers are being sent.
     fn is_busy(&self) -> bool {
-        self.context.open.is_busy() || self.context.desk.is_busy()
+        self.context.connections.is_busy() || self.context.local_client.is_busy()
     }
 
     fn wait_for_clients(&self) {

@@ -65,7 +65,8 @@ impl Peers<'_> {
                 if let Ok(Ok(packet)) =
                     rt::timeout(next_round - now, self.datagrams.receive()).await
                     && self.links.open(packet.from, me)
-                    && let Some(bytes) = self.datagrams.open(packet, &self.secrets.strangers).await
+                    && let Some(bytes) =
+                        self.datagrams.open(packet, &self.secrets.auth_failures).await
                 {
                     roll_call.receive(began.elapsed(), &bytes);
                 }

@@ -10,7 +10,7 @@ use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
 use crate::server::metrics::memory;
 use crate::server::shared::context::NodeContext;
-use crate::server::shared::surroundings::{Clock, DriverContext};
+use crate::server::shared::driver_context::{Clock, DriverContext};
 use crate::shard::ShardConfig;
 use crate::storage::RestoreFile;
 
@@ -57,13 +57,13 @@ pub(super) fn drive(
             number,
             drivers: Arc::clone(&context.drivers),
             control: context.control.clone(),
-            desk: Arc::clone(&context.desk),
+            local_client: Arc::clone(&context.local_client),
             secrets: Arc::clone(&context.secrets),
             links: context.links.clone(),
             sync: config.sync,
             clock,
             counters: one.counters,
-            position: one.position,
+            synced_position: one.position,
             restore_file: restore_file.clone(),
             data: config.data.as_path().into(),
             clients: Arc::clone(&context.clients),

@@ -21,11 +21,11 @@ use crate::wire::{Failure, Message, ProposedChange, Question};
 #[derive(Debug, Clone)]
 pub(in crate::server) enum Access {
     /// Everything: the node has no secret, or accepts callers without one for now.
-    Free,
+    Unrestricted,
     /// Those of a token, and the secret that it was made from.
     Granted(Arc<Grant>, SecretId),
     /// Nothing, until it shows a token.
-    Unknown,
+    Unauthenticated,
 }
 
 /// Why a caller may not do something: the role that is missing, and that nothing was done.
@@ -48,15 +48,15 @@ enum Scope<'a> {
 
 impl Access {
     /// Whether the caller still has to show a token.
-    pub(in crate::server) fn is_unknown(&self) -> bool {
-        matches!(self, Access::Unknown)
+    pub(in crate::server) fn is_unauthenticated(&self) -> bool {
+        matches!(self, Access::Unauthenticated)
     }
 
     /// The number of its token.
     pub(in crate::server) fn token(&self) -> Option<u32> {
         match self {
             Access::Granted(grant, _) => Some(grant.number),
-            Access::Free | Access::Unknown => None,
+            Access::Unrestricted | Access::Unauthenticated => None,
         }
     }
 
@@ -64,34 +64,34 @@ impl Access {
     pub(in crate::server) fn secret(&self) -> Option<SecretId> {
         match self {
             Access::Granted(_, secret) => Some(*secret),
-            Access::Free | Access::Unknown => None,
+            Access::Unrestricted | Access::Unauthenticated => None,
         }
     }
 
     /// Refuses a request that the caller may not make at this time, in milliseconds since 1970.
     pub(in crate::server) fn check(&self, message: &Message, now_ms: u64) -> Result<(), Denied> {
-        if matches!(self, Access::Free) {
+        if matches!(self, Access::Unrestricted) {
             return Ok(());
         }
-        let (role, scope) = needs(message);
+        let (role, scope) = required_access(message);
         self.has(role, scope, now_ms)
     }
 
     /// Refuses a caller that may not look at the cluster.
     #[cfg(feature = "http")]
-    pub(in crate::server) fn check_look(&self, now_ms: u64) -> Result<(), Denied> {
+    pub(in crate::server) fn check_cluster_read(&self, now_ms: u64) -> Result<(), Denied> {
         self.has(Role::Read, Scope::Any, now_ms)
     }
 
     /// Whether the caller may use a key in this way. The key is as in [`Key::as_bytes`](crate::key::Key::as_bytes), and only
     /// asked for if it matters.
-    pub(in crate::server) fn covers<'a>(
+    pub(in crate::server) fn allows_key<'a>(
         &self,
         role: Role,
         key: impl FnOnce() -> Option<&'a [u8]>,
         now_ms: u64,
     ) -> bool {
-        let Access::Granted(grant, _) = self else { return matches!(self, Access::Free) };
+        let Access::Granted(grant, _) = self else { return matches!(self, Access::Unrestricted) };
         grant.role >= role
             && !grant.is_over(now_ms)
             && (grant.buckets.are_all()
@@ -101,8 +101,8 @@ impl Access {
     fn has(&self, role: Role, scope: Scope<'_>, now_ms: u64) -> Result<(), Denied> {
         let refused = |words: String| Err(Denied(words));
         let grant = match self {
-            Access::Free => return Ok(()),
-            Access::Unknown => return refused(NO_TOKEN.to_owned()),
+            Access::Unrestricted => return Ok(()),
+            Access::Unauthenticated => return refused(NO_TOKEN.to_owned()),
             Access::Granted(grant, _) => grant,
         };
         if grant.is_over(now_ms) {
@@ -154,7 +154,7 @@ pub(in crate::server) fn audit(
         None => "a client without a token".to_owned(),
     };
     let from = from().map_or("this machine".to_owned(), |from| from.to_string());
-    log::info!(target: AUDIT, "{who} at {from} asks for a ring change: {what}");
+    log::info!(target: AUDIT_TARGET, "{who} at {from} asks for a ring change: {what}");
 }
 
 /// A change as the log names it: tokens by the numbers that people see.
@@ -165,7 +165,7 @@ fn change(change: &ProposedChange) -> String {
 }
 
 /// The name under which the log has these lines. They are shown unless the log says otherwise.
-pub(crate) const AUDIT: &str = "ringdove::audit";
+pub(crate) const AUDIT_TARGET: &str = "ringdove::audit";
 
 /// The answer to a caller without TLS where a secret is in force.
 pub(in crate::server) const NEEDS_TLS: &str = "this node has a secret, so nothing was read; connect by TLS, with a token from `ringdove token new --role write`";
@@ -178,7 +178,7 @@ fn bucket_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(rest.get(..usize::from(len))?).ok()
 }
 
-fn needs(message: &Message) -> (Role, Scope<'_>) {
+fn required_access(message: &Message) -> (Role, Scope<'_>) {
     match message {
         Message::Get(get) => (Role::Read, Scope::One(get.key.bucket())),
         Message::Put(put) => (Role::Write, Scope::One(put.key.bucket())),

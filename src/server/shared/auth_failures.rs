@@ -10,48 +10,48 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The least time between two lines of the log.
-const PACE: Duration = Duration::from_secs(60);
+const MIN_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The packets and connections of an address before it is named.
-const FEW: u64 = 20;
+const MIN_FAILURES_TO_LOG: u64 = 20;
 /// The addresses that are counted at a time.
-const MOST: usize = 64;
+const MAX_TRACKED_ADDRESSES: usize = 64;
 
 /// The callers since the last line of the log.
 #[derive(Debug, Default)]
-pub(in crate::server) struct AuthFailureLog(Mutex<Heard>);
+pub(in crate::server) struct AuthFailureLog(Mutex<FailureCounts>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct FailureCounts {
     counts: BTreeMap<IpAddr, u64>,
     logged: Option<Instant>,
 }
 
 impl AuthFailureLog {
     /// One more packet or connection came from there.
-    pub(in crate::server) fn note(&self, from: SocketAddr) {
+    pub(in crate::server) fn record(&self, from: SocketAddr) {
         let sentence =
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).note(from.ip(), Instant::now());
+            self.0.lock().unwrap_or_else(PoisonError::into_inner).record(from.ip(), Instant::now());
         if let Some(sentence) = sentence {
             log::warn!("{sentence}");
         }
     }
 
     /// A member came from there: it tries each of its secrets, so it may have failed before.
-    pub(in crate::server) fn forgive(&self, from: SocketAddr) {
+    pub(in crate::server) fn reset(&self, from: SocketAddr) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).counts.remove(&from.ip());
     }
 }
 
-impl Heard {
+impl FailureCounts {
     /// What to log, if it is time for that.
-    fn note(&mut self, from: IpAddr, now: Instant) -> Option<String> {
-        if self.counts.len() >= MOST && !self.counts.contains_key(&from) {
+    fn record(&mut self, from: IpAddr, now: Instant) -> Option<String> {
+        if self.counts.len() >= MAX_TRACKED_ADDRESSES && !self.counts.contains_key(&from) {
             return None;
         }
         let count = self.counts.entry(from).or_default();
         *count += 1;
-        let is_early = self.logged.is_some_and(|last| now < last + PACE);
-        if *count < FEW || is_early {
+        let is_early = self.logged.is_some_and(|last| now < last + MIN_LOG_INTERVAL);
+        if *count < MIN_FAILURES_TO_LOG || is_early {
             return None;
         }
         let sentence = format!(
@@ -70,21 +70,21 @@ mod tests {
 
     #[test]
     fn a_persistent_stranger_is_named_once_a_minute_and_a_passing_one_never() {
-        let (mut heard, begin) = (Heard::default(), Instant::now());
+        let (mut heard, begin) = (FailureCounts::default(), Instant::now());
         let [ours, theirs] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
         let mut said = Vec::new();
         for second in 0..100 {
             if second < 3 {
-                said.extend(heard.note(ours, begin));
+                said.extend(heard.record(ours, begin));
             }
-            said.extend(heard.note(theirs, begin + Duration::from_secs(second)));
+            said.extend(heard.record(theirs, begin + Duration::from_secs(second)));
         }
         assert_eq!(said.len(), 2, "{said:?}");
         assert!(said[0].starts_with("10.0.0.2 has another secret") && said[0].contains(" 20 "));
         assert!(said[1].starts_with("10.0.0.2 has another secret") && said[1].contains(" 60 "));
         (0..1000).for_each(|n| {
-            drop(heard.note(IpAddr::from([10, 1, (n / 250) as u8, (n % 250) as u8]), begin))
+            drop(heard.record(IpAddr::from([10, 1, (n / 250) as u8, (n % 250) as u8]), begin))
         });
-        assert!(heard.counts.len() <= MOST);
+        assert!(heard.counts.len() <= MAX_TRACKED_ADDRESSES);
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::control_box::ControlBox;
+use super::control_mailbox::ControlMailbox;
 use super::inbox::Mailbox;
 use super::local_client::LocalClient;
 use super::notices::Notices;
@@ -18,7 +18,7 @@ use crate::ring::{NodeId, Ring};
 use crate::rt;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
-use crate::server::network::open::Open;
+use crate::server::network::task_connections::TaskConnections;
 use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 
 /// The state that all parts of one node share.
@@ -35,7 +35,7 @@ pub(in crate::server) struct NodeContext {
     /// Its drivers' inboxes.
     pub(in crate::server) drivers: Arc<[Mailbox]>,
     /// Requests from inside the node.
-    pub(in crate::server) desk: Arc<LocalClient>,
+    pub(in crate::server) local_client: Arc<LocalClient>,
     /// Its secrets, if it has any.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// Its problems, for `status` and `doctor`.
@@ -46,13 +46,13 @@ pub(in crate::server) struct NodeContext {
     #[cfg(feature = "http")]
     pub(in crate::server) http: super::http_state::HttpState,
     /// The connections that tasks serve.
-    pub(in crate::server) open: Open,
+    pub(in crate::server) connections: TaskConnections,
     /// The inbox of its control machine.
-    pub(in crate::server) control: ControlBox,
+    pub(in crate::server) control: ControlMailbox,
     /// Clients connected.
     pub(in crate::server) clients: Arc<AtomicUsize>,
     /// Handshakes under way.
-    pub(in crate::server) halfway: Arc<AtomicUsize>,
+    pub(in crate::server) handshakes_in_flight: Arc<AtomicUsize>,
     /// Whether it accepts no more connections.
     pub(in crate::server) closed: AtomicBool,
     /// Clients wait here right after a start.
@@ -69,7 +69,7 @@ pub(in crate::server) struct NodeContext {
 #[derive(Debug)]
 pub(in crate::server) struct StartupGate {
     until: Instant,
-    _shut: async_channel::Sender<Infallible>,
+    _closed: async_channel::Sender<Infallible>,
     opened: async_channel::Receiver<Infallible>,
 }
 
@@ -77,11 +77,11 @@ impl StartupGate {
     /// A gate that opens after `latest` at the latest.
     pub(in crate::server) fn new(latest: Duration) -> Self {
         let (shut, opened) = async_channel::bounded(1);
-        StartupGate { until: Instant::now() + latest, _shut: shut, opened }
+        StartupGate { until: Instant::now() + latest, _closed: shut, opened }
     }
 
     /// Opens the gate, because the other members can be reached.
-    pub(in crate::server) fn open(&self) {
+    pub(in crate::server) fn connections(&self) {
         self.opened.close();
     }
 
@@ -174,7 +174,7 @@ impl NodeContext {
     }
 
     /// Accepts or refuses a hello.
-    pub(in crate::server) fn answer(&self, hello: &Hello) -> Result<Welcome, Refused> {
+    pub(in crate::server) fn answer_hello(&self, hello: &Hello) -> Result<Welcome, Refused> {
         let Identity { id, ring, .. } = self.identity().clone();
         let host = Host {
             node: id,
@@ -187,7 +187,7 @@ impl NodeContext {
     }
 
     /// Whether the links let messages from a member through to this node.
-    pub(in crate::server) fn hears(&self, from: NodeId) -> bool {
+    pub(in crate::server) fn is_link_open(&self, from: NodeId) -> bool {
         let ring = self.ring();
         let member = ring.as_ref().and_then(|ring| ring.member_by_id(from));
         member.is_none_or(|member| self.links.open(member.addr, self.advertise))

@@ -38,7 +38,7 @@ pub(super) struct CredentialFiles {
 
 #[derive(Debug, Clone, PartialEq)]
 struct Watched<T> {
-    in_force: T,
+    active: T,
     /// Why the last reading failed, if it did.
     failure: Option<Unusable>,
     /// A pipe gives its content only once, and opening it again could block for ever.
@@ -82,20 +82,20 @@ impl HostFiles {
 }
 
 impl<T: Clone> Watched<T> {
-    fn first(
+    fn initial(
         paths: &[&Path],
         read: impl FnOnce() -> Result<T, Unusable>,
     ) -> Result<Self, Unusable> {
         let is_pipe = paths.iter().any(|path| path.metadata().is_ok_and(|it| !it.is_file()));
-        Ok(Watched { in_force: read()?, failure: None, is_pipe })
+        Ok(Watched { active: read()?, failure: None, is_pipe })
     }
 
-    fn again(&self, read: impl FnOnce(&T) -> Result<T, Unusable>) -> Self {
+    fn reload(&self, read: impl FnOnce(&T) -> Result<T, Unusable>) -> Self {
         if self.is_pipe {
             return self.clone();
         }
-        match read(&self.in_force) {
-            Ok(in_force) => Watched { in_force, failure: None, is_pipe: false },
+        match read(&self.active) {
+            Ok(active) => Watched { active, failure: None, is_pipe: false },
             Err(failure) => Watched { failure: Some(failure), ..self.clone() },
         }
     }
@@ -118,9 +118,9 @@ impl<T: Clone> Watched<T> {
 impl CredentialFiles {
     /// Reads a file of secrets, and the files of a certificate and its key. Blocks.
     pub(super) fn read(secrets: &Path, host: Option<(&Path, &Path)>) -> Result<Self, Unusable> {
-        let secrets = Watched::first(&[secrets], || SecretFile::read(secrets))?;
-        let host =
-            host.map(|(chain, key)| Watched::first(&[chain, key], || HostFiles::read(chain, key)));
+        let secrets = Watched::initial(&[secrets], || SecretFile::read(secrets))?;
+        let host = host
+            .map(|(chain, key)| Watched::initial(&[chain, key], || HostFiles::read(chain, key)));
         Ok(CredentialFiles { secrets, host: host.transpose()? })
     }
 
@@ -131,30 +131,30 @@ impl CredentialFiles {
     pub(super) fn read_again(&self) -> Self {
         let host = self.host.as_ref();
         CredentialFiles {
-            secrets: self.secrets.again(|file| SecretFile::read(&file.path)),
-            host: host.map(|host| host.again(|files| HostFiles::read(&files.chain, &files.key))),
+            secrets: self.secrets.reload(|file| SecretFile::read(&file.path)),
+            host: host.map(|host| host.reload(|files| HostFiles::read(&files.chain, &files.key))),
         }
     }
 
     /// The secrets in force.
     pub(super) fn secrets(&self) -> &Secrets {
-        &self.secrets.in_force.secrets
+        &self.secrets.active.secrets
     }
 
     /// The certificate in force, if the node has one of its own.
     pub(super) fn certificate(&self) -> Option<&HostCertificate> {
-        self.host.as_ref().map(|host| &host.in_force.certificate)
+        self.host.as_ref().map(|host| &host.active.certificate)
     }
 
     /// What is wrong with the files at this time, in seconds since 1970.
     pub(super) fn notices(&self, now_s: i64) -> Vec<Notice> {
-        let secrets = &self.secrets.in_force;
+        let secrets = &self.secrets.active;
         let mut notices = Vec::from_iter(self.secrets.notice(SECRET_UNREADABLE, "secrets"));
         notices.extend(secrets.is_exposed.then(|| exposed(&secrets.path)));
         if let Some(host) = &self.host {
             notices.extend(host.notice(CERTIFICATE_UNREADABLE, "certificate"));
-            notices.extend(host.in_force.is_exposed.then(|| exposed(&host.in_force.key)));
-            notices.extend(validity(&host.in_force, now_s));
+            notices.extend(host.active.is_exposed.then(|| exposed(&host.active.key)));
+            notices.extend(validity(&host.active, now_s));
         }
         notices
     }
@@ -196,8 +196,8 @@ fn validity(host: &HostFiles, now_s: i64) -> Option<Notice> {
         0 => format!("The certificate in {}", host.chain.display()),
         _ => format!("The issuer's certificate (number {}) in {}", index + 1, host.chain.display()),
     };
-    let (index, first) = host.certificate.first_to_expire();
-    let until = &first.until;
+    let (index, initial) = host.certificate.first_to_expire();
+    let until = &initial.until;
     if now_s > until.seconds {
         let fact = format!("{} expired on {}.", named(index), until.text);
         return Some(

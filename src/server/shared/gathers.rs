@@ -14,7 +14,7 @@ use crate::wire::{
 };
 
 /// The connection number that marks parts of an answer; no real connection has it.
-pub(in crate::server) const GATHER: u64 = u64::MAX;
+pub(in crate::server) const GATHER_CONNECTION: u64 = u64::MAX;
 
 /// The answers that one driver is gathering. Bounded by the requests that clients have under way.
 #[derive(Debug, Default)]
@@ -27,17 +27,17 @@ pub(in crate::server) struct Gathers {
 #[derive(Debug)]
 struct Gather {
     reply_to: Origin,
-    due: Duration,
+    deadline: Duration,
     /// The number of parts that are still missing.
     missing: usize,
     parts: Parts,
     /// The question to the control thread, once the shards have answered, because it needs their answers.
-    then: Option<Message>,
+    control_question: Option<Message>,
 }
 
 /// What follows from a part.
 #[derive(Debug)]
-pub(in crate::server) enum Then {
+pub(in crate::server) enum NextStep {
     /// Others are still missing.
     Wait,
     /// The control thread must be asked, and told how much the members miss that are catching up.
@@ -60,20 +60,21 @@ impl Gathers {
     pub(in crate::server) fn begin(
         &mut self,
         reply_to: Origin,
-        due: Duration,
+        deadline: Duration,
         missing: usize,
         parts: Parts,
         question: &Message,
     ) -> u64 {
         self.last += 1;
         let of_shards = matches!(parts, Parts::Siblings { .. } | Parts::Keys { .. });
-        let then = (!of_shards).then(|| question.clone());
-        self.open.insert(self.last, Gather { reply_to, due, missing, parts, then });
+        let control_question = (!of_shards).then(|| question.clone());
+        self.open
+            .insert(self.last, Gather { reply_to, deadline, missing, parts, control_question });
         self.last
     }
 
     /// Whether an answer can be given although this many shards were too busy to be asked.
-    pub(in crate::server) fn goes_on_without(&mut self, id: u64, busy: usize) -> bool {
+    pub(in crate::server) fn tolerates_missing(&mut self, id: u64, busy: usize) -> bool {
         match self.open.get_mut(&id) {
             // Problems are reported even if some shards are too busy to add theirs.
             Some(Gather { parts: Parts::Doctor { .. }, missing, .. }) => *missing -= busy,
@@ -84,21 +85,21 @@ impl Gathers {
     }
 
     /// Adds a part that a shard or the control machine has sent.
-    pub(in crate::server) fn add(&mut self, id: u64, message: Message) -> Then {
-        let Some(gather) = self.open.get_mut(&id) else { return Then::Wait };
+    pub(in crate::server) fn add(&mut self, id: u64, message: Message) -> NextStep {
+        let Some(gather) = self.open.get_mut(&id) else { return NextStep::Wait };
         gather.missing -= 1;
         match gather.parts.add(message) {
-            Some(failure) => Then::Finish(Some(failure)),
-            None => gather.go_on(),
+            Some(failure) => NextStep::Finish(Some(failure)),
+            None => gather.advance(),
         }
     }
 
     /// Adds what a shard has counted.
-    pub(in crate::server) fn count(&mut self, id: u64, part: Gathered) -> Then {
-        let Some(gather) = self.open.get_mut(&id) else { return Then::Wait };
+    pub(in crate::server) fn add_shard_counts(&mut self, id: u64, part: Gathered) -> NextStep {
+        let Some(gather) = self.open.get_mut(&id) else { return NextStep::Wait };
         gather.missing -= 1;
-        gather.parts.count(part);
-        gather.go_on()
+        gather.parts.add_shard_counts(part);
+        gather.advance()
     }
 
     /// Ends a question: who asked, and the parts that have arrived.
@@ -108,23 +109,23 @@ impl Gathers {
 
     /// The deadline of the oldest question. Questions expire in the order in which they came.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
-        self.open.first_key_value().map(|(_, gather)| gather.due)
+        self.open.first_key_value().map(|(_, gather)| gather.deadline)
     }
 
     /// The oldest question, if its time is over.
     pub(in crate::server) fn overdue(&self, now: Duration) -> Option<u64> {
-        self.open.first_key_value().filter(|(_, gather)| gather.due <= now).map(|(id, _)| *id)
+        self.open.first_key_value().filter(|(_, gather)| gather.deadline <= now).map(|(id, _)| *id)
     }
 }
 
 impl Gather {
-    fn go_on(&mut self) -> Then {
+    fn advance(&mut self) -> NextStep {
         if self.missing > 0 {
-            return Then::Wait;
+            return NextStep::Wait;
         }
-        let Some(question) = self.then.take() else { return Then::Finish(None) };
+        let Some(question) = self.control_question.take() else { return NextStep::Finish(None) };
         self.missing = 1;
-        Then::Ask(Box::new(question), self.parts.recovering())
+        NextStep::Ask(Box::new(question), self.parts.recovering())
     }
 }
 
@@ -198,7 +199,7 @@ impl Parts {
     }
 
     /// Adds what a shard has counted.
-    pub(in crate::server) fn count(&mut self, part: Gathered) {
+    pub(in crate::server) fn add_shard_counts(&mut self, part: Gathered) {
         if let Parts::Status { sum, .. } | Parts::Doctor { sum, .. } = self {
             sum.keys += part.keys;
             sum.bytes += part.bytes;
@@ -230,7 +231,7 @@ impl Parts {
             }
             Parts::Keys { limit, pages } => Ok(Answer::Keys(merge_pages(pages, limit))),
             Parts::Status { status: Some(mut status), sum } => {
-                count_in(&mut status, sum, node);
+                apply_counts(&mut status, sum, node);
                 Ok(Answer::Status(*status))
             }
             Parts::Doctor { findings: Some(findings), .. } => Ok(Answer::Doctor(findings)),
@@ -242,7 +243,7 @@ impl Parts {
     }
 }
 
-fn count_in(status: &mut Status, sum: Gathered, node: NodeSums<'_>) {
+fn apply_counts(status: &mut Status, sum: Gathered, node: NodeSums<'_>) {
     (status.keys, status.bytes) = (sum.keys, sum.bytes);
     status.conflicts = sum.conflicts;
     status.hints_pending = sum.hints;
@@ -275,6 +276,6 @@ fn name_of(ring: Option<&Ring>, member: MemberNumber) -> String {
     }
 }
 
-fn counted(count: u64, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
+fn counted(add_shard_counts: u64, one: &str, many: &str) -> String {
+    format!("{add_shard_counts} {}", if add_shard_counts == 1 { one } else { many })
 }

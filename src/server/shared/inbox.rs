@@ -20,7 +20,7 @@ use crate::causality::Actor;
 use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::security::{Link, Stream};
 #[cfg(feature = "http")]
-use crate::server::metrics::figures::Figures;
+use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Counters;
 use crate::server::metrics::timings::Timings;
 use crate::shard::event::{Gathered, Origin};
@@ -28,7 +28,7 @@ use crate::storage::{Batch, SegmentJobResult};
 use crate::wire::{Frame, HintStats, LogStats, Message};
 
 /// Requests from other drivers that may wait for this one.
-const REQUESTS: usize = 8 * 1024;
+const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
 
 /// An event that completes something under way, or that changes the driver's connections.
 #[derive(Debug)]
@@ -43,9 +43,9 @@ pub(in crate::server) enum Completion {
     /// A sync failed.
     SyncFailed(String),
     /// The ring will list these actors as retired.
-    Refuse(Vec<Actor>),
+    FenceActors(Vec<Actor>),
     /// Another shard of this node gave up the first actor for the second.
-    Retire(Actor, Actor),
+    ActorRetired(Actor, Actor),
     /// The outcome of a request for a segment.
     Segment(SegmentJobResult),
     /// A shard's part of a status that this driver gathers.
@@ -55,14 +55,14 @@ pub(in crate::server) enum Completion {
     /// A client of the Redis protocol has connected. The number tells it from others.
     Redis(NewClient, u64),
     /// Other secrets are in force.
-    Secrets,
+    SecretsChanged,
     /// A member has shaken hands for one of this shard's lanes.
     Lane(NewLane),
     /// Tell the shard's figures. An answer also shows that the driver works.
     #[cfg(feature = "http")]
-    Look(async_channel::Sender<Figures>),
+    ReportGauges(async_channel::Sender<ShardGauges>),
     /// Take no more requests, and drop this once all accepted requests are answered.
-    Stop(Quiet),
+    Stop(DrainGuard),
     /// Make everything durable, then end.
     End,
     /// End at once, as if the process had been killed.
@@ -77,7 +77,7 @@ pub(in crate::server) struct NewClient {
     /// Its rights.
     pub(in crate::server) access: Access,
     /// Its place among the node's clients.
-    pub(in crate::server) place: Permit,
+    pub(in crate::server) permit: Permit,
 }
 
 impl NewClient {
@@ -85,9 +85,9 @@ impl NewClient {
     pub(in crate::server) fn new(
         stream: Stream,
         access: Access,
-        place: Permit,
+        permit: Permit,
     ) -> io::Result<Self> {
-        Ok(NewClient { link: stream.take()?, access, place })
+        Ok(NewClient { link: stream.take()?, access, permit })
     }
 }
 
@@ -105,11 +105,11 @@ pub(in crate::server) struct NewLane {
     /// The connection.
     pub(in crate::server) link: Link,
     /// Dropped with the lane, which tells the task that dialled.
-    pub(in crate::server) alive: Option<Alive>,
+    pub(in crate::server) guard: Option<LaneGuard>,
 }
 
 /// Dropped by a driver that is stopping, once none of its clients waits for an answer.
-pub(in crate::server) type Quiet = crossbeam_channel::Sender<std::convert::Infallible>;
+pub(in crate::server) type DrainGuard = crossbeam_channel::Sender<std::convert::Infallible>;
 
 /// One of a limited number of connections of one kind; freed when it is dropped.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ pub(in crate::server) struct Permit(Arc<AtomicUsize>);
 
 impl Permit {
     /// A place among `limit`, if one is free.
-    pub(in crate::server) fn take(taken: &Arc<AtomicUsize>, limit: usize) -> Option<Self> {
+    pub(in crate::server) fn try_acquire(taken: &Arc<AtomicUsize>, limit: usize) -> Option<Self> {
         let permit = Permit(Arc::clone(taken));
         // Counted first, so that two at once cannot both take the last place.
         (taken.fetch_add(1, Ordering::AcqRel) < limit).then_some(permit)
@@ -131,19 +131,19 @@ impl Drop for Permit {
 }
 
 /// Held while a lane is open. Nothing is ever sent through it; the other end only notices the drop.
-pub(in crate::server) type Alive = async_channel::Sender<std::convert::Infallible>;
+pub(in crate::server) type LaneGuard = async_channel::Sender<std::convert::Infallible>;
 
 /// The sending end of a driver's inbox, for other threads.
 #[derive(Debug, Clone)]
 pub(in crate::server) struct Mailbox {
     requests: Sender<(Origin, Frame)>,
     completions: Sender<Completion>,
-    shared: Arc<Shared>,
+    shared: Arc<InboxState>,
 }
 
 /// The counts of a shard that its node is asked for.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::server) struct Books {
+pub(in crate::server) struct ShardStats {
     pub(in crate::server) hints: HintStats,
     /// The number of bytes that it has copied from other members.
     pub(in crate::server) copied: u64,
@@ -153,9 +153,9 @@ pub(in crate::server) struct Books {
 }
 
 #[derive(Debug)]
-struct Shared {
+struct InboxState {
     view: Mutex<Option<View>>,
-    books: Mutex<Books>,
+    stats: Mutex<ShardStats>,
     /// Whether the driver was woken since it last looked.
     woken: AtomicBool,
     waker: mio::Waker,
@@ -185,19 +185,19 @@ pub(in crate::server) struct Inbox {
     requests: Receiver<(Origin, Frame)>,
     completions: Receiver<Completion>,
     /// A letter that has to wait for the view published before it.
-    held: Option<InboxItem>,
-    shared: Arc<Shared>,
+    deferred: Option<InboxItem>,
+    shared: Arc<InboxState>,
 }
 
 /// An inbox whose driver is woken by `waker`, and the mailbox that leads to it.
 pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (Mailbox, Inbox) {
-    let (requests, requests_in) = crossbeam_channel::bounded(REQUESTS);
+    let (requests, requests_in) = crossbeam_channel::bounded(MAX_QUEUED_REQUESTS);
     let (completions, completions_in) = crossbeam_channel::unbounded();
     let woken = AtomicBool::new(false);
-    let (view, books) = (Mutex::default(), Mutex::default());
-    let shared = Arc::new(Shared {
+    let (view, stats) = (Mutex::default(), Mutex::default());
+    let shared = Arc::new(InboxState {
         view,
-        books,
+        stats,
         woken,
         waker,
         counters,
@@ -207,7 +207,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
     let inbox = Inbox {
         requests: requests_in,
         completions: completions_in,
-        held: None,
+        deferred: None,
         shared: Arc::clone(&shared),
     };
     (Mailbox { requests, completions, shared }, inbox)
@@ -238,8 +238,8 @@ impl Mailbox {
     }
 
     /// The counts of the driver's shard, as of its last round.
-    pub(in crate::server) fn books(&self) -> Books {
-        *self.shared.books.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(in crate::server) fn stats(&self) -> ShardStats {
+        *self.shared.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The counters of the driver.
@@ -262,7 +262,7 @@ impl Mailbox {
         if self.shared.woken.swap(true, Ordering::AcqRel) {
             return;
         }
-        self.shared.counters.wakes.one();
+        self.shared.counters.wakes.increment();
         if let Err(error) = self.shared.waker.wake() {
             log::error!("cannot wake a driver: {error}");
         }
@@ -277,26 +277,26 @@ impl Inbox {
     }
 
     /// Publishes the shard's counts.
-    pub(in crate::server) fn tell_books(&self, books: Books) {
-        *self.shared.books.lock().unwrap_or_else(PoisonError::into_inner) = books;
+    pub(in crate::server) fn publish_stats(&self, stats: ShardStats) {
+        *self.shared.stats.lock().unwrap_or_else(PoisonError::into_inner) = stats;
     }
 
     /// The next letter, completions first. A view comes before all letters that were sent after it was published,
     /// however long the driver has been reading.
     pub(in crate::server) fn next(&mut self) -> Option<InboxItem> {
-        let letter = self.held.take().or_else(|| self.take());
+        let letter = self.deferred.take().or_else(|| self.pop());
         // Read after the letter: the view may have been published, and the letter sent, since the last call.
         let view = self.shared.view.lock().unwrap_or_else(PoisonError::into_inner).take();
         match view {
             Some(view) => {
-                self.held = letter;
+                self.deferred = letter;
                 Some(InboxItem::View(view))
             }
             None => letter,
         }
     }
 
-    fn take(&self) -> Option<InboxItem> {
+    fn pop(&self) -> Option<InboxItem> {
         let completion = self.completions.try_recv().map(InboxItem::Completion);
         let request =
             || self.requests.try_recv().map(|(origin, frame)| InboxItem::Request(origin, frame));

@@ -13,14 +13,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::wire::Message;
 
 /// The connection number that marks requests from the desk; no real connection has it.
-pub(in crate::server) const DESK: u64 = u64::MAX - 1;
+pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;
 
 /// The requests from inside the node that are under way.
 #[derive(Debug, Default)]
-pub(in crate::server) struct LocalClient(Mutex<Open>);
+pub(in crate::server) struct LocalClient(Mutex<PendingRequests>);
 
 #[derive(Debug, Default)]
-struct Open {
+struct PendingRequests {
     last: u64,
     waiting: HashMap<u64, async_channel::Sender<Message>>,
     closed: bool,
@@ -28,9 +28,9 @@ struct Open {
 
 /// A request under way.
 #[derive(Debug)]
-pub(in crate::server) struct Pending(async_channel::Receiver<Message>);
+pub(in crate::server) struct PendingReply(async_channel::Receiver<Message>);
 
-impl Pending {
+impl PendingReply {
     /// Waits for the reply. A call that is given up loses nothing; the next one gets the reply.
     pub(in crate::server) async fn reply(&self) -> Result<Message, Stopped> {
         self.0.recv().await.map_err(|_| Stopped)
@@ -43,8 +43,8 @@ pub(in crate::server) struct Stopped;
 
 impl LocalClient {
     /// Opens a request: its number, and its reply once there is one. `None` when the node has stopped.
-    pub(in crate::server) fn begin(&self) -> Option<(u64, Pending)> {
-        let mut open = self.open();
+    pub(in crate::server) fn begin(&self) -> Option<(u64, PendingReply)> {
+        let mut open = self.lock();
         if open.closed {
             return None;
         }
@@ -52,29 +52,29 @@ impl LocalClient {
         let (sender, answer) = async_channel::bounded(1);
         let request = open.last;
         open.waiting.insert(request, sender);
-        Some((request, Pending(answer)))
+        Some((request, PendingReply(answer)))
     }
 
     /// Hands an answer to the task that waits for it, if it still does.
     pub(in crate::server) fn answer(&self, request: u64, message: Message) {
-        if let Some(reply_to) = self.open().waiting.remove(&request) {
+        if let Some(reply_to) = self.lock().waiting.remove(&request) {
             let _ = reply_to.try_send(message);
         }
     }
 
     /// Whether any request is under way.
     pub(in crate::server) fn is_busy(&self) -> bool {
-        !self.open().waiting.is_empty()
+        !self.lock().waiting.is_empty()
     }
 
     /// Ends all requests, because no driver will answer any more.
     pub(in crate::server) fn close(&self) {
-        let mut open = self.open();
+        let mut open = self.lock();
         open.closed = true;
         open.waiting.clear();
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, PendingRequests> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,15 +4,11 @@
 //! `credential_files`, `revocations`, `notices`, `strangers` and the desks.
 
 pub(super) mod access;
-#[cfg_attr(
-    not(feature = "http"),
-    allow(dead_code, reason = "only the HTTP front asks from inside the node")
-)]
-pub(super) mod asking;
 pub(super) mod auth_failures;
 pub(super) mod context;
-pub(super) mod control_box;
+pub(super) mod control_mailbox;
 pub(super) mod credential_files;
+pub(super) mod driver_context;
 pub(super) mod gathers;
 #[cfg(feature = "http")]
 pub(super) mod http_state;
@@ -22,8 +18,12 @@ pub(super) mod inbox;
     allow(dead_code, reason = "only the HTTP front asks from inside the node")
 )]
 pub(super) mod local_client;
+#[cfg_attr(
+    not(feature = "http"),
+    allow(dead_code, reason = "only the HTTP front asks from inside the node")
+)]
+pub(super) mod local_dispatch;
 pub(super) mod notices;
-pub(super) mod requests;
 pub(super) mod revocations;
 pub(super) mod secrets;
-pub(super) mod surroundings;
+pub(super) mod validation;

@@ -29,35 +29,35 @@ const MAX_PER_CODE: usize = 32;
 
 /// The notices of one node.
 #[derive(Debug, Clone, Default)]
-pub(in crate::server) struct Notices(Arc<Mutex<Board>>);
+pub(in crate::server) struct Notices(Arc<Mutex<NoticeTable>>);
 
 #[derive(Debug, Default)]
-struct Board {
+struct NoticeTable {
     /// By code, then by [`Notice::about`].
     notices: BTreeMap<&'static str, BTreeMap<String, Notice>>,
     changed: bool,
 }
 
 impl Notices {
-    fn board(&self) -> MutexGuard<'_, Board> {
+    fn lock(&self) -> MutexGuard<'_, NoticeTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a notice, or replaces the one with the same code and [`Notice::about`].
     pub(in crate::server) fn set(&self, notice: Notice) {
-        let board = &mut *self.board();
-        let of_code = board.notices.entry(notice.code).or_default();
+        let lock = &mut *self.lock();
+        let of_code = lock.notices.entry(notice.code).or_default();
         let before = of_code.get(&notice.about);
         if before.map_or(of_code.len() < MAX_PER_CODE, |before| *before != notice) {
             of_code.insert(notice.about.clone(), notice);
-            board.changed = true;
+            lock.changed = true;
         }
     }
 
     /// Removes the notice with this code and [`Notice::about`], if there is one.
     pub(in crate::server) fn clear(&self, code: &'static str, about: &str) {
-        let board = &mut *self.board();
-        board.changed |= board.notices.get_mut(code).and_then(|all| all.remove(about)).is_some();
+        let lock = &mut *self.lock();
+        lock.changed |= lock.notices.get_mut(code).and_then(|all| all.remove(about)).is_some();
     }
 
     /// Makes `notices`, which all have this code, the only ones that have it.
@@ -68,20 +68,20 @@ impl Notices {
     ) {
         let notices = notices.into_iter().take(MAX_PER_CODE);
         let new: BTreeMap<_, _> = notices.map(|notice| (notice.about.clone(), notice)).collect();
-        let board = &mut *self.board();
-        let of_code = board.notices.entry(code).or_default();
-        board.changed |= *of_code != new;
+        let lock = &mut *self.lock();
+        let of_code = lock.notices.entry(code).or_default();
+        lock.changed |= *of_code != new;
         *of_code = new;
     }
 
     /// All notices, ordered by code.
     pub(in crate::server) fn all(&self) -> Vec<Notice> {
-        self.board().notices.values().flat_map(BTreeMap::values).cloned().collect()
+        self.lock().notices.values().flat_map(BTreeMap::values).cloned().collect()
     }
 
     /// All notices, if they have changed since the last call. Only the control thread calls this.
     pub(in crate::server) fn take_changed(&self) -> Option<Vec<Notice>> {
-        let changed = std::mem::take(&mut self.board().changed);
+        let changed = std::mem::take(&mut self.lock().changed);
         changed.then(|| self.all())
     }
 }

@@ -9,7 +9,7 @@ use crate::ring::Ring;
 use crate::security::number_text;
 
 /// The code of the notice that revocations may have been undone.
-pub(super) const UNDONE: &str = "revocations-undone";
+pub(super) const REVOCATIONS_UNDONE: &str = "revocations-undone";
 /// The most token numbers in one message.
 const LISTED_MAX: usize = 20;
 
@@ -44,7 +44,7 @@ impl Revocations {
     }
 
     /// Takes over what a ring lists.
-    pub(super) fn follow(&mut self, ring: &Ring) -> Update {
+    pub(super) fn update_from_ring(&mut self, ring: &Ring) -> Update {
         let is_new_lineage =
             self.lineage.replace(ring.lineage).is_some_and(|it| it != ring.lineage);
         let is_changed = self.numbers != ring.settings.revoked;
@@ -57,17 +57,17 @@ impl Revocations {
     }
 
     /// The notice for [`Update::MaybeUndone`].
-    pub(super) fn undone(&self) -> Notice {
+    pub(super) fn undone_notice(&self) -> Notice {
         let fact = "The cluster continues from a backup or a forced epoch, so tokens that were revoked \
                     after that ring was saved may be valid again.";
-        Notice::new(UNDONE, Severity::Note, fact).effect(still_revoked(&self.numbers)).remedy(
+        Notice::new(REVOCATIONS_UNDONE, Severity::Note, fact).effect(still_revoked(&self.numbers)).remedy(
             "Revoke any others again with `ringdove token revoke NUMBER`. This note ends with the next \
              revocation or restart.",
         )
     }
 
     /// The warning of a node that starts on an old copy of its data.
-    pub(super) fn restored(&self) -> String {
+    pub(super) fn restore_warning(&self) -> String {
         format!(
             "this node starts from an old copy of its data. Unless it rejoins a running cluster, tokens \
              that were revoked after the copy was made are valid again: revoke them again with \

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
 
-use super::access::{AUDIT, Access};
+use super::access::{AUDIT_TARGET, Access};
 use super::auth_failures::AuthFailureLog;
 #[cfg(feature = "http")]
 use super::credential_files::FileGauges;
 use super::credential_files::{CODES, CredentialFiles};
 use super::notices::Notices;
-use super::revocations::{Revocations, UNDONE, Update};
+use super::revocations::{REVOCATIONS_UNDONE, Revocations, Update};
 use crate::control::Notice;
 use crate::ring::Ring;
 use crate::rt;
@@ -38,7 +38,7 @@ pub(in crate::server) struct NodeSecrets {
     /// Names and addresses for its certificates.
     hosts: Vec<String>,
     /// One more address for them, after the advertised name has led to a new one.
-    moved_to: Mutex<Option<IpAddr>>,
+    extra_address: Mutex<Option<IpAddr>>,
     current: RwLock<Option<Arc<Protection>>>,
     revoked: RwLock<Revocations>,
     /// Replaced with each change, which closes the channel and wakes all who wait on it.
@@ -49,7 +49,7 @@ pub(in crate::server) struct NodeSecrets {
     /// The notices about the files that the log has already.
     logged: Mutex<Vec<Notice>>,
     /// Callers that have none of the secrets.
-    pub(in crate::server) strangers: AuthFailureLog,
+    pub(in crate::server) auth_failures: AuthFailureLog,
 }
 
 /// A node without a secret.
@@ -58,14 +58,14 @@ impl Default for NodeSecrets {
         NodeSecrets {
             files: Mutex::default(),
             hosts: Vec::new(),
-            moved_to: Mutex::default(),
+            extra_address: Mutex::default(),
             current: RwLock::default(),
             revoked: RwLock::default(),
             changed: Mutex::new(async_channel::bounded(1)),
             reloads: async_channel::bounded(1),
             notices: Notices::default(),
             logged: Mutex::default(),
-            strangers: AuthFailureLog::default(),
+            auth_failures: AuthFailureLog::default(),
         }
     }
 }
@@ -111,7 +111,7 @@ impl NodeSecrets {
         let files = files.map_err(|why| StartError::Secret(why.to_string()))?;
         let (hosts, notices) = (hosts_of(config), notices.clone());
         let secrets = NodeSecrets { hosts, notices, ..NodeSecrets::default() };
-        secrets.put_in_force(&files).map_err(StartError::Secret)?;
+        secrets.activate(&files).map_err(StartError::Secret)?;
         secrets.report(files);
         Ok(secrets)
     }
@@ -129,7 +129,7 @@ impl NodeSecrets {
     /// The rights that a token gives at this time, in milliseconds since 1970.
     pub(in crate::server) fn grant(&self, token: &str, now_ms: u64) -> Result<Access, TokenError> {
         let token = Token::parse(token)?;
-        let Some(protection) = self.current() else { return Ok(Access::Free) };
+        let Some(protection) = self.current() else { return Ok(Access::Unrestricted) };
         let grant = protection.check(&token, now_ms)?;
         if self.is_revoked(grant.number) {
             return Err(TokenError::Revoked);
@@ -149,18 +149,18 @@ impl NodeSecrets {
     }
 
     /// Whether callers without TLS are let in now.
-    pub(in crate::server) fn take_plain(&self) -> bool {
+    pub(in crate::server) fn accepts_plaintext(&self) -> bool {
         self.current().is_none_or(|protection| protection.accepts_plain())
     }
 
     /// Whether a member's connection under this secret, or under none, would still be let in.
-    pub(in crate::server) fn takes_member(&self, secret: Option<SecretId>) -> bool {
+    pub(in crate::server) fn accepts_member(&self, secret: Option<SecretId>) -> bool {
         self.current().is_none_or(|it| it.still_takes(secret.is_some(), [secret, None]))
     }
 
     /// Waits until `ended` returns a value. It is asked now, and after each change of the secrets
     /// or the revoked tokens.
-    pub(in crate::server) async fn until<T>(&self, ended: impl Fn(&Self) -> Option<T>) -> T {
+    pub(in crate::server) async fn wait_until<T>(&self, ended: impl Fn(&Self) -> Option<T>) -> T {
         loop {
             // Taken before the check, so that a change right after the check is not missed.
             let changed = lock(&self.changed).1.clone();
@@ -184,13 +184,13 @@ impl NodeSecrets {
     pub(in crate::server) fn follow_ring(&self, ring: &Ring) {
         let has_secret = self.current().is_some();
         let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
-        match revoked.follow(ring) {
+        match revoked.update_from_ring(ring) {
             Update::Same => return,
             Update::MaybeUndone if has_secret => {
-                log_notice(&revoked.undone());
-                self.notices.set(revoked.undone());
+                log_notice(&revoked.undone_notice());
+                self.notices.set(revoked.undone_notice());
             }
-            Update::Changed | Update::MaybeUndone => self.notices.clear(UNDONE, ""),
+            Update::Changed | Update::MaybeUndone => self.notices.clear(REVOCATIONS_UNDONE, ""),
         }
         drop(revoked);
         self.announce_change();
@@ -201,7 +201,7 @@ impl NodeSecrets {
         if self.current().is_some() {
             log::warn!(
                 "{}",
-                self.revoked.read().unwrap_or_else(PoisonError::into_inner).restored()
+                self.revoked.read().unwrap_or_else(PoisonError::into_inner).restore_warning()
             );
         }
     }
@@ -231,8 +231,8 @@ impl NodeSecrets {
     }
 
     /// Has the node's certificates made anew, so that they name this address too.
-    pub(in crate::server) fn move_to(&self, address: IpAddr) {
-        *lock(&self.moved_to) = Some(address);
+    pub(in crate::server) fn add_address(&self, address: IpAddr) {
+        *lock(&self.extra_address) = Some(address);
         self.reload();
     }
 
@@ -247,30 +247,30 @@ impl NodeSecrets {
                 // An operator who asks for a reload expects to be told again what keeps it from working.
                 lock(&self.logged).clear();
             }
-            let read = settled(&files).await;
+            let read = read_until_stable(&files).await;
             let changes = [
                 (!read.secrets().are_same(files.secrets())).then_some("secrets"),
                 (read.certificate() != files.certificate()).then_some("certificate"),
             ];
-            let moved_to = *lock(&self.moved_to);
-            if (changes != [None, None] || moved_to != named)
-                && let Err(why) = self.put_in_force(&read)
+            let extra_address = *lock(&self.extra_address);
+            if (changes != [None, None] || extra_address != named)
+                && let Err(why) = self.activate(&read)
             {
                 log::error!("the changed secrets or certificate cannot be used: {why}");
                 continue;
             }
             for what in changes.into_iter().flatten() {
-                log::info!(target: AUDIT, "reloaded the {what}");
+                log::info!(target: AUDIT_TARGET, "reloaded the {what}");
             }
-            (files, named) = (read, moved_to);
+            (files, named) = (read, extra_address);
             self.report(files.clone());
         }
     }
 
-    fn put_in_force(&self, files: &CredentialFiles) -> Result<(), String> {
-        let moved_to = lock(&self.moved_to).map(|address| address.to_string());
-        let moved_to = moved_to.filter(|address| !self.hosts.contains(address));
-        let hosts: Vec<String> = self.hosts.iter().cloned().chain(moved_to).collect();
+    fn activate(&self, files: &CredentialFiles) -> Result<(), String> {
+        let extra_address = lock(&self.extra_address).map(|address| address.to_string());
+        let extra_address = extra_address.filter(|address| !self.hosts.contains(address));
+        let hosts: Vec<String> = self.hosts.iter().cloned().chain(extra_address).collect();
         let loaded = Protection::new(files.secrets(), &hosts, files.certificate())?;
         log::info!("the secrets in force are {:?}", loaded.ids());
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
@@ -303,7 +303,7 @@ fn log_notice(notice: &Notice) {
 }
 
 /// Reads the files until they are as before, or two readings in a row agree.
-async fn settled(before: &CredentialFiles) -> CredentialFiles {
+async fn read_until_stable(before: &CredentialFiles) -> CredentialFiles {
     let read = || {
         let before = before.clone();
         rt::blocking(move || before.read_again())

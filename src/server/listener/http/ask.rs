@@ -10,11 +10,11 @@ use crate::http::problem::Problem;
 use crate::http::writes::Written;
 use crate::rt;
 use crate::security::TokenError;
-use crate::server::metrics::timings::{End, Kind};
+use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::{Access, Denied, NEEDS_TLS, audit};
 use crate::server::shared::context::NodeContext;
+use crate::server::shared::driver_context::wall_ms;
 use crate::server::shared::local_client::LocalClient;
-use crate::server::shared::surroundings::wall_ms;
 use crate::wire::{Answer, Message, Question};
 
 /// How long after a request's own timeout the front stops waiting for the shard.
@@ -37,10 +37,12 @@ impl Asker {
     pub(super) fn lapse(&self) -> Option<Problem> {
         let secrets = &self.secrets;
         let why = match &self.access {
-            Access::Free if !secrets.take_plain() => return Some(Problem::forbidden(NEEDS_TLS)),
+            Access::Unrestricted if !secrets.accepts_plaintext() => {
+                return Some(Problem::forbidden(NEEDS_TLS));
+            }
             Access::Granted(_, secret) if !secrets.has(*secret) => TokenError::Foreign,
             Access::Granted(grant, _) if secrets.is_revoked(grant.number) => TokenError::Revoked,
-            Access::Free | Access::Granted(..) | Access::Unknown => return None,
+            Access::Unrestricted | Access::Granted(..) | Access::Unauthenticated => return None,
         };
         Some(Problem::unauthorized(why.to_string()))
     }
@@ -107,10 +109,14 @@ pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Op
         .check(&message, wall_ms())
         .map_err(|Denied(why)| Some(Problem::forbidden(why)))?;
     audit(&context.access, || context.from, &message);
-    let (kind, began) = (Kind::of(&message), Instant::now());
+    let (kind, began) = (RequestKind::of(&message), Instant::now());
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
-    let end = if let Ok(Ok(reply)) = &reply { End::of(reply) } else { End::Unknown };
-    context.http.timings.count(kind, end, began.elapsed());
+    let end = if let Ok(Ok(reply)) = &reply {
+        RequestOutcome::of(reply)
+    } else {
+        RequestOutcome::Unknown
+    };
+    context.http.timings.record(kind, end, began.elapsed());
     match reply? {
         Ok(Message::Failure(failure)) => Err(Some(failure.into())),
         Ok(reply) => Ok(reply),

@@ -28,11 +28,11 @@ use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
-use crate::server::metrics::timings::{End, Kind};
+use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::Denied;
-use crate::server::shared::http_state::Held;
-use crate::server::shared::local_client::{LocalClient, Pending, Stopped};
-use crate::server::shared::surroundings::wall_ms;
+use crate::server::shared::driver_context::wall_ms;
+use crate::server::shared::http_state::Reservation;
+use crate::server::shared::local_client::{LocalClient, PendingReply, Stopped};
 use crate::wire::Message;
 
 /// The content types of lines of JSON.
@@ -60,7 +60,7 @@ pub(super) async fn answer(
     check_type(&head.headers, &TYPES)?;
     context.startup_gate.wait(Some(shared.timeout_ms())).await;
     let mut batch = Batch {
-        held: context.http.room.take(0)?,
+        held: context.http.body_budget.try_reserve(0)?,
         context: context.clone(),
         shared,
         ttl,
@@ -101,7 +101,7 @@ struct Batch {
     /// Bytes that were read and are in no request yet; the first `searched` of them have no end of a line.
     unread: BytesMut,
     searched: usize,
-    held: Held,
+    held: Reservation,
     /// A request that waits for an earlier one with the same key.
     next: Option<(Message, Asked, usize)>,
     under_way: VecDeque<Turn>,
@@ -120,10 +120,10 @@ enum Turn {
     Asked {
         key: Key,
         asked: Asked,
-        kind: Kind,
+        kind: RequestKind,
         began: Instant,
         bytes: usize,
-        pending: Pending,
+        pending: PendingReply,
         deadline: Deadline,
     },
     /// It had no effect, and this is its answer.
@@ -198,7 +198,7 @@ impl Batch {
         });
         let more =
             body.as_mut().filter(|_| reads).map(|body| async { Came::Body(body.frame().await) });
-        let lapse = async { Came::Lapse(context.secrets.until(|_| context.lapse()).await) };
+        let lapse = async { Came::Lapse(context.secrets.wait_until(|_| context.lapse()).await) };
         match (reply, more) {
             (Some(reply), Some(more)) => reply.or(more).await,
             (Some(reply), None) => reply.await,
@@ -247,7 +247,8 @@ impl Batch {
         if let Err(Denied(why)) = self.context.access.check(&message, wall_ms()) {
             return self.under_way.push_back(Turn::Wrong(Problem::forbidden(why)));
         }
-        let (kind, began, deadline) = (Kind::of(&message), Instant::now(), Deadline::of(&message));
+        let (kind, began, deadline) =
+            (RequestKind::of(&message), Instant::now(), Deadline::of(&message));
         match LocalClient::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
@@ -288,7 +289,7 @@ impl Batch {
             Ok(data) => data,
             Err(problem) => return self.stop(problem),
         };
-        match self.context.http.room.take(self.unread.len() + data.len()) {
+        match self.context.http.body_budget.try_reserve(self.unread.len() + data.len()) {
             Ok(held) => {
                 self.held = held;
                 self.unread.extend_from_slice(&data);
@@ -310,8 +311,12 @@ impl Batch {
         let Some(Turn::Asked { asked, kind, began, bytes, .. }) = self.under_way.pop_front() else {
             return Bytes::new();
         };
-        let end = if let Ok(Ok(reply)) = &reply { End::of(reply) } else { End::Unknown };
-        self.context.http.timings.count(kind, end, began.elapsed());
+        let end = if let Ok(Ok(reply)) = &reply {
+            RequestOutcome::of(reply)
+        } else {
+            RequestOutcome::Unknown
+        };
+        self.context.http.timings.record(kind, end, began.elapsed());
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);
         let line = match reply {
@@ -319,7 +324,7 @@ impl Batch {
             Err(stalled) => stalled.document(),
         };
         self.largest = self.largest.max(line.len());
-        counted(&self.context.http.room, line.into())
+        counted(&self.context.http.body_budget, line.into())
             .unwrap_or_else(|problem| problem.document().into())
     }
 }

@@ -17,7 +17,7 @@ use crate::http::Whole;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
 use crate::rt;
-use crate::server::shared::http_state::{Held, Room};
+use crate::server::shared::http_state::{BodyBudget, Reservation};
 
 /// How long the body of one request may take.
 const BODY_TIME: Duration = Duration::from_secs(120);
@@ -29,7 +29,7 @@ const DISCARD_TIME: Duration = Duration::from_millis(250);
 pub(super) type Content = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Bytes that hold their room until they are written.
-struct Counted(Bytes, #[allow(dead_code, reason = "it is only dropped")] Held);
+struct Counted(Bytes, #[allow(dead_code, reason = "it is only dropped")] Reservation);
 
 impl AsRef<[u8]> for Counted {
     fn as_ref(&self) -> &[u8] {
@@ -38,13 +38,13 @@ impl AsRef<[u8]> for Counted {
 }
 
 /// The same bytes, with their room.
-pub(super) fn counted(room: &Room, bytes: Bytes) -> Result<Bytes, Problem> {
-    let held = room.take(bytes.len())?;
-    Ok(if held.is_nothing() { bytes } else { Bytes::from_owner(Counted(bytes, held)) })
+pub(super) fn counted(room: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem> {
+    let held = room.try_reserve(bytes.len())?;
+    Ok(if held.is_uncounted() { bytes } else { Bytes::from_owner(Counted(bytes, held)) })
 }
 
 /// The response, whose body takes its room; or an error if there is none.
-pub(super) fn sized(room: &Room, response: Whole) -> Response<Content> {
+pub(super) fn sized(room: &BodyBudget, response: Whole) -> Response<Content> {
     let (head, body) = response.into_parts();
     let response = match counted(room, body) {
         Ok(body) => Response::from_parts(head, body),
@@ -81,9 +81,9 @@ impl Upload {
     /// Reads the whole body. One that is too long is refused before it is read.
     pub(super) async fn read(
         &mut self,
-        room: &Room,
+        room: &BodyBudget,
         most: usize,
-    ) -> Result<(Bytes, Held), Problem> {
+    ) -> Result<(Bytes, Reservation), Problem> {
         let Some(body) = &mut self.body else { return Err(Problem::wrong_answer()) };
         let too_large = || {
             Problem::new(
@@ -126,12 +126,12 @@ impl Upload {
 }
 
 async fn collect(
-    room: &Room,
+    room: &BodyBudget,
     body: &mut Incoming,
     most: usize,
     too_large: impl Fn() -> Problem,
-) -> Result<(Bytes, Held), Problem> {
-    let (mut all, mut held) = (BytesMut::new(), room.take(0)?);
+) -> Result<(Bytes, Reservation), Problem> {
+    let (mut all, mut held) = (BytesMut::new(), room.try_reserve(0)?);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             let message = format!("the body did not arrive: {error}; nothing was done");
@@ -145,7 +145,7 @@ async fn collect(
         // The buffer doubles, and its room with it.
         if all.len() + data.len() > all.capacity() {
             let wanted = (all.len() + data.len()).max(2 * all.capacity()).min(most);
-            let more = room.take(wanted)?;
+            let more = room.try_reserve(wanted)?;
             all.reserve(wanted - all.len());
             held = more;
         }

@@ -15,7 +15,7 @@ use crate::http::{Whole, respond, text};
 use crate::render::paint::Paint;
 use crate::render::status_text;
 use crate::rt;
-use crate::server::metrics::figures::Figures;
+use crate::server::metrics::gauges::ShardGauges;
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::Completion;
 use crate::server::shared::local_client::LocalClient;
@@ -80,10 +80,10 @@ fn unhealthy(message: String) -> Problem {
 }
 
 /// The figures of all shards; `None` for one whose driver does not answer within `patience`.
-pub(super) async fn figures(context: &NodeContext, patience: Duration) -> Vec<Option<Figures>> {
+pub(super) async fn figures(context: &NodeContext, patience: Duration) -> Vec<Option<ShardGauges>> {
     let asked = context.drivers.iter().map(|driver| {
         let (reply_to, answer) = async_channel::bounded(1);
-        driver.complete(Completion::Look(reply_to));
+        driver.complete(Completion::ReportGauges(reply_to));
         answer
     });
     let asked: Vec<_> = asked.collect();
@@ -104,7 +104,7 @@ async fn live(context: &NodeContext) -> Vec<Check> {
         0 => Ok(()),
         some => Err(format!("{some} of {} did not answer within {PATIENCE:?}", context.shards)),
     };
-    let control = rt::timeout(PATIENCE, LocalClient::look(context, Question::Members)).await;
+    let control = rt::timeout(PATIENCE, LocalClient::ask_control(context, Question::Members)).await;
     let control = control.map(drop).map_err(|_| format!("no answer within {PATIENCE:?}"));
     vec![("shards", shards), ("control", control)]
 }

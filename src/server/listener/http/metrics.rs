@@ -13,11 +13,11 @@ use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{Whole, respond};
 use crate::rt;
-use crate::server::metrics::figures::Figures;
+use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Metrics;
-use crate::server::metrics::timings::{BOUNDS, End, Kind, Sums, Timings};
+use crate::server::metrics::timings::{BUCKET_BOUNDS, RequestKind, RequestOutcome, Sums, Timings};
 use crate::server::shared::context::NodeContext;
-use crate::server::shared::inbox::{Books, Mailbox, Permit};
+use crate::server::shared::inbox::{Mailbox, Permit, ShardStats};
 use crate::server::shared::local_client::LocalClient;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::DiskState;
@@ -43,10 +43,10 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
         zip(zip(figures(context, SHARD_PATIENCE), measure_disk(context)), control).await;
     shards(&mut page, &figures);
     // A silent shard's last published counts may be of any age.
-    let books: Option<Vec<Books>> = figures
+    let books: Option<Vec<ShardStats>> = figures
         .iter()
         .all(Option::is_some)
-        .then(|| context.drivers.iter().map(Mailbox::books).collect());
+        .then(|| context.drivers.iter().map(Mailbox::stats).collect());
     hints(&mut page, books.as_deref());
     log(&mut page, books.as_deref(), disk);
     if let Some(Answer::Status(status)) = status {
@@ -64,7 +64,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
 
 /// The control thread's answer, if it comes in time.
 async fn look(context: &NodeContext, question: Question) -> Option<Answer> {
-    match rt::timeout(PATIENCE, LocalClient::look(context, question)).await {
+    match rt::timeout(PATIENCE, LocalClient::ask_control(context, question)).await {
         Ok(Ok(Message::Answer(answer))) => Some(answer),
         _ => None,
     }
@@ -72,7 +72,7 @@ async fn look(context: &NodeContext, question: Question) -> Option<Answer> {
 
 /// The free bytes of the disk and the size of the key files, if the disk answers in time.
 async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, u64)> {
-    let permit = Permit::take(&context.http.disk_probes, MAX_DISK_PROBES)?;
+    let permit = Permit::try_acquire(&context.http.disk_probes, MAX_DISK_PROBES)?;
     let data = context.http.data().to_owned();
     let measured = rt::blocking(move || {
         let _permit = permit;
@@ -97,7 +97,7 @@ fn requests(page: &mut Page, context: &NodeContext) {
     ];
     let mut all: Vec<(&str, &str, Sums)> = Vec::new();
     for (front, timings) in &fronts {
-        for (kind, name) in Kind::ALL {
+        for (kind, name) in RequestKind::ALL {
             let mut sums = Sums::default();
             timings.iter().for_each(|one| one.add_to(kind, &mut sums));
             all.push((*front, name, sums));
@@ -106,7 +106,7 @@ fn requests(page: &mut Page, context: &NodeContext) {
     let labels: Vec<([(&str, &str); 3], u64)> = all
         .iter()
         .flat_map(|(front, kind, sums)| {
-            End::ALL.iter().zip(sums.ends).map(move |((_, end), count)| {
+            RequestOutcome::ALL.iter().zip(sums.outcomes).map(move |((_, end), count)| {
                 ([("front", *front), ("kind", *kind), ("outcome", *end)], count)
             })
         })
@@ -118,7 +118,7 @@ fn requests(page: &mut Page, context: &NodeContext) {
     page.histogram(name, "How long requests of clients took in this node.");
     for (front, kind, sums) in &all {
         let labels = [("front", *front), ("kind", *kind)];
-        page.buckets(name, &labels, (&BOUNDS, &sums.classes), sums.seconds);
+        page.buckets(name, &labels, (&BUCKET_BOUNDS, &sums.buckets), sums.seconds);
     }
     let clients = context.clients.load(std::sync::atomic::Ordering::Relaxed);
     page.gauge("ringdove_clients", "Clients connected to this node.", &[(&[], clients)]);
@@ -126,12 +126,12 @@ fn requests(page: &mut Page, context: &NodeContext) {
 
 /// The sums over the shards. A sum has no sample unless all shards answered: it would be too small, and Prometheus would
 /// take a counter that falls for a restart.
-fn shards(page: &mut Page, figures: &[Option<Figures>]) {
+fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
     let silent = figures.iter().filter(|it| it.is_none()).count();
     page.gauge("ringdove_shards", "Shards of this node.", &[(&[], figures.len())]);
     let help = "Shards that did not answer this scrape. Sums over shards are absent meanwhile.";
     page.gauge("ringdove_shards_stalled", help, &[(&[], silent)]);
-    let sum = |of: &dyn Fn(&Figures) -> u64| {
+    let sum = |of: &dyn Fn(&ShardGauges) -> u64| {
         figures.iter().try_fold(0u64, |sum, it| Some(sum.saturating_add(of(it.as_ref()?))))
     };
     // One disk that refuses writes settles this, whatever the silent shards would say.
@@ -191,7 +191,7 @@ fn shards(page: &mut Page, figures: &[Option<Figures>]) {
 }
 
 /// Writes kept for other members.
-fn hints(page: &mut Page, books: Option<&[Books]>) {
+fn hints(page: &mut Page, books: Option<&[ShardStats]>) {
     let hints = books.map(|books| books.iter().map(|books| books.hints).sum::<HintStats>());
     let of = |field: fn(HintStats) -> u64| known(hints.map(field));
     let help = "Hints kept for members that are down.";
@@ -203,7 +203,7 @@ fn hints(page: &mut Page, books: Option<&[Books]>) {
 }
 
 /// The log and its disk.
-fn log(page: &mut Page, books: Option<&[Books]>, disk: Option<(Option<u64>, u64)>) {
+fn log(page: &mut Page, books: Option<&[ShardStats]>, disk: Option<(Option<u64>, u64)>) {
     let copied = books.map(|books| books.iter().map(|books| books.copied).sum());
     let help = "Bytes copied from other members, to catch up or to rebalance.";
     page.counter("ringdove_copied_bytes_total", help, &known(copied));
@@ -340,9 +340,9 @@ fn drivers(page: &mut Page, context: &NodeContext) {
 mod tests {
     use super::*;
 
-    fn shard(disk: DiskState) -> Option<Figures> {
+    fn shard(disk: DiskState) -> Option<ShardGauges> {
         let shard = crate::shard::Metrics { fast: 5, ..Default::default() };
-        Some(Figures { shard, keys: 3, key_memory: 10, key_memory_max: 100, disk })
+        Some(ShardGauges { shard, keys: 3, key_memory: 10, key_memory_max: 100, disk })
     }
 
     /// The samples of a page, without its comments.
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn the_size_of_the_log_has_no_sample_while_the_disk_hangs() {
-        let all = samples(|page| log(page, Some(&[Books::default()]), None));
+        let all = samples(|page| log(page, Some(&[ShardStats::default()]), None));
         assert!(all.contains(&"ringdove_log_live_bytes 0".to_owned()), "{all:?}");
         assert!(!all.iter().any(|line| line.starts_with("ringdove_log_bytes")), "{all:?}");
     }

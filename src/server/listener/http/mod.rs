@@ -59,7 +59,7 @@ pub(in crate::server) async fn serve(
     context: Arc<NodeContext>,
     _place: Permit,
 ) -> io::Result<()> {
-    let Some(_open) = context.open.join() else { return Ok(()) };
+    let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
     let from = socket.peer_addr().ok();
     let service = service_fn(|request| {
@@ -75,7 +75,7 @@ pub(in crate::server) async fn serve(
         .serve_connection(FuturesIo::new(stream), service);
     let mut connection = pin!(connection);
     let finishing = async {
-        context.open.finishing().await;
+        context.connections.finishing().await;
         None
     };
     let served = async {
@@ -89,11 +89,11 @@ pub(in crate::server) async fn serve(
         }
     };
     let over = async {
-        context.open.over().await;
+        context.connections.aborted().await;
         Ok(())
     };
     let ended = served.or(over).await;
-    let _ = rt::timeout(LINGER, linger(socket).or(context.open.finishing())).await;
+    let _ = rt::timeout(LINGER, linger(socket).or(context.connections.finishing())).await;
     ended.map_err(io::Error::other)
 }
 

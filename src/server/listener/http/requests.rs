@@ -25,8 +25,8 @@ use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
 use crate::server::shared::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
 use crate::server::shared::context::NodeContext;
-use crate::server::shared::http_state::Held;
-use crate::server::shared::surroundings::wall_ms;
+use crate::server::shared::driver_context::wall_ms;
+use crate::server::shared::http_state::Reservation;
 use crate::wire::{Answer, Message, Question};
 
 /// The most bytes of a plan or change of the ring.
@@ -44,8 +44,8 @@ pub(super) async fn answer(
     let mut reply_to = Asker { context: Arc::clone(context), access: access.clone(), from };
     let mut body = Upload::of(&head, body);
     let response = respond(&mut reply_to, &head, &mut body).await;
-    let mut response =
-        response.unwrap_or_else(|problem| body::sized(&context.http.room, problem.response()));
+    let mut response = response
+        .unwrap_or_else(|problem| body::sized(&context.http.body_budget, problem.response()));
     // hyper closes a connection whose body is unread. A client that is not told would send its next request there.
     if !body.finish().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -59,7 +59,7 @@ async fn respond(
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
     let route = routed(reply_to, head)?;
-    let room = &reply_to.http.room;
+    let room = &reply_to.http.body_budget;
     if !route.takes(&head.method) {
         return Ok(body::sized(room, wrong_method(&head.method, route.allows())));
     }
@@ -82,10 +82,10 @@ fn routed(reply_to: &mut Asker, head: &Parts) -> Result<Route, Problem> {
     check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
     // The connection may be older than the secret.
-    if matches!(reply_to.access, Access::Free) && !reply_to.secrets.take_plain() {
+    if matches!(reply_to.access, Access::Unrestricted) && !reply_to.secrets.accepts_plaintext() {
         return Err(Problem::forbidden(NEEDS_TLS));
     }
-    if reply_to.access.is_unknown() && !route.is_open() {
+    if reply_to.access.is_unauthenticated() && !route.is_open() {
         reply_to.access = granted(reply_to, bearer(&head.headers)?)?;
     }
     Ok(route)
@@ -134,7 +134,10 @@ async fn asked(
         Route::Health(check) => health::answer(context, check, query).await,
         Route::Metrics => {
             query.end()?;
-            context.access.check_look(wall_ms()).map_err(|Denied(why)| Problem::forbidden(why))?;
+            context
+                .access
+                .check_cluster_read(wall_ms())
+                .map_err(|Denied(why)| Problem::forbidden(why))?;
             metrics::answer(context).await
         }
         Route::OpenApi => {
@@ -236,7 +239,7 @@ async fn read_body(
     context: &Asker,
     body: &mut Upload,
     most: usize,
-) -> Result<(Bytes, Held), Problem> {
-    let lapse = async { Err(context.secrets.until(|_| context.lapse()).await) };
-    body.read(&context.http.room, most).or(lapse).await
+) -> Result<(Bytes, Reservation), Problem> {
+    let lapse = async { Err(context.secrets.wait_until(|_| context.lapse()).await) };
+    body.read(&context.http.body_budget, most).or(lapse).await
 }

@@ -2,7 +2,7 @@
 //!
 //! Not here: serving them (`http`).
 
-mod room;
+mod body_budget;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicUsize;
 use crate::server::data::config::NodeConfig;
 use crate::server::metrics::timings::Timings;
 
-pub(in crate::server) use room::{Held, Room};
+pub(in crate::server) use body_budget::{BodyBudget, Reservation};
 
 /// The state of the front.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(in crate::server) struct HttpState {
     /// How many threads are measuring the data directory for `/metrics`.
     pub(in crate::server) disk_probes: Arc<AtomicUsize>,
     /// The memory for bodies.
-    pub(in crate::server) room: Room,
+    pub(in crate::server) body_budget: BodyBudget,
     /// The requests so far.
     pub(in crate::server) timings: Timings,
 }
@@ -35,7 +35,7 @@ impl HttpState {
             names: config.hosts.clone(),
             data: config.data.clone(),
             disk_probes: Arc::default(),
-            room: Room::of(config.limits.request_bytes),
+            body_budget: BodyBudget::new(config.limits.request_bytes),
             timings: Timings::default(),
         }
     }

@@ -27,7 +27,9 @@ pub(in crate::server) enum InvalidRequest {
 }
 
 /// The request, with every field recomputed that a client could get wrong, and its destination.
-pub(in crate::server) fn checked(mut frame: Frame) -> Result<(Frame, Destination), InvalidRequest> {
+pub(in crate::server) fn validate(
+    mut frame: Frame,
+) -> Result<(Frame, Destination), InvalidRequest> {
     let way = match &mut frame.message {
         Message::Put(put) => {
             put.forwarded = false;

@@ -7,7 +7,7 @@ use crate::wire::gossip::DiskState;
 
 /// The figures of one shard.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::server) struct Figures {
+pub(in crate::server) struct ShardGauges {
     /// The shard's own counters.
     pub(in crate::server) shard: Metrics,
     /// How many keys it has.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Instant, SystemTime};
 
-use super::control_box::ControlBox;
+use super::control_mailbox::ControlMailbox;
 use super::inbox::Mailbox;
 use super::local_client::LocalClient;
 use super::secrets::NodeSecrets;
@@ -45,9 +45,9 @@ pub(in crate::server) struct DriverContext {
     /// The inboxes of all drivers of the node, including this one.
     pub(in crate::server) drivers: Arc<[Mailbox]>,
     /// The inbox of the control machine.
-    pub(in crate::server) control: ControlBox,
+    pub(in crate::server) control: ControlMailbox,
     /// The requests from inside the node.
-    pub(in crate::server) desk: Arc<LocalClient>,
+    pub(in crate::server) local_client: Arc<LocalClient>,
     /// The node's secrets.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// Which nodes can hear which.
@@ -59,7 +59,7 @@ pub(in crate::server) struct DriverContext {
     /// This driver's counters.
     pub(in crate::server) counters: Arc<Counters>,
     /// The synced end of the shard's log.
-    pub(in crate::server) position: Arc<AtomicU64>,
+    pub(in crate::server) synced_position: Arc<AtomicU64>,
     /// The restore-detection file, which records the end of the shard's log; `None` if there is none.
     pub(in crate::server) restore_file: Option<RestoreFile>,
     /// The node's data directory.

@@ -4,8 +4,8 @@
 
 use super::context::NodeContext;
 use super::inbox::{Completion, frame_of};
-use super::local_client::{DESK, LocalClient, Pending, Stopped};
-use super::requests::{Destination, InvalidRequest, checked};
+use super::local_client::{LOCAL_CONNECTION, LocalClient, PendingReply, Stopped};
+use super::validation::{Destination, InvalidRequest, validate};
 use crate::shard::event::Origin;
 #[cfg(feature = "http")]
 use crate::wire::Question;
@@ -24,8 +24,8 @@ impl LocalClient {
     pub(in crate::server) fn start(
         context: &NodeContext,
         message: Message,
-    ) -> Result<Pending, Stopped> {
-        let desk = &context.desk;
+    ) -> Result<PendingReply, Stopped> {
+        let desk = &context.local_client;
         let Some((request, answer)) = desk.begin() else { return Err(Stopped) };
         if let Err(failure) = send(context, request, message) {
             desk.answer(request, Message::Failure(failure));
@@ -36,13 +36,13 @@ impl LocalClient {
     /// Asks the control machine alone, which answers from what it knows. The status lacks what the shards of all members
     /// count.
     #[cfg(feature = "http")]
-    pub(in crate::server) async fn look(
+    pub(in crate::server) async fn ask_control(
         context: &NodeContext,
         question: Question,
     ) -> Result<Message, Stopped> {
-        let desk = &context.desk;
+        let desk = &context.local_client;
         let Some((request, answer)) = desk.begin() else { return Err(Stopped) };
-        let origin = Origin { driver: 0, connection: DESK, request };
+        let origin = Origin { driver: 0, connection: LOCAL_CONNECTION, request };
         if !context.control.ask(origin, frame_of(request, Message::Question(question))) {
             desk.answer(request, Message::Failure(overloaded()));
         }
@@ -51,7 +51,7 @@ impl LocalClient {
 }
 
 fn send(context: &NodeContext, request: u64, message: Message) -> Result<(), Failure> {
-    let (frame, way) = checked(frame_of(request, message)).map_err(|unfit| match unfit {
+    let (frame, way) = validate(frame_of(request, message)).map_err(|unfit| match unfit {
         InvalidRequest::Key(error) => Failure::new(FailureCode::Refused, error.to_string()),
         InvalidRequest::Message(kind) => {
             Failure::new(FailureCode::Refused, format!("clients cannot send {kind}"))
@@ -61,7 +61,7 @@ fn send(context: &NodeContext, request: u64, message: Message) -> Result<(), Fai
         Destination::Key(_) => frame.slot.shard(context.shards),
         Destination::Shards(_) | Destination::Control => 0,
     };
-    let origin = Origin { driver, connection: DESK, request };
+    let origin = Origin { driver, connection: LOCAL_CONNECTION, request };
     let mailbox = &context.drivers[usize::from(driver)];
     let taken = match way {
         Destination::Key(_) => mailbox.request(origin, frame),

@@ -16,12 +16,12 @@ use crate::rt;
 
 /// The open connections of a node.
 #[derive(Debug)]
-pub(in crate::server) struct Open {
+pub(in crate::server) struct TaskConnections {
     /// Each connection has a clone; gone once the node finishes.
     guard: Mutex<Option<Sender<Infallible>>>,
     gone: Receiver<Infallible>,
     finishing: Signal,
-    over: Signal,
+    aborted: Signal,
 }
 
 /// Something that happens once, and that many tasks wait for.
@@ -34,7 +34,7 @@ impl Signal {
         Signal(receiver, sender)
     }
 
-    fn give(&self) {
+    fn fire(&self) {
         self.1.close();
     }
 
@@ -43,12 +43,12 @@ impl Signal {
     }
 }
 
-impl Open {
+impl TaskConnections {
     /// No connections yet.
     pub(in crate::server) fn new() -> Self {
         let (guard, gone) = bounded(1);
         let guard = Mutex::new(Some(guard));
-        Open { guard, gone, finishing: Signal::new(), over: Signal::new() }
+        TaskConnections { guard, gone, finishing: Signal::new(), aborted: Signal::new() }
     }
 
     /// A guard for a connection, unless the node finishes.
@@ -59,7 +59,7 @@ impl Open {
     /// Closes idle connections, and all others after their request.
     pub(in crate::server) fn finish(&self) {
         self.guard.lock().unwrap_or_else(PoisonError::into_inner).take();
-        self.finishing.give();
+        self.finishing.fire();
     }
 
     /// Whether a connection is left.
@@ -71,7 +71,7 @@ impl Open {
     pub(in crate::server) async fn end(&self, patience: Duration) {
         self.finish();
         let _ = rt::timeout(patience, self.gone.recv()).await;
-        self.over.give();
+        self.aborted.fire();
         let _ = self.gone.recv().await;
     }
 
@@ -82,8 +82,8 @@ impl Open {
 
     /// Returns once the connections must end.
     #[cfg(any(feature = "http", test))]
-    pub(in crate::server) async fn over(&self) {
-        self.over.wait().await;
+    pub(in crate::server) async fn aborted(&self) {
+        self.aborted.wait().await;
     }
 }
 
@@ -93,12 +93,12 @@ mod tests {
 
     #[test]
     fn the_last_connection_ends_the_wait() {
-        let open = std::sync::Arc::new(Open::new());
+        let open = std::sync::Arc::new(TaskConnections::new());
         let joined = open.join().unwrap();
         let task = rt::spawn({
             let open = std::sync::Arc::clone(&open);
             async move {
-                open.over().await;
+                open.aborted().await;
                 drop(joined);
             }
         });

@@ -1,0 +1,71 @@
+//! The memory for bodies of requests and responses.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::http::problem::Problem;
+
+/// Bodies up to this size are not counted.
+const UNCOUNTED_BODY_BYTES: usize = 16 * 1024;
+
+/// The memory for bodies, in bytes.
+#[derive(Debug)]
+pub(in crate::server) struct BodyBudget {
+    used: Arc<AtomicU64>,
+    limit: u64,
+}
+
+/// A part of the memory; given back when it is dropped.
+#[derive(Debug)]
+pub(in crate::server) struct Reservation {
+    used: Arc<AtomicU64>,
+    bytes: u64,
+}
+
+impl BodyBudget {
+    /// Room for so many bytes in all.
+    pub(in crate::server) fn new(limit: u64) -> Self {
+        BodyBudget { used: Arc::default(), limit }
+    }
+
+    /// Room for so many bytes, if there is any.
+    pub(in crate::server) fn try_reserve(&self, bytes: usize) -> Result<Reservation, Problem> {
+        let bytes = if bytes <= UNCOUNTED_BODY_BYTES { 0 } else { bytes as u64 };
+        let held = Reservation { used: Arc::clone(&self.used), bytes };
+        // Counted first, so that two at once cannot both take the last bytes.
+        if self.used.fetch_add(bytes, Ordering::AcqRel) + bytes > self.limit && bytes > 0 {
+            return Err(Problem::busy(
+                "this node holds too many large bodies; nothing was done; try again later",
+            ));
+        }
+        Ok(held)
+    }
+}
+
+impl Reservation {
+    /// Whether the body was too small to count.
+    pub(in crate::server) fn is_uncounted(&self) -> bool {
+        self.bytes == 0
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.used.fetch_sub(self.bytes, Ordering::AcqRel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_is_given_back() {
+        let room = BodyBudget::new(100_000);
+        let first = room.try_reserve(60_000).unwrap();
+        assert_eq!(room.try_reserve(60_000).unwrap_err().code, "overloaded");
+        assert!(room.try_reserve(UNCOUNTED_BODY_BYTES).unwrap().is_uncounted());
+        drop(first);
+        assert!(!room.try_reserve(100_000).unwrap().is_uncounted());
+    }
+}
