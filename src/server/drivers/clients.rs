@@ -107,7 +107,7 @@ impl<D: Disk> Driver<D> {
     /// Passes a reply to the driver that received the request, and from there to the client.
     pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame) {
         if origin.connection == LOCAL_CONNECTION {
-            return self.answers.push((origin.request, frame.message));
+            return self.local_replies.push((origin.request, frame.message));
         }
         if origin.driver != self.context.number {
             self.context.counters.handoffs.increment();
@@ -117,15 +117,18 @@ impl<D: Disk> Driver<D> {
             return self.gather_reply(origin, frame.message);
         }
         // A client that has closed meanwhile gets no reply.
-        let Some(at) = self.sockets.connections.at(origin.connection) else { return };
+        let Some(at) = self.sockets.connections.index_of(origin.connection) else { return };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         if connection.as_redis().is_some() {
             return self.redis_answer(at, origin.request, frame.message);
         }
         let Role::Client(waiting) = &mut connection.role else { return };
         let begun = waiting.end(origin.request).expect("a request has one reply");
-        let frame = if connection.overfull() && brings_values(&frame.message) {
-            frame_of(0, Message::Failure(Failure::new(FailureCode::Overloaded, UNREAD)))
+        let frame = if connection.overfull() && is_repeatable_large_reply(&frame.message) {
+            frame_of(
+                0,
+                Message::Failure(Failure::new(FailureCode::Overloaded, TOO_MANY_UNREAD_REPLIES)),
+            )
         } else {
             frame
         };
@@ -147,7 +150,7 @@ impl<D: Disk> Driver<D> {
         self.context.counters.frames_out.add_single_writer(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
-        self.report_quiet();
+        self.report_drained();
     }
 
     /// Tells a client why its frame is invalid, and closes the connection. A member's connection is just closed.
@@ -161,37 +164,37 @@ impl<D: Disk> Driver<D> {
         let failure = Failure::new(FailureCode::Refused, words);
         let queued = connection.queue(&frame_of(request, Message::Failure(failure)));
         assert!(queued.is_ok(), "a few words fit into a frame");
-        self.sockets.dismiss(at, self.now.elapsed);
+        self.sockets.close_after_replies(at, self.now.elapsed);
     }
 
     /// Refuses requests from now on.
     pub(in crate::server) fn on_stop(&mut self, quiet: DrainGuard) {
         self.stopping = true;
-        self.quiet = Some(quiet);
-        self.report_quiet();
+        self.drain_guard = Some(quiet);
+        self.report_drained();
     }
 
     /// When stopping, drops `quiet` once no client waits for an answer, which tells the thread that stops the node.
-    pub(in crate::server) fn report_quiet(&mut self) {
-        if self.quiet.is_none() {
+    pub(in crate::server) fn report_drained(&mut self) {
+        if self.drain_guard.is_none() {
             return;
         }
         let waits = |connection: &Connection| match &connection.role {
             Role::Client(waiting) => waiting.len() > 0,
-            Role::Redis(redis) => redis.waiting.len() > 0,
+            Role::Redis(redis) => redis.in_flight.len() > 0,
             Role::Lane(_) => false,
         };
         if !self.sockets.connections.iter().any(|(_, connection)| waits(connection)) {
-            self.quiet = None;
+            self.drain_guard = None;
         }
     }
 }
 
 /// Sent instead of values when a client leaves too many answers unread.
-const UNREAD: &str = "this connection has too many unread answers; this request had no effect; read them, then ask again";
+const TOO_MANY_UNREAD_REPLIES: &str = "this connection has too many unread answers; this request had no effect; read them, then ask again";
 
 /// Whether an answer may be large, and the client can get it again by repeating the request.
-fn brings_values(message: &Message) -> bool {
+fn is_repeatable_large_reply(message: &Message) -> bool {
     let Message::Answer(answer) = message else { return matches!(message, Message::GetReply(_)) };
     matches!(answer, Answer::Explain(_) | Answer::Siblings(_) | Answer::Keys(_))
 }

@@ -8,8 +8,8 @@ use std::io::{self, ErrorKind};
 
 use mio::net::TcpStream;
 
-use super::in_flight::{Pressure, Waiting};
-use super::redis_client::Redis;
+use super::in_flight::{InFlightRequests, Pressure};
+use super::redis_client::RedisClient;
 use crate::resp::{Session, Settings};
 use crate::ring::MemberNumber;
 use crate::security::{Link, Received, SecretId, Tls, receive, send};
@@ -36,9 +36,9 @@ const CLIENT_KEEP_BYTES: usize = 8 << 10;
 #[derive(Debug)]
 pub(in crate::server) enum Role {
     /// A client, and its requests under way.
-    Client(Waiting),
+    Client(InFlightRequests),
     /// A client that speaks the Redis protocol.
-    Redis(Box<Redis>),
+    Redis(Box<RedisClient>),
     /// A member's shard.
     Lane(Lane),
 }
@@ -47,7 +47,7 @@ pub(in crate::server) enum Role {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum LaneState {
     /// They do.
-    Whole,
+    Intact,
     /// A frame was lost in it: it only waits to be closed.
     Lossy,
     /// Another connection carries the lane now. Frames that are still in this one are lost.
@@ -66,7 +66,7 @@ pub(in crate::server) struct Lane {
     /// Whether its frames count.
     pub(in crate::server) state: LaneState,
     /// Dropped with the connection, which tells the task that dialled.
-    _alive: Option<LaneGuard>,
+    _guard: Option<LaneGuard>,
 }
 
 /// The result of a read.
@@ -104,7 +104,7 @@ pub(in crate::server) struct Connection {
     /// The rights of a client.
     pub(in crate::server) access: Access,
     /// Bytes read and not yet parsed.
-    rest: Vec<u8>,
+    unparsed: Vec<u8>,
     /// Bytes to write; those before `sent` are written.
     out: Vec<u8>,
     sent: usize,
@@ -118,30 +118,30 @@ pub(in crate::server) struct Connection {
     /// Whether it is on the driver's list of connections to write.
     pub(in crate::server) dirty: bool,
     /// Whether it is on the driver's list of connections to read again.
-    pub(in crate::server) again: bool,
+    pub(in crate::server) read_scheduled: bool,
     /// The part of [`Connection::held`] that the driver has counted.
-    pub(in crate::server) counted: usize,
+    pub(in crate::server) accounted_memory: usize,
 }
 
 impl Connection {
     /// A client's connection.
     pub(in crate::server) fn client(client: NewClient) -> Self {
-        let waiting = Waiting::new(client.permit);
+        let waiting = InFlightRequests::new(client.permit);
         Connection::new(client.link, Role::Client(waiting), client.access)
     }
 
     /// The connection of a client that speaks the Redis protocol.
     pub(in crate::server) fn redis(mut client: NewClient, settings: Settings) -> Self {
-        let waiting = Waiting::new(client.permit);
+        let waiting = InFlightRequests::new(client.permit);
         let first = std::mem::take(&mut client.link.ahead);
-        let redis = Redis::new(Session::new(settings), waiting, first);
+        let redis = RedisClient::new(Session::new(settings), waiting, first);
         Connection::new(client.link, Role::Redis(Box::new(redis)), client.access)
     }
 
     /// A member's connection.
     pub(in crate::server) fn lane(lane: NewLane) -> Self {
         let NewLane { member, number, protocol, guard: alive, .. } = lane;
-        let role = Lane { member, number, protocol, state: LaneState::Whole, _alive: alive };
+        let role = Lane { member, number, protocol, state: LaneState::Intact, _guard: alive };
         Connection::new(lane.link, Role::Lane(role), Access::Unrestricted)
     }
 
@@ -152,15 +152,15 @@ impl Connection {
             secret: link.secret,
             role,
             access,
-            rest: link.ahead,
+            unparsed: link.ahead,
             out: Vec::new(),
             sent: 0,
             closing: false,
             lingers: false,
             stalled: false,
             dirty: false,
-            again: false,
-            counted: 0,
+            read_scheduled: false,
+            accounted_memory: 0,
         }
     }
 
@@ -177,14 +177,14 @@ impl Connection {
     }
 
     /// The memory that a client's buffers use beyond what they always keep. Each lane has its own limit instead.
-    pub(in crate::server) fn held(&self) -> usize {
-        let buffers = [self.rest.capacity(), self.out.capacity()];
+    pub(in crate::server) fn buffer_memory(&self) -> usize {
+        let buffers = [self.unparsed.capacity(), self.out.capacity()];
         let beyond = |buffers: [usize; 2]| -> usize {
             buffers.map(|bytes| bytes.saturating_sub(CLIENT_KEEP_BYTES)).iter().sum()
         };
         match &self.role {
             Role::Client(_) => beyond(buffers),
-            Role::Redis(redis) => beyond(buffers) + redis.held(),
+            Role::Redis(redis) => beyond(buffers) + redis.buffer_memory(),
             Role::Lane(_) => 0,
         }
     }
@@ -197,13 +197,13 @@ impl Connection {
     }
 
     /// Whether its client has as many requests under way as it may. Those of Redis clients await their turn anyway.
-    pub(in crate::server) fn has_many(&self) -> bool {
-        matches!(&self.role, Role::Client(waiting) if waiting.has_many())
+    pub(in crate::server) fn is_at_request_limit(&self) -> bool {
+        matches!(&self.role, Role::Client(waiting) if waiting.is_at_limit())
     }
 
     /// Whether its client has a request with this ID under way.
-    pub(in crate::server) fn awaits(&self, request: u64) -> bool {
-        matches!(&self.role, Role::Client(waiting) if waiting.has(request))
+    pub(in crate::server) fn is_in_flight(&self, request: u64) -> bool {
+        matches!(&self.role, Role::Client(waiting) if waiting.contains(request))
     }
 
     /// Whether it must stay unread for now. When memory is scarce, that holds for every client with unread answers. When the
@@ -216,7 +216,7 @@ impl Connection {
             }
             // One that takes no commands may have to be read all the same: see `redis.rs`.
             Role::Redis(redis) => {
-                !self.takes_commands(pressure)
+                !self.accepts_commands(pressure)
                     && !self.is_backed_up(pressure)
                     && !redis.session.is_closing()
             }
@@ -225,12 +225,12 @@ impl Connection {
     }
 
     /// Whether it is a Redis client whose next command may begin.
-    pub(in crate::server) fn takes_commands(&self, pressure: Pressure) -> bool {
+    pub(in crate::server) fn accepts_commands(&self, pressure: Pressure) -> bool {
         let Role::Redis(redis) = &self.role else { return false };
-        let held = self.unsent() + redis.session.held();
+        let buffer_memory = self.unsent() + redis.session.held();
         // Small reads still overlap when memory is scarce.
         let expected = redis.session.expected().saturating_sub(CLIENT_KEEP_BYTES);
-        !self.closing && !redis.is_busy() && held + expected < redis.window(pressure)
+        !self.closing && !redis.is_busy() && buffer_memory + expected < redis.window(pressure)
     }
 
     /// Whether it is a Redis client with too many unsent replies, whose socket takes no more.
@@ -276,10 +276,10 @@ impl Connection {
         if let Some(whole) = self.large_frame() {
             return self.fill_large(whole, counters);
         }
-        let kept = self.rest.len();
-        buffer[..kept].copy_from_slice(&self.rest);
-        self.rest.clear();
-        self.rest.shrink_to(self.keep_bytes());
+        let kept = self.unparsed.len();
+        buffer[..kept].copy_from_slice(&self.unparsed);
+        self.unparsed.clear();
+        self.unparsed.shrink_to(self.keep_bytes());
         if kept == buffer.len() {
             return Ok(Filled::Bytes { len: kept, more: true });
         }
@@ -303,21 +303,21 @@ impl Connection {
     /// The size of the frame that `rest` begins with, if it does not fit into the buffer.
     fn large_frame(&self) -> Option<usize> {
         // Invalid frames are detected later, where frames are parsed.
-        frame_len(&self.rest).ok().flatten().filter(|whole| *whole > BUFFER_BYTES)
+        frame_len(&self.unparsed).ok().flatten().filter(|whole| *whole > BUFFER_BYTES)
     }
 
     fn fill_large(&mut self, whole: usize, counters: &Counters) -> io::Result<Filled> {
-        let have = self.rest.len();
+        let have = self.unparsed.len();
         // The buffer doubles, because a header alone does not justify megabytes of memory.
-        self.rest.resize(whole.min(have * 2), 0);
+        self.unparsed.resize(whole.min(have * 2), 0);
         counters.reads.increment();
-        let received = receive(&mut self.socket, &mut self.tls, &mut self.rest[have..]);
-        self.rest.truncate(have + received.as_ref().map_or(0, |received| received.len));
+        let received = receive(&mut self.socket, &mut self.tls, &mut self.unparsed[have..]);
+        self.unparsed.truncate(have + received.as_ref().map_or(0, |received| received.len));
         match received {
             Ok(Received { len: 0, .. }) => Ok(Filled::Kept { len: 0, ended: true }),
             Ok(Received { len, .. }) => {
                 counters.bytes_in.add(len as u64);
-                let done = self.rest.len() >= whole;
+                let done = self.unparsed.len() >= whole;
                 Ok(if done { Filled::Large } else { Filled::Bytes { len: 0, more: true } })
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -331,13 +331,13 @@ impl Connection {
     }
 
     /// Takes the large frame that is complete.
-    pub(in crate::server) fn large(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.rest)
+    pub(in crate::server) fn take_large_frame(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.unparsed)
     }
 
     /// Keeps bytes that were read and not yet parsed.
     pub(in crate::server) fn keep(&mut self, bytes: &[u8]) {
-        self.rest.extend_from_slice(bytes);
+        self.unparsed.extend_from_slice(bytes);
     }
 
     /// Queues a frame, and returns its length. Fails, with nothing queued, when the message is too large for one frame.
@@ -353,7 +353,7 @@ impl Connection {
     }
 
     /// Whether frames can be copied to it as a shard writes them. An earlier release of a member reads some otherwise.
-    pub(in crate::server) fn takes_bytes(&self) -> bool {
+    pub(in crate::server) fn accepts_raw_frames(&self) -> bool {
         match &self.role {
             Role::Lane(lane) => lane.protocol >= wire::PROTOCOL_STORED_BESIDE,
             Role::Client(_) => true,
@@ -367,7 +367,7 @@ impl Connection {
     }
 
     /// A client of the Redis protocol, and the buffer for its replies.
-    pub(in crate::server) fn as_redis(&mut self) -> Option<(&mut Redis, &mut Vec<u8>)> {
+    pub(in crate::server) fn as_redis(&mut self) -> Option<(&mut RedisClient, &mut Vec<u8>)> {
         match &mut self.role {
             Role::Redis(redis) => Some((redis, &mut self.out)),
             Role::Client(_) | Role::Lane(_) => None,
@@ -390,9 +390,9 @@ impl Connection {
     }
 
     /// Closes this side of a closing connection.
-    pub(in crate::server) fn say_goodbye(&mut self) {
+    pub(in crate::server) fn shutdown_write(&mut self) {
         self.lingers = true;
-        self.rest = Vec::new();
+        self.unparsed = Vec::new();
         if let Some(tls) = &mut self.tls {
             tls.say_goodbye(&mut self.socket);
         }

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
 
-use super::appending::Appending;
 use super::connection::{BUFFER_BYTES, Connection};
+use super::log_appender::LogAppender;
 use super::sockets::Sockets;
 use crate::causality::Actor;
 use crate::resp::Request;
@@ -35,15 +35,15 @@ use crate::storage::{Disk, Store};
 use crate::wire::Message;
 
 /// The most letters that one round takes from the inbox.
-const LETTERS_A_ROUND: usize = 4096;
+const MAX_INBOX_ITEMS_PER_ROUND: usize = 4096;
 /// The end of the log that is kept in memory, because what was written lately is often read.
 const TAIL_BYTES: usize = 32 << 20;
-const INBOX: Token = Token(usize::MAX);
+const INBOX_TOKEN: Token = Token(usize::MAX);
 
 /// A poll for sockets, and its waker.
 pub(in crate::server) fn poll() -> io::Result<(Poll, Waker)> {
     let poll = Poll::new()?;
-    let waker = Waker::new(poll.registry(), INBOX)?;
+    let waker = Waker::new(poll.registry(), INBOX_TOKEN)?;
     Ok((poll, waker))
 }
 
@@ -59,18 +59,18 @@ pub(in crate::server) struct Driver<D: Disk> {
     /// Whether requests are refused because the node is about to end.
     pub(in crate::server) stopping: bool,
     /// Dropped once no client waits for an answer.
-    pub(in crate::server) quiet: Option<DrainGuard>,
+    pub(in crate::server) drain_guard: Option<DrainGuard>,
     inbox: Inbox,
-    log: Appending<D>,
+    log: LogAppender<D>,
     /// The buffer into which sockets are read.
     pub(in crate::server) buffer: Vec<u8>,
     pub(in crate::server) effects: Vec<Effect>,
     /// Messages for other drivers, sent at the end of the round.
     pub(in crate::server) outbox: Vec<(u16, Completion)>,
     /// Requests of the Redis front, with the IDs of their connections. They are sent as soon as the shard is free.
-    pub(in crate::server) asked: VecDeque<(u64, Request)>,
+    pub(in crate::server) redis_requests: VecDeque<(u64, Request)>,
     /// Answers for the node's desk, sent at the same time.
-    pub(in crate::server) answers: Vec<(u64, Message)>,
+    pub(in crate::server) local_replies: Vec<(u64, Message)>,
     /// When it closes the lanes that are outdated.
     pub(in crate::server) lanes_expire: Option<Duration>,
     end: Option<End>,
@@ -92,7 +92,7 @@ impl<D: Disk> Driver<D> {
     ) -> io::Result<Self> {
         let shards = config.shards;
         store.keep_tail(TAIL_BYTES);
-        let log = Appending::start(context.clone(), store.end())?;
+        let log = LogAppender::start(context.clone(), store.end())?;
         Ok(Driver {
             shard: Shard::new(store, config),
             shards,
@@ -101,14 +101,14 @@ impl<D: Disk> Driver<D> {
             gathers: Gathers::default(),
             now: context.clock.now(),
             stopping: false,
-            quiet: None,
+            drain_guard: None,
             inbox,
             log,
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
             outbox: Vec::new(),
-            asked: VecDeque::new(),
-            answers: Vec::new(),
+            redis_requests: VecDeque::new(),
+            local_replies: Vec::new(),
             lanes_expire: None,
             end: None,
             context,
@@ -119,8 +119,8 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn run(mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
         // Makes the first segment of a new log before any request waits for it.
-        self.log.make_ahead(&mut self.shard, self.now.elapsed);
-        self.tell_books();
+        self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
+        self.publish_stats();
         let end = loop {
             self.wait(&mut events)?;
             self.round(&events)?;
@@ -132,7 +132,7 @@ impl<D: Disk> Driver<D> {
         Ok(())
     }
 
-    fn tell_books(&self) {
+    fn publish_stats(&self) {
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
         self.inbox.publish_stats(ShardStats {
             hints,
@@ -143,7 +143,7 @@ impl<D: Disk> Driver<D> {
     }
 
     #[cfg(feature = "http")]
-    fn figures(&self) -> ShardGauges {
+    fn gauges(&self) -> ShardGauges {
         let (key_memory, key_memory_max) = self.shard.key_memory();
         ShardGauges {
             shard: self.shard.metrics(),
@@ -157,7 +157,7 @@ impl<D: Disk> Driver<D> {
     fn wait(&mut self, events: &mut Events) -> io::Result<()> {
         let until = if self.sockets.busy() { Some(Duration::ZERO) } else { self.next_deadline() };
         let elapsed = self.context.clock.now().elapsed;
-        let left = std::mem::take(&mut self.sockets.left);
+        let left = std::mem::take(&mut self.sockets.has_unread_requests);
         self.shard.worked(elapsed.saturating_sub(self.now.elapsed), left);
         let timeout = until.map(|until| until.saturating_sub(elapsed));
         self.context.counters.rounds.increment();
@@ -180,35 +180,35 @@ impl<D: Disk> Driver<D> {
     fn round(&mut self, events: &Events) -> io::Result<()> {
         self.now = self.context.clock.now();
         self.sockets.overloaded = self.shard.is_overloaded();
-        for at in self.sockets.take_again(self.now.elapsed) {
-            self.readable(at, true);
+        for at in self.sockets.take_to_read(self.now.elapsed) {
+            self.on_readable(at, true);
         }
         for event in events {
             let Token(at) = event.token();
-            if event.token() == INBOX || self.sockets.connections.get_mut(at).is_none() {
+            if event.token() == INBOX_TOKEN || self.sockets.connections.get_mut(at).is_none() {
                 continue;
             }
             if event.is_writable() {
                 self.sockets.writable(at);
             }
             if event.is_readable() || event.is_read_closed() || event.is_error() {
-                self.readable(at, event.is_read_closed() || event.is_error());
+                self.on_readable(at, event.is_read_closed() || event.is_error());
             }
         }
         self.drain_inbox();
         self.fire_timers();
-        self.ask_for_redis();
+        self.dispatch_redis_requests();
         self.evict_largest_clients();
-        self.close_doomed();
+        self.close_scheduled();
         self.append();
-        self.log.make_ahead(&mut self.shard, self.now.elapsed);
-        self.log.tell_end(&self.shard)?;
-        self.log.tell_disk(&self.shard);
-        self.tell_books();
+        self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
+        self.log.record_log_end(&self.shard)?;
+        self.log.report_disk_state(&self.shard);
+        self.publish_stats();
         for (driver, completion) in self.outbox.drain(..) {
             self.context.drivers[usize::from(driver)].complete(completion);
         }
-        for (request, message) in self.answers.drain(..) {
+        for (request, message) in self.local_replies.drain(..) {
             self.context.local_client.answer(request, message);
         }
         self.sockets.write_dirty();
@@ -221,25 +221,25 @@ impl<D: Disk> Driver<D> {
         }
         self.close_overdue_gathers();
         if self.lanes_expire.is_some_and(|due| due <= self.now.elapsed) {
-            self.close_outdated();
+            self.close_unauthorised();
         }
     }
 
     /// Appends the batch that the round staged.
     fn append(&mut self) {
-        if self.log.due(self.now.elapsed) {
+        if self.log.may_append(self.now.elapsed) {
             // Without waiting for syncs, the report "appended" may stage more data: a second append takes them.
             for _ in 0..2 {
                 let Some(event) = self.log.append(&mut self.shard) else { break };
                 self.step(event);
             }
-            self.log.note_room(&self.shard, self.now.elapsed);
+            self.log.log_space_change(&self.shard, self.now.elapsed);
         }
-        self.log.hurry(&self.shard);
+        self.log.request_urgent_fsync(&self.shard);
     }
 
     /// Tells the node's other shards that this one retired its actor ID.
-    pub(in crate::server) fn tell_retired(&mut self, old: Actor, new: Actor) {
+    pub(in crate::server) fn broadcast_retirement(&mut self, old: Actor, new: Actor) {
         let drivers = 0..self.context.drivers.len() as u16;
         let others = drivers.filter(|driver| *driver != self.context.number);
         self.outbox.extend(others.map(|driver| (driver, Completion::ActorRetired(old, new))));
@@ -247,7 +247,7 @@ impl<D: Disk> Driver<D> {
 
     fn drain_inbox(&mut self) {
         self.inbox.rearm();
-        for _ in 0..LETTERS_A_ROUND {
+        for _ in 0..MAX_INBOX_ITEMS_PER_ROUND {
             match self.inbox.next() {
                 Some(InboxItem::View(view)) => self.on_view(view),
                 Some(InboxItem::Completion(completion)) => self.complete(completion),
@@ -275,17 +275,17 @@ impl<D: Disk> Driver<D> {
             Completion::FenceActors(actors) => self.step(Event::Refuse(actors)),
             Completion::ActorRetired(old, new) => self.step(Event::Retire(old, new)),
             Completion::Client(client) => {
-                self.let_in(Connection::client(client));
+                self.add_if_authorised(Connection::client(client));
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
-            Completion::SecretsChanged => self.close_outdated(),
+            Completion::SecretsChanged => self.close_unauthorised(),
             Completion::Lane(lane) => self.on_new_lane(lane),
             #[cfg(feature = "http")]
             Completion::ReportGauges(reply_to) => {
                 // A task that no longer waits needs no answer.
-                let _ = reply_to.try_send(self.figures());
+                let _ = reply_to.try_send(self.gauges());
             }
-            Completion::Stop(quiet) => self.on_stop(quiet),
+            Completion::Stop(drain_guard) => self.on_stop(drain_guard),
             Completion::End => self.end = self.end.or(Some(End::Orderly)),
             Completion::Kill => self.end = Some(End::Killed),
         }

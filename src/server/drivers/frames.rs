@@ -10,11 +10,11 @@ use crate::storage::Disk;
 use crate::wire;
 
 /// The most reads of one connection in one round, so that the others get their turn.
-pub(in crate::server) const READS_A_ROUND: usize = 4;
+pub(in crate::server) const MAX_READS_PER_ROUND: usize = 4;
 
 impl<D: Disk> Driver<D> {
     /// Reads a connection: once, or with `dry` until nothing is left (in either case a limited number of times).
-    pub(in crate::server) fn readable(&mut self, at: usize, dry: bool) {
+    pub(in crate::server) fn on_readable(&mut self, at: usize, dry: bool) {
         if self.sockets.connections.get_mut(at).is_some_and(|it| it.as_redis().is_some()) {
             return self.read_commands(at, dry);
         }
@@ -27,28 +27,28 @@ impl<D: Disk> Driver<D> {
                 break;
             }
             // What is only refused must not hold up what was accepted.
-            if turn == if pressure.no_time { 1 } else { READS_A_ROUND } {
-                self.sockets.read_again(at);
+            if turn == if pressure.overloaded { 1 } else { MAX_READS_PER_ROUND } {
+                self.sockets.schedule_read(at);
                 break;
             }
             match connection.fill(&mut buffer, &self.context.counters) {
                 Ok(Filled::Bytes { len, more }) => {
-                    self.frames(at, &buffer[..len]);
-                    self.send_posts();
+                    self.handle_frames(at, &buffer[..len]);
+                    self.flush_send_buffer();
                     if !more && !dry {
                         break;
                     }
                 }
                 Ok(Filled::Large) => {
-                    let whole = connection.large();
-                    self.frame(at, Bytes::from(whole).into());
+                    let whole = connection.take_large_frame();
+                    self.handle_frame(at, Bytes::from(whole).into());
                 }
                 Ok(Filled::Kept { len, ended }) => {
                     if ended {
                         self.close(at, "the other end closed it");
                     } else if len > 0 {
-                        self.frames(at, &buffer[..len]);
-                        self.send_posts();
+                        self.handle_frames(at, &buffer[..len]);
+                        self.flush_send_buffer();
                     }
                     break;
                 }
@@ -60,11 +60,11 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Takes the frames that are complete, as many as may be under way, and keeps the rest.
-    fn frames(&mut self, at: usize, mut bytes: &[u8]) {
+    fn handle_frames(&mut self, at: usize, mut bytes: &[u8]) {
         let mut unprepared = bytes.len();
         while !bytes.is_empty() {
             if self.sockets.overloaded {
-                bytes = self.refuse_surplus(at, bytes);
+                bytes = self.shed_excess_requests(at, bytes);
             }
             if bytes.len() <= unprepared {
                 unprepared = bytes.len().saturating_sub(self.shard.prefetch(bytes).max(1));
@@ -77,7 +77,7 @@ impl<D: Disk> Driver<D> {
             if connection.paused(pressure) {
                 // The socket may report nothing more: the kept bytes are parsed once there is room.
                 connection.stalled = true;
-                self.sockets.left |= connection.has_many();
+                self.sockets.has_unread_requests |= connection.is_at_request_limit();
                 return connection.keep(bytes);
             }
             let header = match wire::peek(bytes) {
@@ -85,20 +85,20 @@ impl<D: Disk> Driver<D> {
                 Err(malformed) => return self.malformed(at, 0, &malformed.to_string()),
             };
             let Some(header) = header else { return connection.keep(bytes) };
-            let (frame, rest) = bytes.split_at(header.frame_bytes());
-            if !self.fast_frame(at, &header, frame) {
-                self.frame(at, BytesMut::from(frame));
+            let (handle_frame, rest) = bytes.split_at(header.frame_bytes());
+            if !self.fast_frame(at, &header, handle_frame) {
+                self.handle_frame(at, BytesMut::from(handle_frame));
             }
             bytes = rest;
         }
     }
 
-    fn frame(&mut self, at: usize, frame: BytesMut) {
+    fn handle_frame(&mut self, at: usize, handle_frame: BytesMut) {
         match self.sockets.connections.get_mut(at).map(|connection| &connection.role) {
-            Some(Role::Client(_)) => self.client_frame(at, frame),
+            Some(Role::Client(_)) => self.client_frame(at, handle_frame),
             Some(Role::Lane(lane)) => {
                 let member = lane.member;
-                self.lane_frame(at, member, frame);
+                self.lane_frame(at, member, handle_frame);
             }
             // Its bytes are no frames.
             Some(Role::Redis(_)) | None => {}
@@ -107,7 +107,7 @@ impl<D: Disk> Driver<D> {
 
     /// Disconnects the clients that hold most memory until the total is within its limit.
     pub(in crate::server) fn evict_largest_clients(&mut self) {
-        while let Some(at) = self.sockets.heaviest() {
+        while let Some(at) = self.sockets.largest_client() {
             self.context.counters.clients_refused.increment();
             self.close(at, "it held too much");
         }
@@ -122,15 +122,15 @@ impl<D: Disk> Driver<D> {
             }
             Role::Lane(lane) => {
                 let (member, number) = (lane.member, lane.number);
-                self.on_lane_gone(at, member, number, why);
+                self.on_lane_closed(at, member, number, why);
             }
         }
-        self.report_quiet();
+        self.report_drained();
     }
 
-    pub(in crate::server) fn close_doomed(&mut self) {
-        for (id, why) in self.sockets.take_doomed(self.now.elapsed) {
-            if let Some(at) = self.sockets.connections.at(id) {
+    pub(in crate::server) fn close_scheduled(&mut self) {
+        for (id, why) in self.sockets.take_to_close(self.now.elapsed) {
+            if let Some(at) = self.sockets.connections.index_of(id) {
                 self.close(at, why);
             }
         }

@@ -13,12 +13,12 @@ use crate::storage::{Disk, free_bytes};
 use crate::wire::{Failure, FailureCode, Frame, LogStats, Message, PeerMessage};
 
 /// Shards answer earlier than this even when members do not, so only a stuck node lets it pass.
-const PATIENCE: Duration = Duration::from_secs(10);
+const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
     /// Asks all shards of this node, and then the control machine, if it has a part in the answer.
     pub(in crate::server) fn gather(&mut self, reply_to: Origin, frame: Frame, parts: Parts) {
-        let (due, missing) = (self.now.elapsed + PATIENCE, usize::from(self.shards));
+        let (due, missing) = (self.now.elapsed + GATHER_TIMEOUT, usize::from(self.shards));
         let id = self.gathers.begin(reply_to, due, missing, parts, &frame.message);
         let origin =
             Origin { driver: self.context.number, connection: GATHER_CONNECTION, request: id };
@@ -37,7 +37,7 @@ impl<D: Disk> Driver<D> {
     /// A part of an answer, from a shard or the control machine.
     pub(in crate::server) fn gather_reply(&mut self, origin: Origin, message: Message) {
         let then = self.gathers.add(origin.request, message);
-        self.go_on(origin.request, then);
+        self.advance_gather(origin.request, then);
     }
 
     /// A shard's part of a status.
@@ -47,10 +47,10 @@ impl<D: Disk> Driver<D> {
             return other.complete(Completion::Gathered(origin, part));
         }
         let then = self.gathers.add_shard_counts(origin.request, part);
-        self.go_on(origin.request, then);
+        self.advance_gather(origin.request, then);
     }
 
-    fn go_on(&mut self, id: u64, then: NextStep) {
+    fn advance_gather(&mut self, id: u64, then: NextStep) {
         match then {
             NextStep::Wait => {}
             NextStep::Finish(failure) => self.close_gather(id, failure),

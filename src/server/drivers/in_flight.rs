@@ -9,13 +9,13 @@ use crate::server::metrics::timings::RequestKind;
 use crate::server::shared::inbox::Permit;
 
 /// Requests of one client that may be under way; with more, the node stops reading from it.
-const CLIENT_REQUESTS: usize = 256;
+const MAX_CLIENT_REQUESTS: usize = 256;
 /// Bytes of one client's requests under way, or of its unread replies; with more, the node stops reading from it.
-const CLIENT_BYTES: usize = 16 << 20;
+const MAX_CLIENT_BYTES: usize = 16 << 20;
 
 /// The requests of one client that are under way.
 #[derive(Debug)]
-pub(in crate::server) struct Waiting {
+pub(in crate::server) struct InFlightRequests {
     /// By ID.
     requests: HashMap<u64, InFlight>,
     bytes: usize,
@@ -34,9 +34,9 @@ pub(in crate::server) struct InFlight {
     pub(in crate::server) at: Duration,
 }
 
-impl Waiting {
+impl InFlightRequests {
     pub(in crate::server) fn new(permit: Permit) -> Self {
-        Waiting { requests: HashMap::default(), bytes: 0, _permit: permit }
+        InFlightRequests { requests: HashMap::default(), bytes: 0, _permit: permit }
     }
 
     /// Counts a request. `false` when a request with this ID is already under way.
@@ -55,18 +55,18 @@ impl Waiting {
     }
 
     /// Whether a request with this ID is under way.
-    pub(in crate::server) fn has(&self, request: u64) -> bool {
+    pub(in crate::server) fn contains(&self, request: u64) -> bool {
         self.requests.contains_key(&request)
     }
 
     /// Whether it has as many requests under way as it may.
-    pub(in crate::server) fn has_many(&self) -> bool {
-        self.requests.len() >= CLIENT_REQUESTS
+    pub(in crate::server) fn is_at_limit(&self) -> bool {
+        self.requests.len() >= MAX_CLIENT_REQUESTS
     }
 
     /// Whether no more of them are read. A node without time reads them to refuse them.
     pub(in crate::server) fn is_full(&self, pressure: Pressure) -> bool {
-        self.bytes >= CLIENT_BYTES || self.has_many() && !pressure.no_time
+        self.bytes >= MAX_CLIENT_BYTES || self.is_at_limit() && !pressure.overloaded
     }
 
     /// How many requests are under way.
@@ -79,15 +79,15 @@ impl Waiting {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct Pressure {
     /// Their buffers take most of their memory.
-    pub(in crate::server) no_memory: bool,
+    pub(in crate::server) low_memory: bool,
     /// Requests are refused, because they would wait for too long.
-    pub(in crate::server) no_time: bool,
+    pub(in crate::server) overloaded: bool,
 }
 
 impl Pressure {
     /// With so many bytes of unsent replies, a client's next request waits.
     pub(in crate::server) fn unsent_max(self) -> usize {
-        if self.no_memory { 1 } else { CLIENT_BYTES }
+        if self.low_memory { 1 } else { MAX_CLIENT_BYTES }
     }
 }
 
@@ -100,15 +100,15 @@ mod tests {
     #[test]
     fn requests_beyond_the_limit_are_read_only_to_be_refused() {
         let permit = Permit::try_acquire(&Arc::default(), 1).expect("a place");
-        let mut waiting = Waiting::new(permit);
+        let mut waiting = InFlightRequests::new(permit);
         let begun = |bytes| InFlight { bytes, kind: RequestKind::Get, at: Duration::ZERO };
-        let with = |no_time| Pressure { no_memory: false, no_time };
-        for request in 0..CLIENT_REQUESTS as u64 {
+        let with = |overloaded| Pressure { low_memory: false, overloaded };
+        for request in 0..MAX_CLIENT_REQUESTS as u64 {
             assert!(!waiting.is_full(with(false)));
             waiting.begin(request, begun(100));
         }
         assert!(waiting.is_full(with(false)) && !waiting.is_full(with(true)));
-        waiting.begin(1_000, begun(CLIENT_BYTES));
+        waiting.begin(1_000, begun(MAX_CLIENT_BYTES));
         assert!(waiting.is_full(with(true)), "their bytes stay in memory");
     }
 }

@@ -21,7 +21,7 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn on_view(&mut self, view: View) {
         let fallen = self.lanes.newly_down(&view);
         self.lanes.view = Some(view);
-        self.close_outdated();
+        self.close_unauthorised();
         for member in fallen {
             // It does not answer heartbeats. Frames in its old connections may arrive in an hour or never, and would
             // delay newer frames once it is back. A new connection is better.
@@ -29,10 +29,10 @@ impl<D: Disk> Driver<D> {
                 self.close(at, "the member does not answer");
             }
         }
-        self.tell_view();
+        self.give_view_to_shard();
     }
 
-    fn tell_view(&mut self) {
+    fn give_view_to_shard(&mut self) {
         if let Some(view) = self.lanes.view_for_shard() {
             self.step(Event::View(view));
         }
@@ -51,35 +51,35 @@ impl<D: Disk> Driver<D> {
             return;
         }
         if let Some(old) = self.lanes.open(member, number) {
-            self.replace(old, member, &lane);
+            self.replace_lane(old, member, &lane);
         }
         let shards = lane.shards;
-        let Some(at) = self.let_in(Connection::lane(lane)) else { return };
+        let Some(at) = self.add_if_authorised(Connection::lane(lane)) else { return };
         self.lanes.opened(member, number, count, at);
         self.context.control.lane_opened(member, number, shards);
         log::debug!("lane {number} to member {member} is open");
-        self.tell_view();
+        self.give_view_to_shard();
     }
 
     /// Makes room for a new connection of a lane. If that one is under another secret, it was made while the old one worked, so
     /// the member stays up: only frames under way are lost, and the shard is told. The old connection stays open for a moment
     /// because its end would look like a loss to the other node, which may not have the new one yet.
-    fn replace(&mut self, old: usize, member: MemberNumber, new: &NewLane) {
+    fn replace_lane(&mut self, old: usize, member: MemberNumber, new: &NewLane) {
         let connection = self.sockets.connections.get_mut(old);
         match connection.filter(|connection| connection.secret() != new.link.secret) {
             Some(Connection { role: Role::Lane(lane), .. }) => {
                 lane.state = LaneState::Replaced;
                 self.lanes.remove_closed(old, member, new.number);
-                self.sockets.expire(old, self.now.elapsed);
+                self.sockets.start_linger(old, self.now.elapsed);
                 self.step(Event::LaneLost(member));
-                self.tell_view();
+                self.give_view_to_shard();
             }
             _ => self.close(old, "a newer connection replaces it"),
         }
     }
 
     /// Handles the loss of a lane's connection.
-    pub(in crate::server) fn on_lane_gone(
+    pub(in crate::server) fn on_lane_closed(
         &mut self,
         at: usize,
         member: MemberNumber,
@@ -93,11 +93,11 @@ impl<D: Disk> Driver<D> {
         log::info!("lane {lane} to member {member} broke: {why}");
         self.context.control.lane_lost(member, lane);
         self.step(Event::LaneLost(member));
-        self.tell_view();
+        self.give_view_to_shard();
     }
 
     /// The connection for a frame to a member's shard. `None` when the frame is lost.
-    pub(in crate::server) fn way_to(
+    pub(in crate::server) fn connection_to(
         &mut self,
         member: MemberNumber,
         slot: Slot,
@@ -106,7 +106,7 @@ impl<D: Disk> Driver<D> {
         let at = self
             .lanes
             .connection_for(member, slot)
-            .filter(|at| self.passes(*at, member, Direction::To));
+            .filter(|at| self.link_allows(*at, member, Direction::To));
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
         let room = connection.map(|connection| (connection.full(), connection.full_for_bulk()));
         match (at, room) {
@@ -114,7 +114,7 @@ impl<D: Disk> Driver<D> {
                 return Some(at);
             }
             (Some(at), Some((true, _))) if !is_bulk => {
-                self.sockets.doom(at, "too much waits to be sent");
+                self.sockets.schedule_close(at, "too much waits to be sent");
             }
             _ => {}
         }
@@ -124,7 +124,9 @@ impl<D: Disk> Driver<D> {
 
     /// Sends a frame to a member's shard, or drops it.
     pub(in crate::server) fn send(&mut self, member: MemberNumber, frame: Frame) {
-        let Some(at) = self.way_to(member, frame.slot, frame.message.is_bulk()) else { return };
+        let Some(at) = self.connection_to(member, frame.slot, frame.message.is_bulk()) else {
+            return;
+        };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         match connection.queue(&frame) {
             Ok(bytes) => {
@@ -149,7 +151,7 @@ impl<D: Disk> Driver<D> {
         mut frame: BytesMut,
     ) {
         self.context.counters.lane_frames.add_single_writer(1);
-        if !self.passes(at, member, Direction::From) {
+        if !self.link_allows(at, member, Direction::From) {
             return self.context.counters.frames_lost.increment();
         }
         let frame = match wire::split(&mut frame) {
@@ -168,7 +170,7 @@ impl<D: Disk> Driver<D> {
 
     /// Whether the links let a frame through. A lost frame marks its lane as lossy, and the lane is closed once the
     /// link is open again. Until then neither side notices the cut.
-    pub(in crate::server) fn passes(
+    pub(in crate::server) fn link_allows(
         &mut self,
         at: usize,
         member: MemberNumber,
@@ -182,11 +184,11 @@ impl<D: Disk> Driver<D> {
         match (lane.state, hears) {
             (LaneState::Replaced, _) => return false,
             (LaneState::Lossy, true) => {
-                self.sockets.doom(at, "frames were lost in it");
+                self.sockets.schedule_close(at, "frames were lost in it");
                 return false;
             }
-            (LaneState::Whole | LaneState::Lossy, false) => lane.state = LaneState::Lossy,
-            (LaneState::Whole, true) => {}
+            (LaneState::Intact | LaneState::Lossy, false) => lane.state = LaneState::Lossy,
+            (LaneState::Intact, true) => {}
         }
         hears
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::connection::Connection;
 use super::driver::Driver;
-use super::frames::READS_A_ROUND;
+use super::frames::MAX_READS_PER_ROUND;
 use super::in_flight::InFlight;
 use super::redis_client::ReadAhead;
 use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Settings};
@@ -28,9 +28,9 @@ use crate::storage::Disk;
 use crate::wire::{Failure, FailureCode, Message};
 
 /// Pipelined commands whose keys are fetched from memory together.
-const COMMANDS_AHEAD: usize = 16;
+const PREFETCH_COMMANDS: usize = 16;
 /// The longest command of a client that has yet to log in.
-const STRANGER_BYTES: usize = 4 * 1024;
+const MAX_UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
 
 /// What the node tells of itself.
 fn figures(context: &DriverContext, uptime: Duration) -> NodeStats {
@@ -52,7 +52,7 @@ impl<D: Disk> Driver<D> {
         let must = client.access.is_unauthenticated();
         let login = if must { Login::Needed } else { Login::NotNeeded };
         let settings = Settings { login, ..Settings::new(id, rand::random()) };
-        if let Some(at) = self.let_in(Connection::redis(client, settings))
+        if let Some(at) = self.add_if_authorised(Connection::redis(client, settings))
             && must
         {
             self.sockets.expect_login(at, self.now.elapsed);
@@ -93,8 +93,8 @@ impl<D: Disk> Driver<D> {
                 break;
             }
             // A node that is short of time must get on with what it has accepted.
-            if turn == if self.sockets.overloaded { 1 } else { READS_A_ROUND } {
-                self.sockets.read_again(at);
+            if turn == if self.sockets.overloaded { 1 } else { MAX_READS_PER_ROUND } {
+                self.sockets.schedule_read(at);
                 break;
             }
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
@@ -111,7 +111,7 @@ impl<D: Disk> Driver<D> {
     fn wants_input(&mut self, at: usize) -> bool {
         let (pressure, now) = (self.sockets.pressure(), self.now.elapsed);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
-        let (takes, unsent) = (connection.takes_commands(pressure), connection.unsent());
+        let (takes, unsent) = (connection.accepts_commands(pressure), connection.unsent());
         let (is_backed_up, is_stranger) =
             (connection.is_backed_up(pressure), connection.access.is_unauthenticated());
         let was_dismissed = connection.closing;
@@ -127,14 +127,14 @@ impl<D: Disk> Driver<D> {
             // A client that is still sending would never get to read its last replies.
             redis.input.discard();
             if unsent == 0 && !was_dismissed {
-                self.sockets.dismiss(at, now);
+                self.sockets.close_after_replies(at, now);
             } else if ended && connection.lingers {
                 self.close(at, "the other end closed it");
             }
             return !ended;
         }
         if ended || !is_backed_up {
-            redis.flows();
+            redis.reset_read_ahead();
             return takes;
         }
         match redis.read_ahead(now, unsent) {
@@ -153,18 +153,21 @@ impl<D: Disk> Driver<D> {
         loop {
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            if !connection.takes_commands(pressure) {
+            if !connection.accepts_commands(pressure) {
                 return;
             }
-            let most =
-                if connection.access.is_unauthenticated() { STRANGER_BYTES } else { usize::MAX };
+            let most = if connection.access.is_unauthenticated() {
+                MAX_UNAUTHENTICATED_COMMAND_BYTES
+            } else {
+                usize::MAX
+            };
             let Some((redis, out)) = connection.as_redis() else { return };
             if let Some((arguments, _)) = redis.deferred.take() {
                 self.run_command(at, arguments);
                 continue;
             }
             if prepared == 0 {
-                let mut tokens = [Token(0); COMMANDS_AHEAD];
+                let mut tokens = [Token(0); PREFETCH_COMMANDS];
                 let (tokens, _) = redis.session.tokens_ahead(redis.input.ahead(), &mut tokens);
                 self.shard.store().prefetch(tokens);
                 prepared = tokens.len().max(1);
@@ -204,21 +207,21 @@ impl<D: Disk> Driver<D> {
         let mut requests = Vec::new();
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
         self.context.counters.client_frames.add_single_writer(1);
-        self.asked.extend(requests.into_iter().map(|request| (id, request)));
+        self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
-        self.ask_for_redis();
+        self.dispatch_redis_requests();
     }
 
     /// Sends the requests of commands, and those that follow from answers that come at once.
-    pub(in crate::server) fn ask_for_redis(&mut self) {
-        while let Some((connection, (request, message))) = self.asked.pop_front() {
-            let Some(at) = self.sockets.connections.at(connection) else { continue };
+    pub(in crate::server) fn dispatch_redis_requests(&mut self) {
+        while let Some((connection, (request, message))) = self.redis_requests.pop_front() {
+            let Some(at) = self.sockets.connections.index_of(connection) else { continue };
             let Some(it) = self.sockets.connections.get_mut(at) else { continue };
             let allowed = it.access.check(&message, self.now.wall_ms);
             let Some((redis, _)) = it.as_redis() else { continue };
             let (bytes, kind) = (message_bytes(&message), RequestKind::of(&message));
             let begun = InFlight { bytes, kind, at: self.now.elapsed };
-            assert!(redis.waiting.begin(request, begun), "a session numbers its requests");
+            assert!(redis.in_flight.begin(request, begun), "a session numbers its requests");
             let origin = Origin { driver: self.context.number, connection, request };
             if self.stopping {
                 let words = "the node is stopping; ask another";
@@ -244,21 +247,21 @@ impl<D: Disk> Driver<D> {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
-        let begun = redis.waiting.end(request).expect("a request has one answer");
+        let begun = redis.in_flight.end(request).expect("a request has one answer");
         let took = self.now.elapsed.saturating_sub(begun.at);
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
         timings.record(begun.kind, RequestOutcome::of(&answer), took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
-        self.asked.extend(requests.into_iter().map(|request| (id, request)));
+        self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
-        self.report_quiet();
+        self.report_drained();
     }
 
     /// Has replies written, and the connection read again if it has room now.
     pub(in crate::server) fn replied(&mut self, at: usize) {
         self.sockets.account_memory(at);
-        self.sockets.weigh_expected(at);
+        self.sockets.account_expected_replies(at);
         self.context.counters.frames_out.add_single_writer(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::in_flight::{Pressure, Waiting};
+use super::in_flight::{InFlightRequests, Pressure};
 use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Session};
 
 /// The node reads ahead once a client has taken no reply for this long. A client that reads while
@@ -27,11 +27,11 @@ const SLACK_BYTES: usize = 256 << 10;
 
 /// A client that speaks the Redis protocol.
 #[derive(Debug)]
-pub(in crate::server) struct Redis {
+pub(in crate::server) struct RedisClient {
     /// Its commands in flight, ...
     pub(in crate::server) session: Session,
     /// ... and their requests.
-    pub(in crate::server) waiting: Waiting,
+    pub(in crate::server) in_flight: InFlightRequests,
     /// The bytes that it has sent.
     pub(in crate::server) input: Input,
     /// A command that runs alone, and waits for those before it, with its length.
@@ -39,9 +39,9 @@ pub(in crate::server) struct Redis {
     /// The part of [`Session::expected`] that the driver has counted.
     pub(in crate::server) counted: usize,
     /// Whether the replies of all clients, unsent or expected, took much memory at the last count.
-    pub(in crate::server) is_crowded: bool,
+    pub(in crate::server) is_under_memory_pressure: bool,
     /// When the node may read ahead, unless the unsent replies fall below this many bytes before.
-    stuck: Option<(Duration, usize)>,
+    read_ahead_after: Option<(Duration, usize)>,
 }
 
 /// Whether to read from a client whose replies are backed up.
@@ -55,18 +55,22 @@ pub(in crate::server) enum ReadAhead {
     Later,
 }
 
-impl Redis {
+impl RedisClient {
     /// A new client, and the bytes that were read to recognise its protocol.
-    pub(in crate::server) fn new(session: Session, waiting: Waiting, first: Vec<u8>) -> Self {
+    pub(in crate::server) fn new(
+        session: Session,
+        in_flight: InFlightRequests,
+        first: Vec<u8>,
+    ) -> Self {
         let input = Input { bytes: first, ..Input::default() };
-        Redis {
+        RedisClient {
             session,
-            waiting,
+            in_flight,
             input,
             deferred: None,
             counted: 0,
-            is_crowded: false,
-            stuck: None,
+            is_under_memory_pressure: false,
+            read_ahead_after: None,
         }
     }
 
@@ -77,30 +81,33 @@ impl Redis {
 
     /// With so many bytes of replies, unsent or expected, its next command waits.
     pub(in crate::server) fn window(&self, pressure: Pressure) -> usize {
-        let window = if self.is_crowded { CROWDED_WINDOW_BYTES } else { WINDOW_BYTES };
+        let window =
+            if self.is_under_memory_pressure { CROWDED_WINDOW_BYTES } else { WINDOW_BYTES };
         window.min(pressure.unsent_max())
     }
 
     /// The memory of its commands and replies, apart from the connection's output buffer.
-    pub(in crate::server) fn held(&self) -> usize {
+    pub(in crate::server) fn buffer_memory(&self) -> usize {
         let deferred = self.deferred.as_ref().map_or(0, |(_, len)| *len);
-        self.input.held() + self.session.held() + deferred
+        self.input.buffer_memory() + self.session.held() + deferred
     }
 
     /// Decides by the time and by its unsent replies whether to read ahead.
     pub(in crate::server) fn read_ahead(&mut self, now: Duration, unsent: usize) -> ReadAhead {
-        match &mut self.stuck {
+        match &mut self.read_ahead_after {
             Some((due, before)) if unsent >= *before => {
                 *before = unsent;
                 if now >= *due { ReadAhead::Now } else { ReadAhead::Later }
             }
-            stuck => ReadAhead::At(stuck.insert((now + READ_AHEAD_DELAY, unsent)).0),
+            read_ahead_after => {
+                ReadAhead::At(read_ahead_after.insert((now + READ_AHEAD_DELAY, unsent)).0)
+            }
         }
     }
 
     /// Its replies are not backed up.
-    pub(in crate::server) fn flows(&mut self) {
-        self.stuck = None;
+    pub(in crate::server) fn reset_read_ahead(&mut self) {
+        self.read_ahead_after = None;
     }
 }
 
@@ -165,7 +172,7 @@ impl Input {
         *self = Input { ended: self.ended, ..Input::default() };
     }
 
-    fn held(&self) -> usize {
+    fn buffer_memory(&self) -> usize {
         self.bytes.capacity() + self.backlog_bytes
     }
 

@@ -6,70 +6,70 @@
 /// Things in numbered places.
 #[derive(Debug)]
 pub(in crate::server) struct Slab<T> {
-    places: Vec<Place<T>>,
+    entries: Vec<Entry<T>>,
     free: Vec<usize>,
 }
 
 #[derive(Debug)]
-struct Place<T> {
+struct Entry<T> {
     /// The number of things that were at this place before.
     generation: u32,
-    thing: Option<T>,
+    value: Option<T>,
 }
 
 impl<T> Default for Slab<T> {
     fn default() -> Self {
-        Slab { places: Vec::new(), free: Vec::new() }
+        Slab { entries: Vec::new(), free: Vec::new() }
     }
 }
 
 impl<T> Slab<T> {
     /// The place of the next thing that is inserted.
-    pub(in crate::server) fn next(&self) -> usize {
-        self.free.last().copied().unwrap_or(self.places.len())
+    pub(in crate::server) fn next_index(&self) -> usize {
+        self.free.last().copied().unwrap_or(self.entries.len())
     }
 
     /// Inserts a thing, and returns its place.
-    pub(in crate::server) fn insert(&mut self, thing: T) -> usize {
-        let at = self.free.pop().unwrap_or_else(|| {
-            self.places.push(Place { generation: 0, thing: None });
-            self.places.len() - 1
+    pub(in crate::server) fn insert(&mut self, value: T) -> usize {
+        let index_of = self.free.pop().unwrap_or_else(|| {
+            self.entries.push(Entry { generation: 0, value: None });
+            self.entries.len() - 1
         });
-        self.places[at].thing = Some(thing);
-        at
+        self.entries[index_of].value = Some(value);
+        index_of
     }
 
     /// The thing at this place.
-    pub(in crate::server) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
-        self.places.get_mut(at)?.thing.as_mut()
+    pub(in crate::server) fn get_mut(&mut self, index_of: usize) -> Option<&mut T> {
+        self.entries.get_mut(index_of)?.value.as_mut()
     }
 
     /// Removes the thing at this place.
-    pub(in crate::server) fn remove(&mut self, at: usize) -> Option<T> {
-        let place = self.places.get_mut(at)?;
-        let thing = place.thing.take()?;
+    pub(in crate::server) fn remove(&mut self, index_of: usize) -> Option<T> {
+        let place = self.entries.get_mut(index_of)?;
+        let value = place.value.take()?;
         place.generation = place.generation.wrapping_add(1);
-        self.free.push(at);
-        Some(thing)
+        self.free.push(index_of);
+        Some(value)
     }
 
     /// The name of the thing at this place.
-    pub(in crate::server) fn id(&self, at: usize) -> u64 {
-        assert!(at < u32::MAX as usize, "fewer connections than that");
-        (u64::from(self.places[at].generation) << 32) | at as u64
+    pub(in crate::server) fn id(&self, index_of: usize) -> u64 {
+        assert!(index_of < u32::MAX as usize, "fewer connections than that");
+        (u64::from(self.entries[index_of].generation) << 32) | index_of as u64
     }
 
     /// The place of the thing with this name.
-    pub(in crate::server) fn at(&self, id: u64) -> Option<usize> {
-        let at = (id & u64::from(u32::MAX)) as usize;
-        let place = self.places.get(at)?;
-        (place.thing.is_some() && u64::from(place.generation) == id >> 32).then_some(at)
+    pub(in crate::server) fn index_of(&self, id: u64) -> Option<usize> {
+        let index_of = (id & u64::from(u32::MAX)) as usize;
+        let place = self.entries.get(index_of)?;
+        (place.value.is_some() && u64::from(place.generation) == id >> 32).then_some(index_of)
     }
 
     /// All things, each with its place.
     pub(in crate::server) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
-        let places = self.places.iter().enumerate();
-        places.filter_map(|(at, place)| Some((at, place.thing.as_ref()?)))
+        let entries = self.entries.iter().enumerate();
+        entries.filter_map(|(index_of, place)| Some((index_of, place.value.as_ref()?)))
     }
 }
 
@@ -80,14 +80,14 @@ mod tests {
     #[test]
     fn a_name_never_finds_a_successor() {
         let mut slab = Slab::default();
-        let at = slab.insert("first");
-        let id = slab.id(at);
-        assert_eq!(slab.at(id), Some(at));
-        assert_eq!(slab.remove(at), Some("first"));
-        assert_eq!(slab.at(id), None);
-        assert_eq!(slab.insert("second"), at);
-        assert_eq!(slab.at(id), None);
-        assert_eq!(slab.at(slab.id(at)), Some(at));
-        assert_eq!(slab.at(u64::MAX), None);
+        let index_of = slab.insert("first");
+        let id = slab.id(index_of);
+        assert_eq!(slab.index_of(id), Some(index_of));
+        assert_eq!(slab.remove(index_of), Some("first"));
+        assert_eq!(slab.index_of(id), None);
+        assert_eq!(slab.insert("second"), index_of);
+        assert_eq!(slab.index_of(id), None);
+        assert_eq!(slab.index_of(slab.id(index_of)), Some(index_of));
+        assert_eq!(slab.index_of(u64::MAX), None);
     }
 }

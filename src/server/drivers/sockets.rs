@@ -18,10 +18,10 @@ use super::slab::Slab;
 use crate::server::metrics::metrics::Counters;
 
 /// The time that the other end of a closing connection has to read the reason.
-const LINGER: Duration = Duration::from_secs(5);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time that a client has to show a token.
-const LOGIN: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The sockets of one driver.
 pub(in crate::server) struct Sockets {
@@ -31,17 +31,17 @@ pub(in crate::server) struct Sockets {
     /// Connections to be written.
     dirty: Vec<usize>,
     /// Connections to be read again.
-    again: Vec<usize>,
+    to_read: Vec<usize>,
     /// Connections that will be closed, and the reasons.
-    doomed: Vec<(u64, &'static str)>,
+    to_close: Vec<(u64, &'static str)>,
     /// Connections that are closing, and their deadlines.
     lingering: VecDeque<(Duration, u64)>,
     /// Clients that have yet to show a token, and their deadlines.
-    strangers: VecDeque<(Duration, u64)>,
+    unauthenticated: VecDeque<(Duration, u64)>,
     /// Connections to be read again at a later time, the earliest first.
     postponed: VecDeque<(Duration, u64)>,
     /// The memory that clients' buffers take ...
-    held: usize,
+    buffer_memory: usize,
     /// ... and may take.
     limit: usize,
     /// The bytes that the reads of Redis clients will probably bring.
@@ -49,7 +49,7 @@ pub(in crate::server) struct Sockets {
     /// Whether the shard refuses requests because it has no time for them.
     pub(in crate::server) overloaded: bool,
     /// Whether requests were left unread in this round, because their clients have as many under way as they may.
-    pub(in crate::server) left: bool,
+    pub(in crate::server) has_unread_requests: bool,
 }
 
 impl Sockets {
@@ -60,81 +60,82 @@ impl Sockets {
             poll,
             counters,
             dirty: Vec::new(),
-            again: Vec::new(),
-            doomed: Vec::new(),
+            to_read: Vec::new(),
+            to_close: Vec::new(),
             lingering: VecDeque::new(),
-            strangers: VecDeque::new(),
+            unauthenticated: VecDeque::new(),
             postponed: VecDeque::new(),
-            held: 0,
+            buffer_memory: 0,
             limit,
             expected: 0,
             overloaded: false,
-            left: false,
+            has_unread_requests: false,
         }
     }
 
     /// Whether something can be done without news from a socket.
     pub(in crate::server) fn busy(&self) -> bool {
-        !(self.again.is_empty() && self.doomed.is_empty() && self.dirty.is_empty())
+        !(self.to_read.is_empty() && self.to_close.is_empty() && self.dirty.is_empty())
     }
 
     /// When the next connection must be closed, or read again.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
-        let first = [self.lingering.front(), self.strangers.front(), self.postponed.front()];
+        let first = [self.lingering.front(), self.unauthenticated.front(), self.postponed.front()];
         first.into_iter().flatten().map(|(until, _)| *until).min()
     }
 
     /// The connections to be read again, whose sockets may have no news.
-    pub(in crate::server) fn take_again(&mut self, now: Duration) -> Vec<usize> {
+    pub(in crate::server) fn take_to_read(&mut self, now: Duration) -> Vec<usize> {
         while let Some(&(due, id)) = self.postponed.front()
             && due <= now
         {
             self.postponed.pop_front();
-            if let Some(at) = self.connections.at(id) {
-                self.read_again(at);
+            if let Some(at) = self.connections.index_of(id) {
+                self.schedule_read(at);
             }
         }
-        let again = std::mem::take(&mut self.again);
-        for at in &again {
+        let to_read = std::mem::take(&mut self.to_read);
+        for at in &to_read {
             if let Some(connection) = self.connections.get_mut(*at) {
-                connection.again = false;
+                connection.read_scheduled = false;
             }
         }
-        again
+        to_read
     }
 
     /// The connections that must be closed now, and the reasons.
-    pub(in crate::server) fn take_doomed(&mut self, now: Duration) -> Vec<(u64, &'static str)> {
+    pub(in crate::server) fn take_to_close(&mut self, now: Duration) -> Vec<(u64, &'static str)> {
         while let Some(&(due, id)) = self.lingering.front()
             && due <= now
         {
             self.lingering.pop_front();
-            self.doomed.push((id, "it did not close in time"));
+            self.to_close.push((id, "it did not close in time"));
         }
-        while let Some(&(due, id)) = self.strangers.front()
+        while let Some(&(due, id)) = self.unauthenticated.front()
             && due <= now
         {
-            self.strangers.pop_front();
-            let at = self.connections.at(id);
+            self.unauthenticated.pop_front();
+            let at = self.connections.index_of(id);
             let client = at.and_then(|at| self.connections.get_mut(at));
             if client.is_some_and(|client| client.access.is_unauthenticated()) {
-                self.doomed.push((id, "it showed no token in time"));
+                self.to_close.push((id, "it showed no token in time"));
             }
         }
-        std::mem::take(&mut self.doomed)
+        std::mem::take(&mut self.to_close)
     }
 
     /// Closes a connection soon, unless the client shows a token.
     pub(in crate::server) fn expect_login(&mut self, at: usize, now: Duration) {
-        self.strangers.push_back((now + LOGIN, self.connections.id(at)));
+        self.unauthenticated.push_back((now + LOGIN_TIMEOUT, self.connections.id(at)));
     }
 
     /// The connection of the client that holds most, if all clients together hold more than they may.
-    pub(in crate::server) fn heaviest(&self) -> Option<usize> {
-        if self.held <= self.limit {
+    pub(in crate::server) fn largest_client(&self) -> Option<usize> {
+        if self.buffer_memory <= self.limit {
             return None;
         }
-        let most = self.connections.iter().max_by_key(|(_, connection)| connection.counted);
+        let most =
+            self.connections.iter().max_by_key(|(_, connection)| connection.accounted_memory);
         let (at, connection) = most?;
         let peer = connection.socket.peer_addr();
         let peer = peer.map_or_else(|_| "an unknown address".to_owned(), |peer| peer.to_string());
@@ -143,9 +144,9 @@ impl Sockets {
              the client with the most, {} bytes, at {peer}, is disconnected; it should read its \
              answers sooner or send shorter pipelines, or else raise `request-bytes` in the \
              configuration of the node",
-            self.held,
+            self.buffer_memory,
             self.limit,
-            connection.counted
+            connection.accounted_memory
         );
         Some(at)
     }
@@ -154,13 +155,13 @@ impl Sockets {
     pub(in crate::server) fn remove(&mut self, at: usize) -> Option<Connection> {
         let mut connection = self.connections.remove(at)?;
         self.expected -= connection.as_redis().map_or(0, |(redis, _)| redis.counted);
-        self.held -= connection.counted;
+        self.buffer_memory -= connection.accounted_memory;
         Some(connection)
     }
 
     /// Adds a connection, which is read in the next round. `None` when it cannot be polled.
     pub(in crate::server) fn add(&mut self, mut connection: Connection) -> Option<usize> {
-        let at = self.connections.next();
+        let at = self.connections.next_index();
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registry = self.poll.registry();
         if let Err(error) = registry.register(&mut connection.socket, Token(at), interest) {
@@ -169,21 +170,21 @@ impl Sockets {
         }
         let placed = self.connections.insert(connection);
         assert_eq!(placed, at);
-        self.read_again(at);
+        self.schedule_read(at);
         Some(at)
     }
 
     /// Marks a connection to be closed after the current step of the shard.
-    pub(in crate::server) fn doom(&mut self, at: usize, why: &'static str) {
-        self.doomed.push((self.connections.id(at), why));
+    pub(in crate::server) fn schedule_close(&mut self, at: usize, why: &'static str) {
+        self.to_close.push((self.connections.id(at), why));
     }
 
     /// Has a connection read in the next round, whether or not its socket reports data.
-    pub(in crate::server) fn read_again(&mut self, at: usize) {
+    pub(in crate::server) fn schedule_read(&mut self, at: usize) {
         if let Some(connection) = self.connections.get_mut(at)
-            && !std::mem::replace(&mut connection.again, true)
+            && !std::mem::replace(&mut connection.read_scheduled, true)
         {
-            self.again.push(at);
+            self.to_read.push(at);
         }
     }
 
@@ -193,15 +194,15 @@ impl Sockets {
     }
 
     /// Closes a connection in a moment, unless the other end does so before.
-    pub(in crate::server) fn expire(&mut self, at: usize, now: Duration) {
-        self.lingering.push_back((now + LINGER, self.connections.id(at)));
+    pub(in crate::server) fn start_linger(&mut self, at: usize, now: Duration) {
+        self.lingering.push_back((now + LINGER_TIMEOUT, self.connections.id(at)));
     }
 
     /// Takes no more frames from a connection. It closes when the queued replies have been read, or after a time limit.
-    pub(in crate::server) fn dismiss(&mut self, at: usize, now: Duration) {
+    pub(in crate::server) fn close_after_replies(&mut self, at: usize, now: Duration) {
         let Some(connection) = self.connections.get_mut(at) else { return };
         connection.closing = true;
-        self.expire(at, now);
+        self.start_linger(at, now);
         self.mark_dirty(at);
     }
 
@@ -227,14 +228,14 @@ impl Sockets {
             if let Err(error) = connection.write(&self.counters) {
                 // Closing it steps the shard, whose effects must not leave in this round.
                 log::debug!("a connection cannot be written to: {error}");
-                self.doom(at, "it could not be written to");
+                self.schedule_close(at, "it could not be written to");
                 continue;
             }
             self.account_memory(at);
             let Some(connection) = self.connections.get_mut(at) else { continue };
             if connection.closing && connection.unsent() == 0 && !connection.lingers {
-                connection.say_goodbye();
-                self.read_again(at);
+                connection.shutdown_write();
+                self.schedule_read(at);
             } else {
                 self.resume(at);
             }
@@ -247,31 +248,31 @@ impl Sockets {
         let Some(connection) = self.connections.get_mut(at) else { return };
         if connection.stalled && !connection.paused(pressure) {
             connection.stalled = false;
-            self.read_again(at);
+            self.schedule_read(at);
         }
     }
 
     /// Updates the count of the memory that a client's buffers use.
     pub(in crate::server) fn account_memory(&mut self, at: usize) {
         let Some(connection) = self.connections.get_mut(at) else { return };
-        let held = connection.held();
-        self.held -= std::mem::replace(&mut connection.counted, held);
-        self.held += held;
+        let buffer_memory = connection.buffer_memory();
+        self.buffer_memory -= std::mem::replace(&mut connection.accounted_memory, buffer_memory);
+        self.buffer_memory += buffer_memory;
     }
 
     /// Updates the count of what a Redis client's reads will bring, and slows it down if needed.
     /// Its replies cannot be refused, so they must fit before they are asked for.
-    pub(in crate::server) fn weigh_expected(&mut self, at: usize) {
+    pub(in crate::server) fn account_expected_replies(&mut self, at: usize) {
         let connection = self.connections.get_mut(at);
         let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
         self.expected -= std::mem::replace(&mut redis.counted, redis.session.expected());
         self.expected += redis.counted;
         // A buffer may take four times the bytes that wait in it.
-        redis.is_crowded = self.held + self.expected > self.limit / 4;
+        redis.is_under_memory_pressure = self.buffer_memory + self.expected > self.limit / 4;
     }
 
     /// What there is too little of.
     pub(in crate::server) fn pressure(&self) -> Pressure {
-        Pressure { no_memory: self.held > self.limit / 2, no_time: self.overloaded }
+        Pressure { low_memory: self.buffer_memory > self.limit / 2, overloaded: self.overloaded }
     }
 }

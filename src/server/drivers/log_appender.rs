@@ -22,28 +22,28 @@ use crate::wire::gossip::DiskState;
 
 /// The pause between two key files while the log grows: many segments are overwritten and removed before a start needs
 /// theirs.
-const KEYS: Duration = Duration::from_secs(2);
+const KEY_FILE_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause before an append that found no room is retried.
-const RETRY: Duration = Duration::from_secs(1);
+const APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The driver's work on its shard's log.
-pub(in crate::server) struct Appending<D: Disk> {
+pub(in crate::server) struct LogAppender<D: Disk> {
     context: DriverContext,
     syncer: Syncer<D::Sync>,
-    maker: SegmentWorker<D::Make>,
+    segment_worker: SegmentWorker<D::Make>,
     /// The end of the log as the restore-detection file has it.
-    told_end: Option<LogEnd>,
+    recorded_end: Option<LogEnd>,
     /// The time of the next try to append staged data for which there was no room.
-    again: Option<Duration>,
+    retry_at: Option<Duration>,
     /// The last disk state that the node was told.
-    told_disk: DiskState,
+    reported_disk: DiskState,
     /// When the next key file may be written, ...
-    next_keys: Duration,
+    next_key_file_at: Duration,
     /// ... unless the log still ends where it ended at the last one.
-    keyed_end: Option<LogEnd>,
+    key_file_end: Option<LogEnd>,
 }
 
-impl<D: Disk> Appending<D> {
+impl<D: Disk> LogAppender<D> {
     /// Starts the syncer and the maker of segments for a log that ends here.
     pub(in crate::server) fn start(context: DriverContext, end: LogEnd) -> io::Result<Self> {
         let number = context.number;
@@ -66,10 +66,19 @@ impl<D: Disk> Appending<D> {
         let syncer = Syncer::start(format!("sync-{number}"), context.sync, counters, done)?;
         let mailbox = context.drivers[usize::from(number)].clone();
         let done = move |made| mailbox.complete(Completion::Segment(made));
-        let maker = SegmentWorker::start(format!("segments-{number}"), done)?;
-        let (told_end, told_disk) = (Some(end), DiskState::Fine);
-        let (again, next_keys, keyed_end) = (None, Duration::ZERO, None);
-        Ok(Appending { context, syncer, maker, told_end, again, told_disk, next_keys, keyed_end })
+        let segment_worker = SegmentWorker::start(format!("segments-{number}"), done)?;
+        let (recorded_end, reported_disk) = (Some(end), DiskState::Fine);
+        let (retry_at, next_key_file_at, key_file_end) = (None, Duration::ZERO, None);
+        Ok(LogAppender {
+            context,
+            syncer,
+            segment_worker,
+            recorded_end,
+            retry_at,
+            reported_disk,
+            next_key_file_at,
+            key_file_end,
+        })
     }
 
     /// Ends both threads; with `sync`, after everything appended is synced.
@@ -79,17 +88,17 @@ impl<D: Disk> Appending<D> {
         } else {
             self.syncer.abandon();
         }
-        self.maker.end();
+        self.segment_worker.end();
     }
 
     /// When there is something to do although nothing happens.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
-        self.maker.next_deadline().into_iter().chain(self.again).min()
+        self.segment_worker.next_deadline().into_iter().chain(self.retry_at).min()
     }
 
     /// Whether staged data may be appended, or tried again.
-    pub(in crate::server) fn due(&self, now: Duration) -> bool {
-        self.again.is_none_or(|at| at <= now)
+    pub(in crate::server) fn may_append(&self, now: Duration) -> bool {
+        self.retry_at.is_none_or(|at| at <= now)
     }
 
     /// Appends the staged batch, and hands it to the syncer. The event must reach the shard, which may stage more data.
@@ -110,10 +119,10 @@ impl<D: Disk> Appending<D> {
     }
 
     /// Logs when an append finds no room in an existing segment, and when writing works again.
-    pub(in crate::server) fn note_room(&mut self, shard: &Shard<D>, now: Duration) {
+    pub(in crate::server) fn log_space_change(&mut self, shard: &Shard<D>, now: Duration) {
         let number = self.context.number;
         let stuck = shard.store().append_blocked();
-        match (stuck, self.again) {
+        match (stuck, self.retry_at) {
             (Some(why), None) => log::error!(
                 "shard {number}: cannot write to the log: {why}; this node refuses writes, and tries again every second"
             ),
@@ -122,12 +131,12 @@ impl<D: Disk> Appending<D> {
             }
             (Some(_), Some(_)) | (None, None) => {}
         }
-        self.again = stuck.map(|_| now + RETRY);
+        self.retry_at = stuck.map(|_| now + APPEND_RETRY_DELAY);
     }
 
     /// Has the data synced at once on which something other than an acknowledgement waits. The sync interval is meant for
     /// acknowledgements.
-    pub(in crate::server) fn hurry(&mut self, shard: &Shard<D>) {
+    pub(in crate::server) fn request_urgent_fsync(&mut self, shard: &Shard<D>) {
         if self.context.sync != SyncMode::Always && shard.waits_for_disk() {
             self.syncer.hurry();
         }
@@ -136,23 +145,23 @@ impl<D: Disk> Appending<D> {
     /// Writes the end of the log to the restore-detection file before anything of this round leaves. So a dot that
     /// another node may know is in the log, or the file says that it may be missing. An error ends the driver, so that
     /// nothing leaves.
-    pub(in crate::server) fn tell_end(&mut self, shard: &Shard<D>) -> io::Result<()> {
+    pub(in crate::server) fn record_log_end(&mut self, shard: &Shard<D>) -> io::Result<()> {
         let store = shard.store();
         let whole = !store.unwritten() && store.poisoned().is_none();
         let end = whole.then(|| store.end());
         if let Some(restore_file) = &self.context.restore_file
-            && end != self.told_end
+            && end != self.recorded_end
         {
             let failed =
                 |error| io::Error::other(format!("{}: {error}", restore_file.path().display()));
             restore_file.record_log_end(self.context.number, end).map_err(failed)?;
-            self.told_end = end;
+            self.recorded_end = end;
         }
         Ok(())
     }
 
     /// Tells the node when its disk stops taking writes, and when it takes them again.
-    pub(in crate::server) fn tell_disk(&mut self, shard: &Shard<D>) {
+    pub(in crate::server) fn report_disk_state(&mut self, shard: &Shard<D>) {
         let store = shard.store();
         // At this point the reserve still takes deletes, and small values fit in front of it; soon neither will.
         let small = 2 * store.reserve();
@@ -163,8 +172,8 @@ impl<D: Disk> Appending<D> {
         } else {
             DiskState::Fine
         };
-        if disk != self.told_disk {
-            self.told_disk = disk;
+        if disk != self.reported_disk {
+            self.reported_disk = disk;
             self.context.control.disk_state_changed(self.context.number, disk);
         }
     }
@@ -172,21 +181,25 @@ impl<D: Disk> Appending<D> {
     /// Whether the disk takes writes.
     #[cfg(feature = "http")]
     pub(in crate::server) fn disk(&self) -> DiskState {
-        self.told_disk
+        self.reported_disk
     }
 
     /// Has the next segment made, or old ones removed, when it is time for that.
-    pub(in crate::server) fn make_ahead(&mut self, shard: &mut Shard<D>, now: Duration) {
+    pub(in crate::server) fn schedule_segment_work(&mut self, shard: &mut Shard<D>, now: Duration) {
         let store = shard.store_mut();
         let end = Some(store.end());
-        store.write_keys(self.next_keys <= now || self.keyed_end == end);
+        store.write_keys(self.next_key_file_at <= now || self.key_file_end == end);
         // Removing segments makes the room for which others wait.
-        let job = if self.maker.ready(now) { store.segment_job() } else { store.compaction_job() };
+        let job = if self.segment_worker.ready(now) {
+            store.segment_job()
+        } else {
+            store.compaction_job()
+        };
         if let Some(job) = job {
             if job.writes_keys() {
-                (self.next_keys, self.keyed_end) = (now + KEYS, end);
+                (self.next_key_file_at, self.key_file_end) = (now + KEY_FILE_INTERVAL, end);
             }
-            self.maker.hand(job);
+            self.segment_worker.hand(job);
         }
     }
 
@@ -197,17 +210,19 @@ impl<D: Disk> Appending<D> {
         now: Duration,
     ) {
         match &made.result {
-            Ok(()) if made.makes() && shard.store().low_space().is_none() => self.maker.succeeded(),
-            Ok(()) if made.checks_space() => self.maker.succeeded(),
-            Ok(()) => self.maker.try_now(),
+            Ok(()) if made.makes() && shard.store().low_space().is_none() => {
+                self.segment_worker.succeeded()
+            }
+            Ok(()) if made.checks_space() => self.segment_worker.succeeded(),
+            Ok(()) => self.segment_worker.try_now(),
             Err(error) if made.removes() => {
-                let (number, again) = (self.context.number, self.maker.failed(now));
+                let (number, retry_at) = (self.context.number, self.segment_worker.failed(now));
                 log::error!(
-                    "shard {number}: cannot remove old segments of the log: {error}; they take up space; next try in {again:?}"
+                    "shard {number}: cannot remove old segments of the log: {error}; they take up space; next try in {retry_at:?}"
                 );
             }
             Err(error) if made.checks_space() => {
-                if self.maker.found_no_room(now) {
+                if self.segment_worker.found_no_room(now) {
                     log::error!(
                         "shard {}: the disk is nearly full: {error}; this node takes deletes and no new values until \
                          there is space",
@@ -219,10 +234,10 @@ impl<D: Disk> Appending<D> {
                 log::warn!("shard {}: cannot {}: {error}", self.context.number, made.purpose());
             }
             Err(error) => {
-                let (number, again) = (self.context.number, self.maker.failed(now));
+                let (number, retry_at) = (self.context.number, self.segment_worker.failed(now));
                 log::error!(
                     "shard {number}: cannot make the log's next segment: {error}; once the last one is full, this \
-                     node refuses writes; next try in {again:?}"
+                     node refuses writes; next try in {retry_at:?}"
                 );
             }
         }

@@ -12,12 +12,19 @@ use crate::wire;
 
 impl<D: Disk> Driver<D> {
     /// Refuses the reads and writes at the front of a client's bytes, unless there is room for the first. Returns the other bytes.
-    pub(in crate::server) fn refuse_surplus<'a>(&mut self, at: usize, all: &'a [u8]) -> &'a [u8] {
+    pub(in crate::server) fn shed_excess_requests<'a>(
+        &mut self,
+        at: usize,
+        all: &'a [u8],
+    ) -> &'a [u8] {
         let pressure = self.sockets.pressure();
         let Some(connection) = self.sockets.connections.get_mut(at) else { return all };
         let is_read = !connection.closing && !connection.paused(pressure);
         let is_client = matches!(connection.role, Role::Client(_));
-        if !(is_read && is_client && (self.shard.is_full(self.now) || connection.has_many())) {
+        if !(is_read
+            && is_client
+            && (self.shard.is_full(self.now) || connection.is_at_request_limit()))
+        {
             return all;
         }
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
@@ -26,7 +33,7 @@ impl<D: Disk> Driver<D> {
             && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
             && matches!(header.kind, wire::Kind::Get | wire::Kind::Put)
             && wire::is_intact(&header, frame)
-            && !connection.awaits(header.request)
+            && !connection.is_in_flight(header.request)
         {
             reply.clear();
             self.shard.shed_request(&header, &mut reply);

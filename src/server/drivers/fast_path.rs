@@ -49,7 +49,7 @@ impl<D: Disk> Driver<D> {
                     return false;
                 }
                 let origin = Origin { driver: self.context.number, connection: id, request };
-                let taken = self.take(Sender::Client(origin), header, frame);
+                let taken = self.try_fast_path(Sender::Client(origin), header, frame);
                 if taken {
                     self.context.counters.client_frames.add_single_writer(1);
                 } else if let Some(Connection { role: Role::Client(waiting), .. }) =
@@ -61,8 +61,8 @@ impl<D: Disk> Driver<D> {
             }
             Role::Lane(lane) => {
                 let member = lane.member;
-                let taken = self.passes(at, member, Direction::From)
-                    && self.take(Sender::Member(member), header, frame);
+                let taken = self.link_allows(at, member, Direction::From)
+                    && self.try_fast_path(Sender::Member(member), header, frame);
                 if taken {
                     self.context.counters.lane_frames.add_single_writer(1);
                 }
@@ -72,32 +72,32 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    fn take(&mut self, from: Sender, header: &Header, frame: &[u8]) -> bool {
+    fn try_fast_path(&mut self, from: Sender, header: &Header, frame: &[u8]) -> bool {
         self.shard.try_fast_path(self.now, from, header, &frame[wire::HEADER_BYTES..])
     }
 
     /// Copies the frames that the shard has written to the buffers of their sockets.
-    pub(in crate::server) fn send_posts(&mut self) {
+    pub(in crate::server) fn flush_send_buffer(&mut self) {
         if self.shard.posts().is_empty() {
             return;
         }
         let mut posts = std::mem::take(self.shard.posts());
-        posts.iter().for_each(|(to, frame, _)| self.post(to, frame));
+        posts.iter().for_each(|(to, frame, _)| self.deliver_frame(to, frame));
         posts.clear();
         *self.shard.posts() = posts;
     }
 
-    fn post(&mut self, to: To, frame: &[u8]) {
+    fn deliver_frame(&mut self, to: To, frame: &[u8]) {
         match to {
-            To::Member(member) => self.post_to_member(member, frame),
-            To::Client(origin) => self.post_reply(origin, frame),
+            To::Member(member) => self.deliver_to_member(member, frame),
+            To::Client(origin) => self.deliver_reply(origin, frame),
         }
     }
 
-    fn post_to_member(&mut self, member: MemberNumber, frame: &[u8]) {
-        let Some(at) = self.way_to(member, wire::slot_of(frame), false) else { return };
+    fn deliver_to_member(&mut self, member: MemberNumber, frame: &[u8]) {
+        let Some(at) = self.connection_to(member, wire::slot_of(frame), false) else { return };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        if connection.takes_bytes() {
+        if connection.accepts_raw_frames() {
             connection.push(frame);
             self.context.counters.frames_out.add_single_writer(1);
             self.sockets.mark_dirty(at);
@@ -106,11 +106,11 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    fn post_reply(&mut self, origin: Origin, frame: &[u8]) {
+    fn deliver_reply(&mut self, origin: Origin, frame: &[u8]) {
         let here = origin.driver == self.context.number
             && ![LOCAL_CONNECTION, GATHER_CONNECTION].contains(&origin.connection);
         // A client that has closed meanwhile gets no reply.
-        let at = self.sockets.connections.at(origin.connection).filter(|_| here);
+        let at = self.sockets.connections.index_of(origin.connection).filter(|_| here);
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
         if !here {
             return self.reply(origin, as_message(frame));
@@ -135,18 +135,18 @@ impl<D: Disk> Driver<D> {
 
     /// Steps the shard and carries out its effects.
     pub(in crate::server) fn step(&mut self, event: Event) {
-        self.send_posts();
+        self.flush_send_buffer();
         let mut effects = std::mem::take(&mut self.effects);
         self.shard.handle(self.now, event, &mut effects);
         let mut posts = std::mem::take(self.shard.posts());
         let mut posted = posts.iter().peekable();
         for (index, effect) in effects.drain(..).enumerate() {
             while let Some((to, frame, _)) = posted.next_if(|(_, _, after)| *after <= index) {
-                self.post(to, frame);
+                self.deliver_frame(to, frame);
             }
-            self.carry_out(effect);
+            self.apply_effect(effect);
         }
-        posted.for_each(|(to, frame, _)| self.post(to, frame));
+        posted.for_each(|(to, frame, _)| self.deliver_frame(to, frame));
         posts.clear();
         // `reply` and `send` queue bytes and never step, so both buffers are still free.
         assert!(self.effects.is_empty() && self.shard.posts().is_empty());
@@ -158,13 +158,13 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn step_request(&mut self, origin: Origin, frame: Frame) {
         let event = Event::Client(origin, frame);
         if self.shard.take_event(self.now, &event) {
-            self.send_posts();
+            self.flush_send_buffer();
         } else {
             self.step(event);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn apply_effect(&mut self, effect: Effect) {
         match effect {
             Effect::Send(member, frame) => self.send(member, frame),
             Effect::Reply(origin, frame) => self.reply(origin, frame),
@@ -176,7 +176,7 @@ impl<D: Disk> Driver<D> {
             Effect::Refused(said) => {
                 self.context.control.retirement_votes(self.context.number, said)
             }
-            Effect::Retired(old, new) => self.tell_retired(old, new),
+            Effect::Retired(old, new) => self.broadcast_retirement(old, new),
         }
     }
 }

@@ -12,11 +12,11 @@ use crate::storage::Disk;
 
 /// The time that the other node has to replace an outdated lane. `dial` tries that at least every five seconds.
 /// Meanwhile a removed secret still gives access, so this is no longer than two attempts.
-const PATIENCE: Duration = Duration::from_secs(10);
+const LANE_REPLACEMENT_GRACE: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
     /// Adds a connection, unless it has become outdated on its way here.
-    pub(in crate::server) fn let_in(&mut self, connection: Connection) -> Option<usize> {
+    pub(in crate::server) fn add_if_authorised(&mut self, connection: Connection) -> Option<usize> {
         if !connection.is_valid(&self.context.secrets) {
             return None;
         }
@@ -27,13 +27,13 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Closes the connections that are outdated: those of clients now, and lanes once their time is over.
-    pub(in crate::server) fn close_outdated(&mut self) {
+    pub(in crate::server) fn close_unauthorised(&mut self) {
         let all = self.sockets.connections.iter();
         let outdated = all.filter(|(_, connection)| !connection.is_valid(&self.context.secrets));
         let outdated =
             outdated.map(|(at, connection)| (at, matches!(connection.role, Role::Lane(_))));
         let (lanes, clients): (Vec<_>, Vec<_>) = outdated.partition(|(_, is_lane)| *is_lane);
-        let expire = self.lanes_expire.unwrap_or(self.now.elapsed + PATIENCE);
+        let expire = self.lanes_expire.unwrap_or(self.now.elapsed + LANE_REPLACEMENT_GRACE);
         let are_over = expire <= self.now.elapsed;
         self.lanes_expire = (!lanes.is_empty() && !are_over).then_some(expire);
         let over = lanes.into_iter().filter(|_| are_over);
