@@ -23,14 +23,14 @@ mod shared;
 
 #[cfg(feature = "cli")]
 pub(crate) use crate::control::SECURE;
-pub use data::alone::ran_alone;
 pub use data::backup::{
     Coverage, back_up, is_backup, restore, restore_detached, verify, verify_backup,
 };
 pub use data::config::{DEFAULT_PORT, Limits, NodeConfig, StartError};
-pub use data::described::describe_note;
+pub use data::describe::describe_note;
 pub use data::options::NodeOptions;
 pub use data::revoked::revoked_tokens;
+pub use data::standalone::ran_alone;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "fuzzing")]
 pub(crate) use metrics::cgroup::memory_limit as cgroup_memory_limit;

@@ -11,7 +11,7 @@ use crate::rt;
 use crate::server::shared::context::NodeContext;
 
 /// The pause between two look-ups.
-const PAUSE: Duration = Duration::from_secs(3);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(3);
 /// The code of the notice that the name does not lead to the advertised address.
 const NOTICE: &str = "advertised-name";
 
@@ -23,10 +23,11 @@ pub(in crate::server) async fn follow(
 ) {
     let Some(name) = name else { return std::future::pending().await };
     loop {
-        rt::sleep(PAUSE).await;
+        rt::sleep(LOOKUP_INTERVAL).await;
         let current = context.addr();
         let found = rt::resolve(&name).await.map_err(|error| error.to_string());
-        let chosen = found.and_then(|found| choose(current, &found, |addr| arrives(addr, listen)));
+        let chosen =
+            found.and_then(|found| choose(current, &found, |addr| reaches_listener(addr, listen)));
         let notice = chosen.as_ref().err().map(|why| {
             let fact = format!("The advertised name {name} does not lead to this node: {why}.");
             Notice::new(NOTICE, Severity::Note, fact)
@@ -51,23 +52,24 @@ pub(in crate::server) async fn follow(
 fn choose(
     current: SocketAddr,
     found: &[SocketAddr],
-    arrives: impl Fn(SocketAddr) -> bool,
+    reaches_listener: impl Fn(SocketAddr) -> bool,
 ) -> Result<SocketAddr, String> {
     if found.contains(&current) {
         return Ok(current);
     }
-    let preferred = |addr: &SocketAddr| (!arrives(*addr), addr.is_ipv4() != current.is_ipv4());
+    let preferred =
+        |addr: &SocketAddr| (!reaches_listener(*addr), addr.is_ipv4() != current.is_ipv4());
     let best = found.iter().copied().min_by_key(preferred).ok_or("it has no address")?;
     // A name server with a stale cache must not take a node away from an address that is certainly its own. Any other
     // address may be translated on the way, so only the name can tell whether it is right.
-    if arrives(current) && !arrives(best) {
+    if reaches_listener(current) && !reaches_listener(best) {
         return Err(format!("its address is {best}"));
     }
     Ok(best)
 }
 
 /// Whether what is sent to `addr` certainly arrives at a node that listens on `listen`.
-fn arrives(addr: SocketAddr, listen: SocketAddr) -> bool {
+fn reaches_listener(addr: SocketAddr, listen: SocketAddr) -> bool {
     // Only an address of this machine can be bound. Other machines cannot use a loopback address.
     let is_own = || !addr.ip().is_loopback() && UdpSocket::bind((addr.ip(), 0)).is_ok();
     let has_family = listen.is_ipv6() || addr.is_ipv4();
@@ -83,7 +85,8 @@ mod tests {
     fn a_node_follows_its_name_but_not_away_from_its_own_address() {
         let [own, stale, other] = [1, 2, 3].map(|last| SocketAddr::from(([10, 0, 0, last], 7400)));
         let v6 = SocketAddr::from(([0xfd00, 0, 0, 0, 0, 0, 0, 1], 7400));
-        let choose = |current, found: &[_]| choose(current, found, |addr| arrives(addr, own));
+        let choose =
+            |current, found: &[_]| choose(current, found, |addr| reaches_listener(addr, own));
         assert_eq!(choose(stale, &[other, own]), Ok(own));
         assert_eq!(choose(stale, &[v6, other]), Ok(other), "it may be translated to this node");
         assert_eq!(choose(stale, &[other, stale]), Ok(stale), "the order of records may change");

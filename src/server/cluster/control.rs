@@ -15,12 +15,12 @@ use futures_lite::FutureExt;
 use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
-use super::handshakes::Handshakes;
+use super::secret_probes::SecretProbes;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::ring::{MemberNumber, View};
 use crate::rt;
 use crate::server::data::data_directory::DataDirectory;
-use crate::server::data::growth::Growth;
+use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::control_mailbox::{
@@ -33,14 +33,14 @@ use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{Answer, Failure, FailureCode, Frame, LogStats, Message, Question};
 
 /// Plans that are worked out at the same time.
-const PLANS: usize = 1;
+const MAX_CONCURRENT_PLANS: usize = 1;
 
 /// The next input of the loop.
-enum Next {
+enum Input {
     Time,
     Datagram(io::Result<Packet>),
-    News(ControlEvent),
-    Said(ReceivedMessage),
+    Event(ControlEvent),
+    Message(ReceivedMessage),
     Ask(Box<PendingQuestion>),
     Stop { orderly: bool },
 }
@@ -55,28 +55,28 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) clock: Clock,
     pub(in crate::server) dialler: Dialler,
     /// Its connections to other control machines.
-    pub(in crate::server) lines: ControlLinks,
+    pub(in crate::server) control_links: ControlLinks,
     /// The synced end of each shard's log.
     pub(in crate::server) positions: Vec<Arc<AtomicU64>>,
     /// The lanes to each member.
-    pub(in crate::server) lanes: BTreeMap<MemberNumber, Lanes>,
+    pub(in crate::server) lanes: BTreeMap<MemberNumber, MemberLanes>,
     /// Clients that wait for an answer that takes a while, by the number that the machine has for each.
-    pub(in crate::server) waiting: Waiting,
-    pub(in crate::server) handshakes: Handshakes,
+    pub(in crate::server) waiting: WaitingClients,
+    pub(in crate::server) secret_probes: SecretProbes,
     /// How much the log grew lately.
-    pub(in crate::server) growth: Growth,
+    pub(in crate::server) growth: LogGrowth,
 }
 
 /// Clients that wait for the outcome of a request.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Waiting {
+pub(in crate::server) struct WaitingClients {
     next: u64,
     origins: BTreeMap<u64, Origin>,
     /// Held by each plan that is being worked out.
     plan: Arc<()>,
 }
 
-impl Waiting {
+impl WaitingClients {
     fn add(&mut self, origin: Origin) -> u64 {
         self.next += 1;
         self.origins.insert(self.next, origin);
@@ -86,14 +86,14 @@ impl Waiting {
 
 /// The lanes between this node and a member, those of all its drivers.
 #[derive(Debug)]
-pub(in crate::server) struct Lanes {
+pub(in crate::server) struct MemberLanes {
     open: BTreeSet<u16>,
     /// The number that there will be once all are open.
     count: u16,
 }
 
-impl Lanes {
-    fn whole(&self) -> bool {
+impl MemberLanes {
+    fn all_open(&self) -> bool {
         self.open.len() == usize::from(self.count)
     }
 }
@@ -112,8 +112,8 @@ impl ControlLoop {
                     self.control.set_notices(notices);
                 }
                 match next {
-                    Next::Time => {}
-                    Next::Datagram(Ok(packet)) => {
+                    Input::Time => {}
+                    Input::Datagram(Ok(packet)) => {
                         let from = packet.from;
                         if self.context.links.open(from, self.context.advertise)
                             && let strangers = &self.context.secrets.auth_failures
@@ -123,10 +123,10 @@ impl ControlLoop {
                         }
                     }
                     // An error that an earlier datagram caused (no process listens there) does not matter.
-                    Next::Datagram(Err(error)) => log::debug!("UDP: {error}"),
-                    Next::News(news) => self.on_news(news).await,
-                    Next::Said((from, message)) => self.step(Event::Told(from, message)).await,
-                    Next::Ask(asked) => match ask(&asked.frame.message) {
+                    Input::Datagram(Err(error)) => log::debug!("UDP: {error}"),
+                    Input::Event(news) => self.on_event(news).await,
+                    Input::Message((from, message)) => self.step(Event::Told(from, message)).await,
+                    Input::Ask(asked) => match ask(&asked.frame.message) {
                         Some(ask) => {
                             let waits = self.waiting.add(asked.origin);
                             self.step(Event::Asked(waits, ask)).await;
@@ -138,17 +138,17 @@ impl ControlLoop {
                             self.answer(asked.origin, &asked.frame);
                         }
                     },
-                    Next::Stop { orderly } => {
+                    Input::Stop { orderly } => {
                         if orderly {
                             self.step(Event::Stop).await;
                         }
                         return;
                     }
                 }
-                self.forecast();
+                self.forecast_disk_space();
                 self.count_requests();
                 self.renew_secrets();
-                self.try_silent();
+                self.probe_silent_nodes();
                 let now: Vec<u64> =
                     self.positions.iter().map(|at| at.load(Ordering::Acquire)).collect();
                 if now != positions {
@@ -166,7 +166,7 @@ impl ControlLoop {
     fn renew_secrets(&mut self) {
         if self.datagrams.renew(&self.context.secrets) {
             self.control.set_secrecy(self.datagrams.secrecy());
-            self.lines.close();
+            self.control_links.close();
             for driver in self.context.drivers.iter() {
                 driver.complete(Completion::SecretsChanged);
             }
@@ -174,16 +174,16 @@ impl ControlLoop {
     }
 
     /// Tells the machine, now and then, which silent nodes have another secret.
-    fn try_silent(&mut self) {
+    fn probe_silent_nodes(&mut self) {
         let now = self.clock.now().elapsed;
-        if self.handshakes.is_due(now) {
+        if self.secret_probes.is_due(now) {
             let silent = self.control.silent();
-            self.control.set_locked_out(self.handshakes.attempt(&self.context, now, &silent));
+            self.control.set_locked_out(self.secret_probes.attempt(&self.context, now, &silent));
         }
     }
 
     /// Tells the machine, now and then, how long the free space of the disk lasts.
-    fn forecast(&mut self) {
+    fn forecast_disk_space(&mut self) {
         let now = self.clock.now().elapsed;
         if !self.growth.is_due(now) {
             return;
@@ -194,9 +194,9 @@ impl ControlLoop {
             return;
         }
         let log: LogStats = logs().sum();
-        self.growth.note(now, log.bytes);
+        self.growth.record(now, log.bytes);
         let free = free_bytes(self.directory.path());
-        self.control.set_disk_full_in(free.and_then(|free| self.growth.lasts(free)));
+        self.control.set_disk_full_in(free.and_then(|free| self.growth.time_until_full(free)));
     }
 
     fn count_requests(&mut self) {
@@ -204,56 +204,56 @@ impl ControlLoop {
         self.control.set_request_frames(frames.sum());
     }
 
-    async fn next(&self) -> Next {
+    async fn next(&self) -> Input {
         let wait = self.control.next_deadline().saturating_sub(self.clock.now().elapsed);
         let time = async {
             rt::sleep(wait).await;
-            Next::Time
+            Input::Time
         };
-        let datagram = async { Next::Datagram(self.datagrams.receive().await) };
+        let datagram = async { Input::Datagram(self.datagrams.receive().await) };
         let news = async {
             match self.inbox.events.recv().await {
-                Ok(ControlEvent::Stop { orderly }) => Next::Stop { orderly },
-                Err(_) => Next::Stop { orderly: false },
-                Ok(news) => Next::News(news),
+                Ok(ControlEvent::Stop { orderly }) => Input::Stop { orderly },
+                Err(_) => Input::Stop { orderly: false },
+                Ok(news) => Input::Event(news),
             }
         };
         let said = async {
             match self.inbox.messages.recv().await {
-                Ok(said) => Next::Said(said),
-                Err(_) => Next::Stop { orderly: false },
+                Ok(said) => Input::Message(said),
+                Err(_) => Input::Stop { orderly: false },
             }
         };
         let ask = async {
             match self.inbox.questions.recv().await {
-                Ok(asked) => Next::Ask(Box::new(asked)),
-                Err(_) => Next::Stop { orderly: false },
+                Ok(asked) => Input::Ask(Box::new(asked)),
+                Err(_) => Input::Stop { orderly: false },
             }
         };
         // Time first: the machine keeps its deadlines however much comes in.
         time.or(news.or(said.or(datagram.or(ask)))).await
     }
 
-    async fn on_news(&mut self, news: ControlEvent) {
+    async fn on_event(&mut self, news: ControlEvent) {
         match news {
             ControlEvent::LaneOpened { member, number, shards } => {
                 let count = lane_count(self.context.shards, shards);
                 let lanes = self.lanes.entry(member);
-                let lanes = lanes.or_insert(Lanes { open: BTreeSet::new(), count });
+                let lanes = lanes.or_insert(MemberLanes { open: BTreeSet::new(), count });
                 lanes.open.insert(number);
-                if lanes.whole() {
+                if lanes.all_open() {
                     self.step(Event::Lane(member, true)).await;
                 }
             }
             ControlEvent::LaneLost { member, number } => {
                 let Some(lanes) = self.lanes.get_mut(&member) else { return };
-                let was_whole = lanes.whole();
+                let was_whole = lanes.all_open();
                 if lanes.open.remove(&number) && was_whole {
                     self.step(Event::Lane(member, false)).await;
                 }
             }
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
-                self.lines.opened(&self.context, from, protocol, stream);
+                self.control_links.opened(&self.context, from, protocol, stream);
             }
             ControlEvent::AddressChanged(addr) => self.step(Event::Advertised(addr)).await,
             ControlEvent::SeedResolved(seed, addrs) => {
@@ -282,19 +282,21 @@ impl ControlLoop {
             self.control.set_wall_clock(now.wall_ms);
             self.control.step(now.elapsed, event, &mut effects);
             for effect in effects {
-                self.carry_out(effect, &mut events).await;
+                self.apply_effect(effect, &mut events).await;
             }
         }
     }
 
-    async fn carry_out(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
+    async fn apply_effect(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
         match effect {
             Effect::Datagram(to, bytes) => {
                 if self.context.links.open(self.context.advertise, to) {
                     self.datagrams.send(to, bytes).await;
                 }
             }
-            Effect::Tell { to, at, message } => self.lines.tell(&self.context, to, at, &message),
+            Effect::Tell { to, at, message } => {
+                self.control_links.send(&self.context, to, at, &message)
+            }
             Effect::Persist(number, state) => {
                 events.push_back(match self.directory.save_control(&state) {
                     Ok(()) => {
@@ -334,7 +336,7 @@ impl ControlLoop {
             }
             Effect::Dial(routes) => {
                 // A member that answers heartbeats is not up until data can be sent to it, too.
-                let closed = |member| !self.lanes.get(&member).is_some_and(Lanes::whole);
+                let closed = |member| !self.lanes.get(&member).is_some_and(MemberLanes::all_open);
                 let waited_for = routes.iter().map(|route| route.member);
                 let waited_for = waited_for.filter(|member| closed(*member));
                 events.extend(waited_for.map(|member| Event::Lane(member, false)));
@@ -365,7 +367,7 @@ impl ControlLoop {
     fn answer(&self, origin: Origin, frame: &Frame) {
         if let Message::Question(Question::Plan { changes }) = &frame.message {
             let (held, context) = (Arc::clone(&self.waiting.plan), Arc::clone(&self.context));
-            if Arc::strong_count(&held) > PLANS + 1 {
+            if Arc::strong_count(&held) > MAX_CONCURRENT_PLANS + 1 {
                 let words = "another plan is being worked out here; try again in a moment";
                 let failure = Failure::new(FailureCode::Overloaded, words);
                 return self.reply(origin, Message::Failure(failure));

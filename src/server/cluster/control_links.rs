@@ -24,24 +24,24 @@ use crate::server::shared::control_mailbox::ReceivedMessage;
 use crate::wire::control::ControlMessage;
 use crate::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 
-const CONNECT: Duration = Duration::from_secs(2);
-const HANDSHAKE: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before an unreachable node is dialled again.
-const PAUSE: Duration = Duration::from_millis(250);
+const REDIAL_DELAY: Duration = Duration::from_millis(250);
 /// Messages that may wait to be sent on a line.
-const WAITING: usize = 64;
+const MAX_QUEUED_MESSAGES: usize = 64;
 /// Two lines of one pair that are no further apart than this were dialled at once.
-const AT_ONCE: Duration = Duration::from_secs(5);
+const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(5);
 
 /// The control connections of a node.
 #[derive(Debug)]
 pub(in crate::server) struct ControlLinks {
-    open: BTreeMap<NodeId, Line>,
-    said: async_channel::Sender<ReceivedMessage>,
+    open: BTreeMap<NodeId, ControlLink>,
+    received: async_channel::Sender<ReceivedMessage>,
 }
 
 #[derive(Debug)]
-struct Line {
+struct ControlLink {
     messages: async_channel::Sender<Outgoing>,
     since: Instant,
 }
@@ -55,8 +55,8 @@ struct Outgoing {
 
 impl ControlLinks {
     /// No lines yet. Messages that arrive on them go to `said`.
-    pub(in crate::server) fn new(said: async_channel::Sender<ReceivedMessage>) -> Self {
-        ControlLinks { open: BTreeMap::new(), said }
+    pub(in crate::server) fn new(received: async_channel::Sender<ReceivedMessage>) -> Self {
+        ControlLinks { open: BTreeMap::new(), received }
     }
 
     /// Closes all lines. Those that are needed are dialled again, under the secrets that are in force by then.
@@ -65,7 +65,7 @@ impl ControlLinks {
     }
 
     /// Sends a message to a node over the line to it, or over a new one that is dialled for it.
-    pub(in crate::server) fn tell(
+    pub(in crate::server) fn send(
         &mut self,
         context: &Arc<NodeContext>,
         to: NodeId,
@@ -76,17 +76,17 @@ impl ControlLinks {
         if let Err(error) = message.encode(&mut bytes) {
             return log::error!("a {} for {to} is too long to send: {error}", message.name());
         }
-        self.open.retain(|_, line| !line.messages.is_closed());
+        self.open.retain(|_, register| !register.messages.is_closed());
         if !self.open.contains_key(&to) {
             let Some(at) = at else {
                 return log::debug!("a {} is lost: no address of {to} is known", message.name());
             };
-            let messages = self.line(to);
-            let (context, said) = (Arc::clone(context), self.said.clone());
-            rt::spawn(dial(context, to, at, messages, said)).detach();
+            let messages = self.register(to);
+            let (context, received) = (Arc::clone(context), self.received.clone());
+            rt::spawn(dial(context, to, at, messages, received)).detach();
         }
-        let line = self.open.get(&to).expect("just made");
-        if line.messages.try_send(Outgoing { bytes, protocol: message.protocol() }).is_err() {
+        let register = self.open.get(&to).expect("just made");
+        if register.messages.try_send(Outgoing { bytes, protocol: message.protocol() }).is_err() {
             log::debug!("the control connection to {to} is full: a {} is lost", message.name());
         }
     }
@@ -99,16 +99,17 @@ impl ControlLinks {
         protocol: u16,
         stream: Stream,
     ) {
-        let ours = self.open.get(&from).filter(|line| !line.messages.is_closed());
-        let at_once = ours.is_some_and(|line| line.since.elapsed() < AT_ONCE);
+        let ours = self.open.get(&from).filter(|register| !register.messages.is_closed());
+        let at_once =
+            ours.is_some_and(|register| register.since.elapsed() < SIMULTANEOUS_DIAL_WINDOW);
         if at_once && context.id() < from {
             return log::debug!(
                 "{from} and this node dialled each other; its connection is closed"
             );
         }
-        let messages = self.line(from);
+        let messages = self.register(from);
         let carried =
-            carry(Arc::clone(context), from, (stream, protocol), messages, self.said.clone());
+            relay(Arc::clone(context), from, (stream, protocol), messages, self.received.clone());
         rt::spawn(async move {
             if let Err(error) = carried.await {
                 log::debug!("the control connection from {from} ended: {error}");
@@ -118,9 +119,9 @@ impl ControlLinks {
     }
 
     /// A new line, which replaces an existing one.
-    fn line(&mut self, to: NodeId) -> async_channel::Receiver<Outgoing> {
-        let (messages, waiting) = async_channel::bounded(WAITING);
-        self.open.insert(to, Line { messages, since: Instant::now() });
+    fn register(&mut self, to: NodeId) -> async_channel::Receiver<Outgoing> {
+        let (messages, waiting) = async_channel::bounded(MAX_QUEUED_MESSAGES);
+        self.open.insert(to, ControlLink { messages, since: Instant::now() });
         waiting
     }
 }
@@ -130,15 +131,15 @@ async fn dial(
     to: NodeId,
     at: SocketAddr,
     messages: async_channel::Receiver<Outgoing>,
-    said: async_channel::Sender<ReceivedMessage>,
+    received: async_channel::Sender<ReceivedMessage>,
 ) {
     let ended = async {
         let opened = connect(&context, to, at).await?;
-        carry(Arc::clone(&context), to, opened, messages.clone(), said).await
+        relay(Arc::clone(&context), to, opened, messages.clone(), received).await
     };
     if let Err(error) = ended.await {
         log::debug!("the control connection to {to} at {at}: {error}");
-        rt::sleep(PAUSE).await;
+        rt::sleep(REDIAL_DELAY).await;
     }
     messages.close();
 }
@@ -149,12 +150,12 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
         return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
     }
     let hello = context.hello(Purpose::Control { from: context.caller(to) });
-    let mut stream = context.secrets.connect(at, CONNECT).await?;
+    let mut stream = context.secrets.connect(at, CONNECT_TIMEOUT).await?;
     let handshake = async {
         greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;
         greet::read(&mut stream).await
     };
-    match rt::timeout(HANDSHAKE, handshake).await?? {
+    match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await?? {
         Greeting::Welcome(welcome) => {
             welcome.check(&hello).map_err(io::Error::other)?;
             Ok((stream, welcome.protocol))
@@ -165,12 +166,12 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
 }
 
 /// Carries messages both ways until one end closes.
-async fn carry(
+async fn relay(
     context: Arc<NodeContext>,
     other: NodeId,
     (stream, spoken): (Stream, u16),
     messages: async_channel::Receiver<Outgoing>,
-    said: async_channel::Sender<ReceivedMessage>,
+    received: async_channel::Sender<ReceivedMessage>,
 ) -> io::Result<()> {
     stream.socket().set_nodelay(true)?;
     rt::end_when_unheard(stream.socket())?;
@@ -185,7 +186,9 @@ async fn carry(
         loop {
             let message = read(&mut reading).await?;
             // A cut drops everything.
-            if context.is_link_open(other) && said.send((other, Box::new(message))).await.is_err() {
+            if context.is_link_open(other)
+                && received.send((other, Box::new(message))).await.is_err()
+            {
                 return Ok(());
             }
         }

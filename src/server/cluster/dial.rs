@@ -25,13 +25,13 @@ use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::{Completion, NewLane};
 use crate::wire::{Greeting, Purpose, Welcome};
 
-const CONNECT: Duration = Duration::from_secs(3);
-const HANDSHAKE: Duration = Duration::from_secs(3);
-const PAUSE_FIRST: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+const MIN_BACKOFF: Duration = Duration::from_millis(25);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// The interval at which a lane is compared with the newest secret. While the other node lacks that one, each look costs a
 /// handshake.
-const LOOK: Duration = Duration::from_secs(4);
+const SECRET_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Dropped to end the tasks that dial for a route.
 type CancelHandle = async_channel::Sender<Infallible>;
@@ -68,51 +68,51 @@ async fn keep_member(
     cancelled: async_channel::Receiver<Infallible>,
 ) {
     let mut count = 1;
-    let mut lane = KeptLane::new(context, route, 0);
+    let mut lane = LaneDialler::new(context, route, 0);
     loop {
-        let theirs = lane.keep_open().await;
-        let wanted = lane_count(lane.context.shards, theirs);
+        let peer_shards = lane.keep_open().await;
+        let wanted = lane_count(lane.context.shards, peer_shards);
         for number in count..wanted {
-            let other = KeptLane::new(Arc::clone(&lane.context), lane.route.clone(), number);
+            let other = LaneDialler::new(Arc::clone(&lane.context), lane.route.clone(), number);
             let cancelled = cancelled.clone();
             let ended = async move {
                 let _ = cancelled.recv().await;
             };
             let dialling = async move {
-                let mut other = KeptLane { theirs, ..other };
+                let mut other = LaneDialler { peer_shards, ..other };
                 loop {
                     other.keep_open().await;
-                    other.gone().await;
+                    other.wait_until_broken().await;
                 }
             };
             rt::spawn(dialling.or(ended)).detach();
         }
         count = count.max(wanted);
-        lane.gone().await;
+        lane.wait_until_broken().await;
     }
 }
 
 /// One lane that is dialled again whenever it breaks.
-struct KeptLane {
+struct LaneDialler {
     context: Arc<NodeContext>,
     route: Route,
     number: u16,
     /// The number of the member's shards, as far as it is known.
-    theirs: u16,
-    pause: Duration,
+    peer_shards: u16,
+    backoff: Duration,
     /// The last error, so that it is logged once.
-    trouble: Option<String>,
+    last_error: Option<String>,
     /// Ends when the lane that is open breaks.
     open: Option<async_channel::Receiver<Infallible>>,
     /// The secret under which it is open.
     secret: Option<SecretId>,
 }
 
-impl KeptLane {
+impl LaneDialler {
     fn new(context: Arc<NodeContext>, route: Route, number: u16) -> Self {
-        let (theirs, pause) = (1, PAUSE_FIRST);
-        let (trouble, open, secret) = (None, None, None);
-        KeptLane { context, route, number, theirs, pause, trouble, open, secret }
+        let (peer_shards, backoff) = (1, MIN_BACKOFF);
+        let (last_error, open, secret) = (None, None, None);
+        LaneDialler { context, route, number, peer_shards, backoff, last_error, open, secret }
     }
 
     /// Dials until the lane is open and its driver has it. Returns the number of the member's shards.
@@ -120,12 +120,12 @@ impl KeptLane {
         loop {
             match self.dial().await {
                 Ok(shards) => {
-                    (self.pause, self.trouble) = (PAUSE_FIRST, None);
+                    (self.backoff, self.last_error) = (MIN_BACKOFF, None);
                     return shards;
                 }
-                Err(error) => self.note(&error.to_string()),
+                Err(error) => self.log_error(&error.to_string()),
             }
-            self.rest().await;
+            self.back_off().await;
         }
     }
 
@@ -138,29 +138,29 @@ impl KeptLane {
     }
 
     /// Waits until the open lane breaks, and a moment longer. Keeps it under the newest secret that both nodes have.
-    async fn gone(&mut self) {
-        while self.lasts(jittered(LOOK)).await {
+    async fn wait_until_broken(&mut self) {
+        while self.stays_open_for(jittered(SECRET_CHECK_INTERVAL)).await {
             if self.context.secrets.newest() != self.secret
                 && let Err(error) = self.renew().await
             {
                 log::debug!("lane {} to member {}: {error}", self.number, self.route.member);
             }
         }
-        self.rest().await;
+        self.back_off().await;
     }
 
     /// Whether the open lane does not break for so long.
-    async fn lasts(&self, time: Duration) -> bool {
+    async fn stays_open_for(&self, time: Duration) -> bool {
         let Some(open) = &self.open else { return false };
         let breaks = async {
             let _ = open.recv().await;
             false
         };
-        let lasts = async {
+        let stays_open_for = async {
             rt::sleep(time).await;
             true
         };
-        breaks.or(lasts).await
+        breaks.or(stays_open_for).await
     }
 
     /// Replaces the open lane by one under a newer secret, if the other node has it.
@@ -173,16 +173,16 @@ impl KeptLane {
         Ok(())
     }
 
-    async fn rest(&mut self) {
-        rt::sleep(jittered(self.pause)).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+    async fn back_off(&mut self) {
+        rt::sleep(jittered(self.backoff)).await;
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
     }
 
-    fn note(&mut self, trouble: &str) {
-        if self.trouble.as_deref() != Some(trouble) {
+    fn log_error(&mut self, last_error: &str) {
+        if self.last_error.as_deref() != Some(last_error) {
             let Route { member, addr, .. } = &self.route;
-            log::info!("lane {} to member {member} at {addr}: {trouble}", self.number);
-            self.trouble = Some(trouble.to_owned());
+            log::info!("lane {} to member {member} at {addr}: {last_error}", self.number);
+            self.last_error = Some(last_error.to_owned());
         }
     }
 
@@ -191,12 +191,12 @@ impl KeptLane {
         if !context.links.open(context.advertise, route.addr) || !context.is_link_open(route.id) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
         }
-        context.secrets.connect(route.addr, CONNECT).await
+        context.secrets.connect(route.addr, CONNECT_TIMEOUT).await
     }
 
     async fn greet(&self, mut stream: Stream) -> io::Result<(Stream, Welcome)> {
         let (context, route) = (&self.context, &self.route);
-        let (shard, to_shard) = shards_of_lane(self.number, context.shards, self.theirs);
+        let (shard, to_shard) = shards_of_lane(self.number, context.shards, self.peer_shards);
         let from = context.caller(route.id);
         let shards = context.shards;
         let hello = context.hello(Purpose::Lane { from, shard, shards, to_shard });
@@ -205,7 +205,7 @@ impl KeptLane {
             greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;
             greet::read(&mut stream).await
         };
-        match rt::timeout(HANDSHAKE, handshake).await?? {
+        match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await?? {
             Greeting::Welcome(welcome) => {
                 welcome.check(&hello).map_err(io::Error::other)?;
                 Ok((stream, welcome))

@@ -7,4 +7,4 @@ pub(super) mod control;
 pub(super) mod control_links;
 pub(super) mod datagrams;
 pub(super) mod dial;
-pub(super) mod handshakes;
+pub(super) mod secret_probes;

@@ -37,13 +37,13 @@ pub struct Coverage {
 
 /// Copies the data directory `data` into `dir`, which must be missing or empty.
 pub fn back_up(data: &Path, dir: &Path) -> Result<BackupSummary, BackupError> {
-    let before = decode_node(&note(data, NODE)?).map_err(foreign(data))?;
+    let before = decode_node(&note(data, NODE)?).map_err(other_release_error(data))?;
     let mut writer = BackupWriter::begin(dir, origin(data)?)?;
     for shard in 0..before.shards {
         writer.log_synced_to(&data.join(format!("shard-{shard}")), before.synced(shard))?;
     }
     writer.note(CONTROL, &note(data, CONTROL)?)?;
-    let node = decode_node(&note(data, NODE)?).map_err(foreign(data))?;
+    let node = decode_node(&note(data, NODE)?).map_err(other_release_error(data))?;
     // The node may have restarted since its logs were copied. The manifest says where they end.
     writer.note(NODE, &encode_node(&NodeNote { backup: true, reached: Vec::new(), ..node }))?;
     writer.finish()
@@ -77,10 +77,10 @@ fn examine_directory(dir: &Path) -> Result<DetailedCheckReport, BackupError> {
     let notes = [NODE, CONTROL];
     // The check names notes that are damaged. Those of a later release are whole, and no node of this one starts on them.
     if let Ok(Some(control)) = MetaFiles::read(dir, CONTROL) {
-        decode_control(&control).map_err(foreign(dir))?;
+        decode_control(&control).map_err(other_release_error(dir))?;
     }
     let node = match MetaFiles::read(dir, NODE) {
-        Ok(Some(node)) => Some(decode_node(&node).map_err(foreign(dir))?),
+        Ok(Some(node)) => Some(decode_node(&node).map_err(other_release_error(dir))?),
         Ok(None) if !dir.join("shard-0").is_dir() => {
             return Err(BackupError::NotData(dir.to_owned()));
         }
@@ -120,7 +120,7 @@ fn damage(file: String, why: String) -> Damage {
 /// Checks a backup, and copies it into the data directory `data`, which must be missing or empty. If the backup is
 /// damaged, nothing is written. Otherwise the number of written bytes is returned, too.
 pub fn restore(backup: &Path, data: &Path) -> Result<(CheckReport, Option<u64>), BackupError> {
-    let (checked, restored) = put_back(backup, data, |node| {
+    let (checked, restored) = check_and_restore(backup, data, |node| {
         let node = NodeNote { restored: true, backup: false, ..node };
         Ok(vec![(NODE, encode_node(&node))])
     })?;
@@ -133,7 +133,7 @@ pub fn restore_detached(
     backup: &Path,
     data: &Path,
 ) -> Result<(CheckReport, Option<(u64, Coverage)>), BackupError> {
-    put_back(backup, data, |NodeNote { format, shards, .. }| {
+    check_and_restore(backup, data, |NodeNote { format, shards, .. }| {
         let mut random = UnwrapErr(SysRng);
         let state = control_state(backup)?.detached(&mut random);
         // With another directory ID it has its own restore-detection file, and can run beside the original.
@@ -144,7 +144,7 @@ pub fn restore_detached(
 }
 
 /// Checks and copies a backup. `notes` makes the new directory's notes from the backup's node note.
-fn put_back(
+fn check_and_restore(
     backup: &Path,
     data: &Path,
     notes: impl FnOnce(NodeNote) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError>,
@@ -156,7 +156,7 @@ fn put_back(
     let (Some(manifest), Some(coverage)) = (&checked.manifest, coverage) else {
         return Ok((checked, None));
     };
-    let notes = notes(decode_node(&note(backup, NODE)?).map_err(foreign(backup))?)?;
+    let notes = notes(decode_node(&note(backup, NODE)?).map_err(other_release_error(backup))?)?;
     let notes = Vec::from_iter(notes.iter().map(|(name, document)| (*name, document.as_slice())));
     let written = restore_with(backup, manifest, data, &notes)?;
     Ok((checked, Some((written, coverage))))
@@ -190,7 +190,7 @@ fn unreadable(dir: &Path, name: &str) -> impl Fn(io::Error) -> BackupError + use
 }
 
 /// The error for a note that another release wrote.
-fn foreign(dir: &Path) -> impl Fn(io::Error) -> BackupError + use<> {
+fn other_release_error(dir: &Path) -> impl Fn(io::Error) -> BackupError + use<> {
     let dir = dir.to_owned();
     move |why| BackupError::Foreign { dir: dir.clone(), why }
 }
@@ -201,7 +201,7 @@ fn decode_control(bytes: &[u8]) -> io::Result<ControlState> {
 }
 
 fn control_state(dir: &Path) -> Result<ControlState, BackupError> {
-    decode_control(&note(dir, CONTROL)?).map_err(foreign(dir))
+    decode_control(&note(dir, CONTROL)?).map_err(other_release_error(dir))
 }
 
 /// The description of the node, as its control state has it.

@@ -23,7 +23,7 @@ use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 
 use super::config::StartError;
-use super::new_directory::{Missing, NewDirectory, SHARDS_MAX};
+use super::new_directory::{MissingParts, NewDirectory, SHARDS_MAX};
 use super::node_note::{
     CONTROL, FORMAT, NODE, NodeNote, decode_node, encode_node, format_for, halves,
 };
@@ -35,7 +35,7 @@ use crate::storage::{
 };
 
 /// The space that is taken from a log for notes: the spare file, and a few small notes.
-const ROOM_BYTES: u64 = 256 << 10;
+const RESERVED_META_BYTES: u64 = 256 << 10;
 /// The default directory for restore-detection files: in memory, so a reboot removes them.
 const PAGES: &str = "/dev/shm";
 
@@ -45,14 +45,14 @@ pub(in crate::server) struct LastState {
     /// The state, if it is there.
     pub(in crate::server) state: Option<ControlState>,
     /// Whether no newer state than this one, or than the directory's own, was ever written.
-    pub(in crate::server) whole: bool,
+    pub(in crate::server) is_newest: bool,
     /// Whether the node was started without other seeds, so that no other node can know more.
     pub(in crate::server) alone: bool,
 }
 
 /// The parameters with which a process begins.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::server) struct Begins {
+pub(in crate::server) struct StartParameters {
     /// Its node ID.
     pub(in crate::server) id: NodeId,
     /// Whether it is a member.
@@ -91,7 +91,7 @@ impl DataDirectory {
         shards: Option<u16>,
     ) -> Result<(Self, ControlState), StartError> {
         let unreadable = |why: io::Error| StartError::Notes { dir: path.to_owned(), why };
-        let missing = Missing::in_directory(path);
+        let missing = MissingParts::in_directory(path);
         let notes = MetaFiles::open(path)?;
         if !notes.has_spare() {
             make_room(&notes);
@@ -117,7 +117,7 @@ impl DataDirectory {
             return Err(StartError::Shards { wanted, has: note.shards });
         }
         if note.directory == [0, 0] {
-            note.directory = [draw()?, draw()?];
+            note.directory = [random_u64()?, random_u64()?];
             notes.save(NODE, &encode_node(&note)).map_err(unreadable)?;
         }
         let found = found.unwrap_or_else(|| crc32c::crc32c(&state.encode()));
@@ -221,7 +221,7 @@ impl DataDirectory {
 
     /// Gives a copy a directory ID and a restore-detection file of its own, and leaves `shared` to the original. The
     /// original could not start while the copy held that file, and would take the copy's entries for a loss of data.
-    pub(in crate::server) fn part_from_original(
+    pub(in crate::server) fn detach_from_original(
         &mut self,
         shared: Option<RestoreFile>,
         pages: Option<&Path>,
@@ -230,7 +230,7 @@ impl DataDirectory {
             // This start has made it, and a leftover would only take a little memory.
             let _ = std::fs::remove_file(unused.path());
         }
-        self.note.directory = [draw()?, draw()?];
+        self.note.directory = [random_u64()?, random_u64()?];
         self.save_note()?;
         self.restore_file(pages)
     }
@@ -241,7 +241,7 @@ impl DataDirectory {
     }
 
     /// Whether the restore-detection file shows that votes, or synced data in logs with these ends, are missing.
-    pub(in crate::server) fn lacks(
+    pub(in crate::server) fn is_missing_synced_data(
         &self,
         restore_file: Option<&RestoreFile>,
         ends: &[LogEnd],
@@ -272,10 +272,10 @@ impl DataDirectory {
             return Ok(LastState::default());
         };
         let kept = restore_file.state().map_err(failed)?;
-        let whole = kept.as_ref().map_or(self.found, |kept| crc32c::crc32c(kept));
-        let whole = written.contains(&whole) || written.contains(&self.found);
+        let is_newest = kept.as_ref().map_or(self.found, |kept| crc32c::crc32c(kept));
+        let is_newest = written.contains(&is_newest) || written.contains(&self.found);
         let state = kept.and_then(|kept| ControlState::decode(&kept).ok());
-        Ok(LastState { state, whole, alone: false })
+        Ok(LastState { state, is_newest, alone: false })
     }
 
     /// Whether the previous process began under this node ID.
@@ -296,7 +296,7 @@ impl DataDirectory {
         &mut self,
         restore_file: Option<RestoreFile>,
         ends: &[LogEnd],
-        Begins { id, member, pages_named }: Begins,
+        StartParameters { id, member, pages_named }: StartParameters,
     ) -> Result<(u64, Option<RestoreFile>), StartError> {
         let unwritten = |why| StartError::Notes { dir: self.path.clone(), why };
         let written = match &restore_file {
@@ -305,7 +305,7 @@ impl DataDirectory {
                 .written(self.shards)
                 .map_err(|why| restore_file_failed(restore_file, why))?,
         };
-        let drawn = draw()?;
+        let drawn = random_u64()?;
         let last = self.last_actor_nonce().filter(|_| member);
         let actor_nonce = NonceChoice::after(last, written.as_ref(), ends, || drawn);
         match actor_nonce {
@@ -406,7 +406,7 @@ impl DataDirectory {
     }
 
     /// Records up to which batch each log is synced, so that a damaged or missing end is not taken for a torn tail.
-    pub(in crate::server) fn note_stop(&self, reached: Vec<u64>) {
+    pub(in crate::server) fn record_stop(&self, reached: Vec<u64>) {
         // A backup may have been restored in this place meanwhile, and its mark must stay.
         if self.notes.load(NODE).ok().flatten() != Some(encode_node(&self.current_note())) {
             return;
@@ -431,14 +431,15 @@ impl DataDirectory {
 /// Makes room for notes on a full disk, in a directory that has no space set aside for them.
 fn make_room(notes: &MetaFiles) {
     let logs = (0..SHARDS_MAX).map(|shard| notes.dir().join(format!("shard-{shard}")));
-    let shorter = |log: &PathBuf| RealDisk::shorten(log, ROOM_BYTES).is_ok_and(|shorter| shorter);
+    let shorter =
+        |log: &PathBuf| RealDisk::shorten(log, RESERVED_META_BYTES).is_ok_and(|shorter| shorter);
     if logs.filter(shorter).count() > 0 {
         log::info!("the disk is full: unused space of the log was freed for small files");
         notes.keep_spare(0);
     }
 }
 
-fn draw() -> Result<u64, StartError> {
+fn random_u64() -> Result<u64, StartError> {
     SysRng.try_next_u64().map_err(|error| StartError::Random(error.to_string()))
 }
 
@@ -486,7 +487,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let start = |protocol| {
             let (mut directory, state) = DataDirectory::open(data.path(), Some(1)).unwrap();
-            let begins = Begins { id: NodeId(1), member: true, pages_named: false };
+            let begins = StartParameters { id: NodeId(1), member: true, pages_named: false };
             directory.begin(None, &[LogEnd::default()], begins).unwrap();
             directory.save_control(&ControlState { protocol, ..state }).unwrap();
             decode_node(&directory.notes.load(NODE).unwrap().unwrap()).unwrap().format
@@ -501,7 +502,7 @@ mod tests {
         let begin = |member| {
             let (mut directory, _) = DataDirectory::open(data.path(), Some(1)).unwrap();
             let restore_file = directory.restore_file(Some(pages.path())).unwrap();
-            let begins = Begins { id: NodeId(1), member, pages_named: true };
+            let begins = StartParameters { id: NodeId(1), member, pages_named: true };
             directory.begin(restore_file, &ends, begins).unwrap().0
         };
         let first = begin(true);
@@ -513,7 +514,7 @@ mod tests {
     fn earlier_formats_are_opened_and_later_ones_refused() {
         let data = tempfile::tempdir().unwrap();
         let open = || DataDirectory::open(data.path(), Some(1));
-        let begins = Begins { id: NodeId(1), member: true, pages_named: false };
+        let begins = StartParameters { id: NodeId(1), member: true, pages_named: false };
         for format in 1..=NEWEST_FORMAT + 1 {
             let (mut directory, _) = open().unwrap();
             directory.begin(None, &[LogEnd::default()], begins).unwrap();

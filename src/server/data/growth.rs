@@ -7,28 +7,28 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// How often the size of the log is noted.
-const EVERY: Duration = Duration::from_secs(60);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// How far back it is remembered.
 const WINDOW: Duration = Duration::from_secs(3600);
 /// How much time the growth must span: one burst of writes says nothing.
-const LEAST: Duration = Duration::from_secs(300);
+const MIN_SAMPLE_SPAN: Duration = Duration::from_secs(300);
 /// A disk that lasts longer than this is not worth a word.
-const MOST: Duration = Duration::from_secs(365 * 24 * 3600);
+const MAX_FORECAST: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The sizes of the log in the last hour.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Growth {
+pub(in crate::server) struct LogGrowth {
     sizes: VecDeque<(Duration, u64)>,
 }
 
-impl Growth {
+impl LogGrowth {
     /// Whether it is time to note the size again.
     pub(in crate::server) fn is_due(&self, now: Duration) -> bool {
-        self.sizes.back().is_none_or(|(last, _)| now >= *last + EVERY)
+        self.sizes.back().is_none_or(|(last, _)| now >= *last + SAMPLE_INTERVAL)
     }
 
     /// Notes how many bytes the log has now.
-    pub(in crate::server) fn note(&mut self, now: Duration, bytes: u64) {
+    pub(in crate::server) fn record(&mut self, now: Duration, bytes: u64) {
         self.sizes.push_back((now, bytes));
         while self.sizes.get(1).is_some_and(|(second, _)| *second + WINDOW <= now) {
             self.sizes.pop_front();
@@ -36,14 +36,14 @@ impl Growth {
     }
 
     /// How long this many free bytes last at the present rate; `None` if the log does not grow, or hardly.
-    pub(in crate::server) fn lasts(&self, free: u64) -> Option<Duration> {
+    pub(in crate::server) fn time_until_full(&self, free: u64) -> Option<Duration> {
         let ((from, before), (to, after)) = (*self.sizes.front()?, *self.sizes.back()?);
         let (span, grown) = (to - from, after.saturating_sub(before));
-        if span < LEAST || grown == 0 {
+        if span < MIN_SAMPLE_SPAN || grown == 0 {
             return None;
         }
         let seconds = free as f64 / grown as f64 * span.as_secs_f64();
-        (seconds <= MOST.as_secs_f64()).then(|| Duration::from_secs(seconds as u64))
+        (seconds <= MAX_FORECAST.as_secs_f64()).then(|| Duration::from_secs(seconds as u64))
     }
 }
 
@@ -51,14 +51,14 @@ impl Growth {
 mod tests {
     use super::*;
 
-    const MINUTE: Duration = EVERY;
+    const MINUTE: Duration = SAMPLE_INTERVAL;
 
     /// The log had these sizes, a minute apart.
-    fn grown(sizes: impl IntoIterator<Item = u64>) -> Growth {
-        let mut growth = Growth::default();
+    fn grown(sizes: impl IntoIterator<Item = u64>) -> LogGrowth {
+        let mut growth = LogGrowth::default();
         for (minute, bytes) in (0..).zip(sizes) {
             assert!(growth.is_due(MINUTE * minute));
-            growth.note(MINUTE * minute, bytes);
+            growth.record(MINUTE * minute, bytes);
             assert!(!growth.is_due(MINUTE * minute + MINUTE / 2));
         }
         growth
@@ -67,17 +67,17 @@ mod tests {
     #[test]
     fn free_space_lasts_as_the_log_grew_since_the_start() {
         let growth = grown((0..=10).map(|minute| 1_000 + minute * 100));
-        assert_eq!(growth.lasts(6_000), Some(MINUTE * 60));
-        assert_eq!(growth.lasts(0), Some(Duration::ZERO));
+        assert_eq!(growth.time_until_full(6_000), Some(MINUTE * 60));
+        assert_eq!(growth.time_until_full(0), Some(Duration::ZERO));
     }
 
     #[test]
     fn a_few_minutes_or_no_growth_say_nothing() {
-        assert_eq!(Growth::default().lasts(6_000), None);
-        assert_eq!(grown((0..5).map(|minute| minute * 100)).lasts(6_000), None);
-        assert_eq!(grown([500; 30]).lasts(6_000), None);
-        assert_eq!(grown((0..30).map(|minute| 5_000 - minute * 100)).lasts(6_000), None);
-        assert_eq!(grown((0..30).map(|minute| 5_000 + minute)).lasts(u64::MAX), None);
+        assert_eq!(LogGrowth::default().time_until_full(6_000), None);
+        assert_eq!(grown((0..5).map(|minute| minute * 100)).time_until_full(6_000), None);
+        assert_eq!(grown([500; 30]).time_until_full(6_000), None);
+        assert_eq!(grown((0..30).map(|minute| 5_000 - minute * 100)).time_until_full(6_000), None);
+        assert_eq!(grown((0..30).map(|minute| 5_000 + minute)).time_until_full(u64::MAX), None);
     }
 
     #[test]
@@ -86,6 +86,6 @@ mod tests {
         let load = (0..100).map(|minute| minute * 1_000_000);
         let growth = grown(load.chain((0..=60).map(|minute| 100_000_000 + minute * 10)));
         assert_eq!(growth.sizes.len(), 61);
-        assert_eq!(growth.lasts(600), Some(MINUTE * 60));
+        assert_eq!(growth.time_until_full(600), Some(MINUTE * 60));
     }
 }

@@ -11,32 +11,32 @@ use crate::storage::MetaFiles;
 /// The most shards of a directory.
 pub(super) const SHARDS_MAX: u16 = 64;
 /// What opening a directory makes, the lock last.
-const OPENED: [&str; 2] = ["notes.spare", "lock"];
+const CREATED_BY_OPEN: [&str; 2] = ["notes.spare", "lock"];
 const NOTES: [&str; 2] = ["node.note", "control.note"];
 
 /// The parts of a data directory that do not exist.
 #[derive(Debug)]
-pub(super) struct Missing {
+pub(super) struct MissingParts {
     /// Files and directories in it.
     parts: Vec<PathBuf>,
     /// The directory itself and those around it, the innermost first.
     around: Vec<PathBuf>,
 }
 
-impl Missing {
+impl MissingParts {
     /// Looks before the directory is opened.
     pub(super) fn in_directory(path: &Path) -> Self {
         let shards = (0..SHARDS_MAX).map(|shard| format!("shard-{shard}"));
-        let names = shards.chain(NOTES.into_iter().chain(OPENED).map(str::to_owned));
+        let names = shards.chain(NOTES.into_iter().chain(CREATED_BY_OPEN).map(str::to_owned));
         let parts = names.map(|name| path.join(name)).filter(|part| !part.exists()).collect();
         let around = path.ancestors().take_while(|at| !at.as_os_str().is_empty() && !at.exists());
-        Missing { parts, around: around.map(Path::to_owned).collect() }
+        MissingParts { parts, around: around.map(Path::to_owned).collect() }
     }
 
     /// The directory is open, and has no notes yet.
     pub(super) fn made(mut self, notes: &MetaFiles) -> NewDirectory {
         // Another process may have put something there before this one had the lock.
-        let opened = |part: &Path| OPENED.iter().any(|name| part.ends_with(name));
+        let opened = |part: &Path| CREATED_BY_OPEN.iter().any(|name| part.ends_with(name));
         self.parts.retain(|part| opened(part) || !part.exists());
         NewDirectory { made: self, _locked: notes.clone() }
     }
@@ -45,7 +45,7 @@ impl Missing {
 /// A new directory, which is removed when this is dropped.
 #[derive(Debug)]
 pub(super) struct NewDirectory {
-    made: Missing,
+    made: MissingParts,
     _locked: MetaFiles,
 }
 

@@ -54,7 +54,7 @@ impl<M: MakeHandle> SegmentWorker<M> {
     }
 
     /// Has a segment made.
-    pub(in crate::server) fn hand(&mut self, job: SegmentJob<M>) {
+    pub(in crate::server) fn submit(&mut self, job: SegmentJob<M>) {
         // Only one job exists at a time, so there is room; and the thread lives as long as this handle.
         if self.jobs.try_send(job).is_err() {
             log::error!("the thread that makes segments is gone");

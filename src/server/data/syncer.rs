@@ -27,7 +27,7 @@ pub enum SyncMode {
 }
 
 /// The time after which Linux by itself writes file data to the disk.
-const OS_PACE: Duration = Duration::from_secs(30);
+const OS_WRITEBACK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl SyncMode {
     /// The time between two syncs, unless something waits for the disk.
@@ -35,7 +35,7 @@ impl SyncMode {
         match self {
             SyncMode::Always => Duration::ZERO,
             SyncMode::Interval(pace) => pace,
-            SyncMode::Os => OS_PACE,
+            SyncMode::Os => OS_WRITEBACK_INTERVAL,
         }
     }
 }
@@ -43,12 +43,12 @@ impl SyncMode {
 /// The driver's end of a syncer.
 #[derive(Debug)]
 pub(in crate::server) struct Syncer<S: SyncHandle> {
-    desk: Arc<Desk<S>>,
+    queue: Arc<JobQueue<S>>,
     thread: JoinHandle<()>,
 }
 
 #[derive(Debug)]
-struct Desk<S> {
+struct JobQueue<S> {
     state: Mutex<State<S>>,
     changed: Condvar,
 }
@@ -57,7 +57,7 @@ struct Desk<S> {
 struct State<S> {
     waiting: Option<SyncJob<S>>,
     /// Whether waiting jobs are synced at once, whatever the interval.
-    hurried: bool,
+    urgent: bool,
     end: Option<End>,
 }
 
@@ -69,7 +69,7 @@ enum End {
     Abandon,
 }
 
-impl<S: SyncHandle> Desk<S> {
+impl<S: SyncHandle> JobQueue<S> {
     fn lock(&self) -> MutexGuard<'_, State<S>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -83,17 +83,17 @@ impl<S: SyncHandle> Syncer<S> {
         counters: Arc<Counters>,
         done: impl Fn(Result<Batch, String>) + Send + 'static,
     ) -> io::Result<Self> {
-        let state = Mutex::new(State { waiting: None, hurried: false, end: None });
-        let desk = Arc::new(Desk { state, changed: Condvar::new() });
-        let shared = Arc::clone(&desk);
+        let state = Mutex::new(State { waiting: None, urgent: false, end: None });
+        let queue = Arc::new(JobQueue { state, changed: Condvar::new() });
+        let shared = Arc::clone(&queue);
         let work = move || work(&shared, mode.pace(), &counters, done);
         let thread = std::thread::Builder::new().name(name).spawn(work)?;
-        Ok(Syncer { desk, thread })
+        Ok(Syncer { queue, thread })
     }
 
     /// Hands over a job, which merges with a waiting one.
-    pub(in crate::server) fn hand(&self, job: SyncJob<S>) {
-        let mut state = self.desk.lock();
+    pub(in crate::server) fn submit(&self, job: SyncJob<S>) {
+        let mut state = self.queue.lock();
         let waiting = state.waiting.take();
         let is_first = waiting.is_none();
         state.waiting = Some(match waiting {
@@ -103,14 +103,14 @@ impl<S: SyncHandle> Syncer<S> {
         drop(state);
         // Otherwise the thread knows of a job already, and when to begin. To wake it would cost more than an append.
         if is_first {
-            self.desk.changed.notify_one();
+            self.queue.changed.notify_one();
         }
     }
 
     /// A request waits for the disk: all waiting data are synced now.
-    pub(in crate::server) fn hurry(&self) {
-        if !std::mem::replace(&mut self.desk.lock().hurried, true) {
-            self.desk.changed.notify_one();
+    pub(in crate::server) fn sync_now(&self) {
+        if !std::mem::replace(&mut self.queue.lock().urgent, true) {
+            self.queue.changed.notify_one();
         }
     }
 
@@ -125,8 +125,8 @@ impl<S: SyncHandle> Syncer<S> {
     }
 
     fn end(self, how: End) {
-        self.desk.lock().end = Some(how);
-        self.desk.changed.notify_one();
+        self.queue.lock().end = Some(how);
+        self.queue.changed.notify_one();
         if self.thread.join().is_err() {
             log::error!("a syncer thread panicked");
         }
@@ -141,13 +141,13 @@ fn merge<S: SyncHandle>(mut waiting: SyncJob<S>, job: SyncJob<S>) -> SyncJob<S> 
 }
 
 fn work<S: SyncHandle>(
-    desk: &Desk<S>,
+    queue: &JobQueue<S>,
     pace: Duration,
     counters: &Counters,
     done: impl Fn(Result<Batch, String>),
 ) {
     let mut last = Instant::now();
-    while let Some(job) = next(desk, last + pace) {
+    while let Some(job) = next(queue, last + pace) {
         last = Instant::now();
         counters.syncs.add(job.handles.len() as u64);
         if let Err(error) = job.run() {
@@ -159,8 +159,8 @@ fn work<S: SyncHandle>(
 }
 
 /// The next job, not before `due`; `None` when it is time to end.
-fn next<S: SyncHandle>(desk: &Desk<S>, due: Instant) -> Option<SyncJob<S>> {
-    let mut state = desk.lock();
+fn next<S: SyncHandle>(queue: &JobQueue<S>, due: Instant) -> Option<SyncJob<S>> {
+    let mut state = queue.lock();
     loop {
         match state.end {
             Some(End::Abandon) => return None,
@@ -168,15 +168,15 @@ fn next<S: SyncHandle>(desk: &Desk<S>, due: Instant) -> Option<SyncJob<S>> {
             None => {}
         }
         let wait = due.saturating_duration_since(Instant::now());
-        if state.waiting.is_some() && (wait.is_zero() || state.hurried) {
-            state.hurried = false;
+        if state.waiting.is_some() && (wait.is_zero() || state.urgent) {
+            state.urgent = false;
             return state.waiting.take();
         }
         state = if state.waiting.is_some() {
-            let woken = desk.changed.wait_timeout(state, wait);
+            let woken = queue.changed.wait_timeout(state, wait);
             woken.unwrap_or_else(PoisonError::into_inner).0
         } else {
-            desk.changed.wait(state).unwrap_or_else(PoisonError::into_inner)
+            queue.changed.wait(state).unwrap_or_else(PoisonError::into_inner)
         };
     }
 }
@@ -221,11 +221,11 @@ mod tests {
             Bench { syncer, begun: bounded(0), end: unbounded(), done }
         }
 
-        fn hand(&self, upto: u64, files: &[u8]) {
+        fn submit(&self, upto: u64, files: &[u8]) {
             let (begun, end) = (&self.begun.0, &self.end.1);
             let file = |name: &u8| File { name: *name, begun: begun.clone(), end: end.clone() };
             let handles = files.iter().map(file).collect();
-            self.syncer.hand(SyncJob { upto: Batch(upto), handles });
+            self.syncer.submit(SyncJob { upto: Batch(upto), handles });
         }
 
         fn next_sync(&self, result: io::Result<()>) -> u8 {
@@ -238,11 +238,11 @@ mod tests {
     #[test]
     fn what_comes_during_a_sync_shares_the_next() {
         let bench = Bench::new(SyncMode::Always);
-        bench.hand(1, &[7]);
+        bench.submit(1, &[7]);
         assert_eq!(bench.begun.1.recv(), Ok(7), "the first sync runs");
-        bench.hand(2, &[7]);
-        bench.hand(3, &[7, 8]);
-        bench.hand(4, &[8]);
+        bench.submit(2, &[7]);
+        bench.submit(3, &[7, 8]);
+        bench.submit(4, &[8]);
         assert!(bench.done.is_empty(), "nothing is durable yet");
         bench.end.0.send(Ok(())).unwrap();
         assert_eq!(bench.done.recv(), Ok(Ok(Batch(1))));
@@ -255,10 +255,10 @@ mod tests {
     #[test]
     fn after_a_failure_nothing_is_ever_called_durable() {
         let bench = Bench::new(SyncMode::Always);
-        bench.hand(1, &[7]);
+        bench.submit(1, &[7]);
         bench.next_sync(Err(io::Error::other("bad sector")));
         assert_eq!(bench.done.recv(), Ok(Err("bad sector".to_owned())));
-        bench.hand(2, &[7]);
+        bench.submit(2, &[7]);
         bench.syncer.finish();
         assert!(bench.done.recv().is_err());
         assert!(bench.begun.1.is_empty());
@@ -270,8 +270,8 @@ mod tests {
     fn whoever_waits_for_the_disk_does_not_wait_for_the_pace() {
         for mode in SELDOM {
             let bench = Bench::new(mode);
-            bench.hand(1, &[7]);
-            bench.syncer.hurry();
+            bench.submit(1, &[7]);
+            bench.syncer.sync_now();
             assert_eq!(bench.next_sync(Ok(())), 7);
             assert_eq!(bench.done.recv(), Ok(Ok(Batch(1))));
             bench.syncer.finish();
@@ -282,7 +282,7 @@ mod tests {
     fn an_orderly_end_syncs_what_waits_in_every_mode() {
         for mode in SELDOM {
             let bench = Bench::new(mode);
-            bench.hand(1, &[7]);
+            bench.submit(1, &[7]);
             bench.end.0.send(Ok(())).unwrap();
             let Bench { syncer, begun, done, .. } = bench;
             let ended = std::thread::spawn(move || syncer.finish());

@@ -108,7 +108,7 @@ impl<D: Disk> LogAppender<D> {
             Ok(Some(job)) => {
                 self.context.counters.appends.increment();
                 let upto = job.upto;
-                self.syncer.hand(job);
+                self.syncer.submit(job);
                 (self.context.sync != SyncMode::Always).then_some(Event::Appended(upto))
             }
             Err(error) => {
@@ -138,7 +138,7 @@ impl<D: Disk> LogAppender<D> {
     /// acknowledgements.
     pub(in crate::server) fn request_urgent_fsync(&mut self, shard: &Shard<D>) {
         if self.context.sync != SyncMode::Always && shard.waits_for_disk() {
-            self.syncer.hurry();
+            self.syncer.sync_now();
         }
     }
 
@@ -199,7 +199,7 @@ impl<D: Disk> LogAppender<D> {
             if job.writes_keys() {
                 (self.next_key_file_at, self.key_file_end) = (now + KEY_FILE_INTERVAL, end);
             }
-            self.segment_worker.hand(job);
+            self.segment_worker.submit(job);
         }
     }
 

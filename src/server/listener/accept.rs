@@ -20,9 +20,9 @@ use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::Permit;
 
 /// How long a handshake may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause when the system has no more sockets to give.
-const EXHAUSTED: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections until it is dropped.
 pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeContext>) {
@@ -39,7 +39,7 @@ pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeConte
                         "cannot accept connections: {error}; the node tries again until it can"
                     );
                 }
-                rt::sleep(EXHAUSTED).await;
+                rt::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
@@ -75,22 +75,22 @@ async fn receive(
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     rt::end_when_gone(&stream)?;
-    let (front, halfway) = match rt::timeout(PATIENCE, fronts::recognise(&stream)).await {
+    let (front, halfway) = match rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await {
         Ok(front) => (front?, halfway),
         Err(_) => {
             drop(halfway);
-            match first_word(&stream, context, places).await? {
+            match wait_for_first_bytes(&stream, context, places).await? {
                 Some(front) => front,
                 None => return Ok(()),
             }
         }
     };
-    let caller = rt::timeout(PATIENCE, recognise(stream, front, context)).await??;
+    let caller = rt::timeout(HANDSHAKE_TIMEOUT, recognise(stream, front, context)).await??;
     if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
-        return rt::timeout(PATIENCE, caller.refuse_plain()).await?;
+        return rt::timeout(HANDSHAKE_TIMEOUT, caller.refuse_plain()).await?;
     }
     let admitted = caller.admit(context, (next_driver, places.clients), halfway);
-    rt::timeout(PATIENCE, admitted).await?
+    rt::timeout(HANDSHAKE_TIMEOUT, admitted).await?
 }
 
 /// Shakes hands with a caller that speaks TLS, and finds out what it speaks below that.
@@ -116,7 +116,7 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
 
 /// Waits for a caller that says nothing yet: programs open connections ahead of need. Meanwhile it counts as a client. `None`
 /// when there is no place for it, or the node stops.
-async fn first_word(
+async fn wait_for_first_bytes(
     stream: &TcpStream,
     context: &NodeContext,
     places: ConnectionLimits,

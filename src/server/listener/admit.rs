@@ -53,7 +53,7 @@ enum Reason {
 
 impl Caller {
     /// Refuses it in its own language.
-    async fn turn_away(self, reason: Reason, words: &str) -> io::Result<()> {
+    async fn reject(self, reason: Reason, words: &str) -> io::Result<()> {
         let (why, status) = match reason {
             Reason::Forbidden => (Refusal::Other, "403 Forbidden"),
             Reason::Busy => (Refusal::TooMany, "503 Service Unavailable"),
@@ -64,16 +64,16 @@ impl Caller {
             Front::Native | Front::Tls => refuse(self.stream, Refused::new(why, words)).await,
             // Client libraries match this text of Redis, and try again.
             Front::Redis if matches!(reason, Reason::Busy) => {
-                tell(self.stream, "-ERR max number of clients reached\r\n").await
+                write_and_close(self.stream, "-ERR max number of clients reached\r\n").await
             }
-            Front::Redis => tell(self.stream, &format!("-ERR {words}\r\n")).await,
-            Front::Http => tell(self.stream, &http_refusal(status, words)).await,
+            Front::Redis => write_and_close(self.stream, &format!("-ERR {words}\r\n")).await,
+            Front::Http => write_and_close(self.stream, &http_refusal(status, words)).await,
         }
     }
 
     /// Refuses it because it does not speak TLS.
     pub(in crate::server) async fn refuse_plain(self) -> io::Result<()> {
-        self.turn_away(Reason::Forbidden, NEEDS_TLS).await
+        self.reject(Reason::Forbidden, NEEDS_TLS).await
     }
 
     /// Lets it in, or tells it why not.
@@ -91,10 +91,10 @@ impl Caller {
             Front::Redis => (!context.fronts.redis).then_some(REDIS_CLOSED),
         };
         if let Some(words) = closed {
-            return self.turn_away(Reason::Forbidden, words).await;
+            return self.reject(Reason::Forbidden, words).await;
         }
         let Some(place) = Permit::try_acquire(&context.clients, clients_max) else {
-            return self.turn_away(Reason::Busy, &too_many(clients_max)).await;
+            return self.reject(Reason::Busy, &too_many(clients_max)).await;
         };
         drop(halfway);
         let number = next_driver.fetch_add(1, Ordering::Relaxed);
@@ -123,7 +123,7 @@ impl Caller {
             #[cfg(not(feature = "http"))]
             Front::Http => {
                 let words = "this program was built without HTTP; use the ringdove command";
-                self.turn_away(Reason::Missing, words).await
+                self.reject(Reason::Missing, words).await
             }
             Front::Redis => {
                 context.startup_gate.wait(None).await;
@@ -183,7 +183,7 @@ async fn greet(
                         drop(halfway);
                         let client = (stream, access, permit);
                         let driver = next_driver.fetch_add(1, Ordering::Relaxed);
-                        return let_client_in(client, (&hello, welcome), context, driver).await;
+                        return admit_client(client, (&hello, welcome), context, driver).await;
                     }
                     None => Refused::new(Refusal::TooMany, too_many(clients_max)),
                 },
@@ -228,7 +228,7 @@ fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Acc
         .map_err(|why| Refused::new(Refusal::Other, why.to_string()))
 }
 
-async fn let_client_in(
+async fn admit_client(
     (mut stream, access, permit): (Stream, Access, Permit),
     (hello, welcome): (&Hello, Welcome),
     context: &NodeContext,
@@ -253,20 +253,20 @@ fn http_refusal(status: &str, words: &str) -> String {
 }
 
 /// Tells a caller something, and closes the connection.
-async fn tell(mut stream: Stream, words: &str) -> io::Result<()> {
+async fn write_and_close(mut stream: Stream, words: &str) -> io::Result<()> {
     stream.write_all(words.as_bytes()).await?;
-    hang_up(stream).await
+    close_gracefully(stream).await
 }
 
 /// Refuses a connection, and lets the other end read the reason before the connection closes.
 async fn refuse(mut stream: Stream, refused: Refused) -> io::Result<()> {
     log::debug!("a connection is refused: {refused}");
     greet::write(&mut stream, &Greeting::Refused(refused)).await?;
-    hang_up(stream).await
+    close_gracefully(stream).await
 }
 
 /// Closes this side of a connection, and waits until the other end has read everything and closes, too.
-async fn hang_up(mut stream: Stream) -> io::Result<()> {
+async fn close_gracefully(mut stream: Stream) -> io::Result<()> {
     stream.close().await?;
     let mut socket = stream.socket().clone();
     // Under TLS that says goodbye; a plain socket is closed by it already.

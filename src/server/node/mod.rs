@@ -3,9 +3,9 @@
 //! Invariant: nothing is served before the directory is locked by this process, its actor ID is on the disk, and every
 //! shard's log is read. However a node ends, its next start resumes its place in the cluster.
 
-mod opening;
 mod peers;
-mod salvaging;
+mod salvage;
+mod startup;
 mod threads;
 
 use std::collections::BTreeMap;
@@ -21,14 +21,14 @@ use futures_lite::FutureExt;
 use rand::RngExt;
 
 use super::cluster::advertised;
-use super::cluster::control::{ControlLoop, Waiting};
+use super::cluster::control::{ControlLoop, WaitingClients};
 use super::cluster::control_links::ControlLinks;
 use super::cluster::datagrams::Datagrams;
 use super::cluster::dial::Dialler;
-use super::cluster::handshakes::Handshakes;
+use super::cluster::secret_probes::SecretProbes;
 use super::data::config::{NodeConfig, StartError};
-use super::data::data_directory::{Begins, DataDirectory};
-use super::data::growth::Growth;
+use super::data::data_directory::{DataDirectory, StartParameters};
+use super::data::growth::LogGrowth;
 use super::data::options::NodeOptions;
 use super::listener::accept;
 use super::metrics::metrics::{Counters, Metrics};
@@ -45,19 +45,19 @@ use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
 use crate::wire::HintStats;
-use opening::{Opening, ends};
 use peers::Peers;
-use salvaging::report_kept;
-use threads::{Watch, drive};
+use salvage::report_kept;
+use startup::{Startup, log_ends};
+use threads::{ThreadGuard, spawn_drivers};
 
 /// The time that clients' requests have to finish once the node is told to stop.
-const GRACE: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that HTTP clients have to get the last answers, once nothing works on them any more.
-const LAST_ANSWERS: Duration = Duration::from_millis(250);
+const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(250);
 /// The pause between two looks whether requests from inside the node are done.
-const DESK_LOOK: Duration = Duration::from_millis(5);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time that a starting member has to reach the others before it lets clients in.
-const FIRST_CONTACT: Duration = Duration::from_secs(4);
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A running node. Stops when it is dropped.
 ///
@@ -133,7 +133,7 @@ impl Node {
             config: &control,
             listens: addr,
         };
-        let opening = Opening {
+        let opening = Startup {
             config: &config,
             options: &options,
             directory: &mut directory,
@@ -153,8 +153,9 @@ impl Node {
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
-        let ends = ends(&prepared);
-        let begins = Begins { id, member: was_member, pages_named: config.pages.is_some() };
+        let ends = log_ends(&prepared);
+        let begins =
+            StartParameters { id, member: was_member, pages_named: config.pages.is_some() };
         let (actor_nonce, restore_file) = directory.begin(restore_file, &ends, begins)?;
         let directory = Arc::new(directory);
         let kept_logs = report_kept(&directory, notices.clone());
@@ -177,7 +178,11 @@ impl Node {
             clients: Arc::new(AtomicUsize::new(0)),
             handshakes_in_flight: Arc::new(AtomicUsize::new(0)),
             closed: AtomicBool::new(false),
-            startup_gate: StartupGate::new(if was_member { FIRST_CONTACT } else { Duration::ZERO }),
+            startup_gate: StartupGate::new(if was_member {
+                FIRST_CONTACT_TIMEOUT
+            } else {
+                Duration::ZERO
+            }),
             clock_offsets: Mutex::default(),
             identity: Mutex::new(Identity { id, ring: None, addr: advertise }),
         });
@@ -185,8 +190,14 @@ impl Node {
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
         let clock = Clock::start();
         let (failing, failed) = async_channel::unbounded();
-        let drivers =
-            drive(&context, (actor_nonce, restore_file), &config, clock, prepared, &failing)?;
+        let drivers = spawn_drivers(
+            &context,
+            (actor_nonce, restore_file),
+            &config,
+            clock,
+            prepared,
+            &failing,
+        )?;
         let looped = ControlLoop {
             control,
             inbox: control_inbox,
@@ -195,17 +206,17 @@ impl Node {
             context: Arc::clone(&context),
             clock,
             dialler: Dialler::default(),
-            lines: ControlLinks::new(said),
+            control_links: ControlLinks::new(said),
             positions: positions.clone(),
             lanes: BTreeMap::new(),
-            waiting: Waiting::default(),
-            handshakes: Handshakes::default(),
-            growth: Growth::default(),
+            waiting: WaitingClients::default(),
+            secret_probes: SecretProbes::default(),
+            growth: LogGrowth::default(),
         };
-        let watch = Watch::of("the control thread".to_owned(), failing);
+        let watch = ThreadGuard::of("the control thread".to_owned(), failing);
         let control = std::thread::Builder::new().name("control".to_owned()).spawn(move || {
             looped.run();
-            watch.dismiss();
+            watch.disarm();
         })?;
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
         let name = advertised::follow(Arc::clone(&context), options.advertised_name.clone(), addr);
@@ -336,10 +347,11 @@ impl Node {
             }
         }
         if orderly {
-            directory.note_stop(positions.iter().map(|end| end.load(Ordering::Acquire)).collect());
+            directory
+                .record_stop(positions.iter().map(|end| end.load(Ordering::Acquire)).collect());
         }
         self.context.local_client.close();
-        rt::block_on(self.context.connections.end(LAST_ANSWERS));
+        rt::block_on(self.context.connections.end(LAST_REPLIES_TIMEOUT));
     }
 
     /// Whether requests from inside the node are under way, or their answers are being sent.
@@ -353,10 +365,10 @@ impl Node {
             driver.complete(Completion::Stop(quiet.clone()));
         }
         drop(quiet);
-        let until = Instant::now() + GRACE;
+        let until = Instant::now() + DRAIN_TIMEOUT;
         let late = all_quiet.recv_deadline(until);
         while self.is_busy() && Instant::now() < until {
-            std::thread::sleep(DESK_LOOK);
+            std::thread::sleep(DRAIN_POLL_INTERVAL);
         }
         if late == Err(crossbeam_channel::RecvTimeoutError::Timeout) || self.is_busy() {
             log::warn!("node {} stops while clients still wait for answers", self.context.name);

@@ -5,7 +5,7 @@ use std::thread::JoinHandle;
 
 use rand::RngExt;
 
-use super::opening::Prepared;
+use super::startup::PreparedDriver;
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
 use crate::server::metrics::memory;
@@ -15,24 +15,24 @@ use crate::shard::ShardConfig;
 use crate::storage::RestoreFile;
 
 /// Reports a thread that ends before it should.
-pub(super) struct Watch {
+pub(super) struct ThreadGuard {
     what: String,
     failing: async_channel::Sender<String>,
     ended: bool,
 }
 
-impl Watch {
+impl ThreadGuard {
     pub(super) fn of(what: String, failing: async_channel::Sender<String>) -> Self {
-        Watch { what, failing, ended: false }
+        ThreadGuard { what, failing, ended: false }
     }
 
     /// The thread ends as it should.
-    pub(super) fn dismiss(mut self) {
+    pub(super) fn disarm(mut self) {
         self.ended = true;
     }
 }
 
-impl Drop for Watch {
+impl Drop for ThreadGuard {
     fn drop(&mut self) {
         if !self.ended {
             let _ = self.failing.try_send(format!("{} ended unexpectedly", self.what));
@@ -41,17 +41,17 @@ impl Drop for Watch {
 }
 
 /// Starts the drivers' threads.
-pub(super) fn drive(
+pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
     (actor_nonce, restore_file): (u64, Option<RestoreFile>),
     config: &NodeConfig,
     clock: Clock,
-    prepared: Vec<Prepared>,
+    prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let share = || memory::of_machine().map(|all| all / 2 / u64::from(context.shards));
     let key_memory = config.key_memory.or_else(share).unwrap_or(u64::MAX);
-    let start = |(number, one): (usize, Prepared)| {
+    let start = |(number, one): (usize, PreparedDriver)| {
         let number = number as u16;
         let around = DriverContext {
             number,
@@ -82,9 +82,9 @@ pub(super) fn drive(
         };
         let driver = Driver::new(around, (one.poll, one.inbox), one.store, shard)?;
         let what = format!("the driver of shard {number}");
-        let watch = Watch::of(what, failing.clone());
+        let watch = ThreadGuard::of(what, failing.clone());
         let run = move || match driver.run() {
-            Ok(()) => watch.dismiss(),
+            Ok(()) => watch.disarm(),
             Err(error) => log::error!("{}: {error}", watch.what),
         };
         Ok(std::thread::Builder::new().name(format!("shard-{number}")).spawn(run)?)

@@ -18,23 +18,23 @@ use crate::server::shared::local_client::LocalClient;
 use crate::wire::{Answer, Message, Question};
 
 /// How long after a request's own timeout the front stops waiting for the shard.
-const GRACE: Duration = Duration::from_secs(10);
+const DEADLINE_GRACE: Duration = Duration::from_secs(10);
 /// How long the front waits for the answer to a question about the cluster.
-const QUESTION_TIME: Duration = Duration::from_secs(120);
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The node, and what the client of a request may do.
 #[derive(Clone)]
-pub(super) struct Asker {
+pub(super) struct RequestContext {
     pub(super) context: Arc<NodeContext>,
     pub(super) access: Access,
     /// The client's address.
     pub(super) from: Option<SocketAddr>,
 }
 
-impl Asker {
+impl RequestContext {
     /// Why the client's credentials have ended since its request began, if they have. A body or a
     /// batch may take long to arrive.
-    pub(super) fn lapse(&self) -> Option<Problem> {
+    pub(super) fn credentials_error(&self) -> Option<Problem> {
         let secrets = &self.secrets;
         let why = match &self.access {
             Access::Unrestricted if !secrets.accepts_plaintext() => {
@@ -48,7 +48,7 @@ impl Asker {
     }
 }
 
-impl Deref for Asker {
+impl Deref for RequestContext {
     type Target = NodeContext;
 
     fn deref(&self) -> &NodeContext {
@@ -77,12 +77,12 @@ enum Effect {
 impl Deadline {
     /// The deadline of a request that starts now.
     pub(super) fn of(message: &Message) -> Self {
-        let after = |timeout_ms: u32| Duration::from_millis(timeout_ms.into()) + GRACE;
+        let after = |timeout_ms: u32| Duration::from_millis(timeout_ms.into()) + DEADLINE_GRACE;
         let (time, effect) = match message {
             Message::Get(get) => (after(get.timeout_ms), Effect::Nothing),
             Message::Put(put) => (after(put.timeout_ms), Effect::Key(Written::of(put))),
-            Message::Question(Question::Change { .. }) => (QUESTION_TIME, Effect::Ring),
-            _ => (QUESTION_TIME, Effect::Nothing),
+            Message::Question(Question::Change { .. }) => (QUESTION_TIMEOUT, Effect::Ring),
+            _ => (QUESTION_TIMEOUT, Effect::Nothing),
         };
         Deadline { at: Instant::now() + time, effect }
     }
@@ -100,8 +100,11 @@ impl Deadline {
 
 /// Sends a request to the desk, and counts it. An error without a problem means that the node stopped before it could
 /// answer.
-pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Option<Problem>> {
-    if let Some(problem) = context.lapse() {
+pub(super) async fn ask(
+    context: &RequestContext,
+    message: Message,
+) -> Result<Message, Option<Problem>> {
+    if let Some(problem) = context.credentials_error() {
         return Err(Some(problem));
     }
     context
@@ -125,7 +128,10 @@ pub(super) async fn ask(context: &Asker, message: Message) -> Result<Message, Op
 }
 
 /// Asks a question that changes nothing.
-pub(super) async fn question(context: &Asker, question: Question) -> Result<Answer, Problem> {
+pub(super) async fn question(
+    context: &RequestContext,
+    question: Question,
+) -> Result<Answer, Problem> {
     match ask(context, Message::Question(question)).await {
         Ok(Message::Answer(answer)) => Ok(answer),
         Ok(_) => Err(Problem::wrong_answer()),

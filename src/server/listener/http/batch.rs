@@ -18,7 +18,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 
-use super::ask::{Asker, Deadline};
+use super::ask::{Deadline, RequestContext};
 use super::body::{Content, Upload, counted};
 use crate::http::content::check_trailers;
 use crate::http::headers::check_type;
@@ -36,31 +36,31 @@ use crate::server::shared::local_client::{LocalClient, PendingReply, Stopped};
 use crate::wire::Message;
 
 /// The content types of lines of JSON.
-const TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];
+const CONTENT_TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];
 /// The most bytes of a line: a value of 8 MiB in base64, and its key.
 const LINE_BYTES: usize = 12 << 20;
 /// The most requests of one batch under way.
 const WINDOW: usize = 64;
 /// How many there are at first; each answer lets in one more. So large values are noticed before many come at once.
-const WINDOW_AT_FIRST: usize = 4;
+const INITIAL_WINDOW: usize = 4;
 /// The most bytes of lines, or of answers, that a batch has under way.
 const WINDOW_BYTES: usize = 16 << 20;
 /// How long a client may send nothing while no request of it is under way.
-const PAUSE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Answers a batch. The answer begins before the whole batch is there.
 pub(super) async fn answer(
-    context: &Asker,
+    context: &RequestContext,
     bucket: String,
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
     let shared = Shared::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
     let ttl = BatchTtl::of(&head.headers)?;
-    check_type(&head.headers, &TYPES)?;
+    check_type(&head.headers, &CONTENT_TYPES)?;
     context.startup_gate.wait(Some(shared.timeout_ms())).await;
     let mut batch = Batch {
-        held: context.http.body_budget.try_reserve(0)?,
+        reservation: context.http.body_budget.try_reserve(0)?,
         context: context.clone(),
         shared,
         ttl,
@@ -69,11 +69,11 @@ pub(super) async fn answer(
         unread: BytesMut::new(),
         searched: 0,
         next: None,
-        under_way: VecDeque::new(),
+        in_flight: VecDeque::new(),
         bytes: 0,
-        window: WINDOW_AT_FIRST,
+        window: INITIAL_WINDOW,
         largest: 1,
-        last: None,
+        final_error: None,
     };
     // hyper sends `100 Continue` only if the body is polled before the answer begins.
     if body.waits() {
@@ -85,14 +85,14 @@ pub(super) async fn answer(
         Some((Ok(Frame::data(line)), batch))
     });
     let mut response = Response::new(StreamBody::new(lines).boxed_unsync());
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TYPES[0]));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPES[0]));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
 /// A batch under way.
 struct Batch {
-    context: Asker,
+    context: RequestContext,
     shared: Shared,
     ttl: BatchTtl,
     /// `None` once all is read.
@@ -101,23 +101,23 @@ struct Batch {
     /// Bytes that were read and are in no request yet; the first `searched` of them have no end of a line.
     unread: BytesMut,
     searched: usize,
-    held: Reservation,
+    reservation: Reservation,
     /// A request that waits for an earlier one with the same key.
     next: Option<(Message, Asked, usize)>,
-    under_way: VecDeque<Turn>,
+    in_flight: VecDeque<PendingLine>,
     /// The bytes of the lines under way.
     bytes: usize,
     window: usize,
     /// The size of the largest answer so far.
     largest: usize,
     /// The error that ends the batch, after all other answers.
-    last: Option<Problem>,
+    final_error: Option<Problem>,
 }
 
 /// One line, until its answer is out.
-enum Turn {
+enum PendingLine {
     /// It is under way.
-    Asked {
+    InFlight {
         key: Key,
         asked: Asked,
         kind: RequestKind,
@@ -127,7 +127,7 @@ enum Turn {
         deadline: Deadline,
     },
     /// It had no effect, and this is its answer.
-    Wrong(Problem),
+    Rejected(Problem),
 }
 
 /// The next thing that happens to a batch.
@@ -135,13 +135,13 @@ enum Turn {
     clippy::large_enum_variant,
     reason = "it is taken apart at once, and a box would cost an allocation"
 )]
-enum Came {
+enum BatchEvent {
     /// The outer error is for a shard that did not answer.
     Reply(Result<Result<Message, Stopped>, Problem>),
     Body(Option<Result<Frame<Bytes>, hyper::Error>>),
     /// The client's credentials have ended.
-    Lapse(Problem),
-    Silence,
+    CredentialsEnded(Problem),
+    IdleTimeout,
 }
 
 impl Batch {
@@ -149,14 +149,14 @@ impl Batch {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
             self.start_all();
-            if let Some(Turn::Wrong(problem)) = self.under_way.front() {
+            if let Some(PendingLine::Rejected(problem)) = self.in_flight.front() {
                 let line = problem.document();
-                self.under_way.pop_front();
+                self.in_flight.pop_front();
                 return Some(line.into());
             }
             let reads = self.may_start();
-            if self.under_way.is_empty() && !(reads && self.body.is_some()) {
-                return self.last.take().map(|problem| problem.document().into());
+            if self.in_flight.is_empty() && !(reads && self.body.is_some()) {
+                return self.final_error.take().map(|problem| problem.document().into());
             }
             let came = self.wait(reads).await;
             if let Some(line) = self.handle(came) {
@@ -166,21 +166,22 @@ impl Batch {
     }
 
     /// Handles an event. A reply gives the next line of the answer.
-    fn handle(&mut self, came: Came) -> Option<Bytes> {
+    fn handle(&mut self, came: BatchEvent) -> Option<Bytes> {
         match came {
-            Came::Reply(reply) => return Some(self.line(reply)),
-            Came::Body(Some(Ok(frame))) => self.take(frame),
-            Came::Body(None) => {
+            BatchEvent::Reply(reply) => return Some(self.line(reply)),
+            BatchEvent::Body(Some(Ok(frame))) => self.take(frame),
+            BatchEvent::Body(None) => {
                 self.body = None;
                 self.append(&[], true);
             }
-            Came::Body(Some(Err(error))) => {
+            BatchEvent::Body(Some(Err(error))) => {
                 let message = format!("the batch ends here, because its body broke off: {error}");
                 self.stop(Problem::invalid(message, "send the rest again"));
             }
-            Came::Lapse(problem) => self.stop(problem),
-            Came::Silence => {
-                let message = format!("the batch ends here, because nothing came for {PAUSE:?}");
+            BatchEvent::CredentialsEnded(problem) => self.stop(problem),
+            BatchEvent::IdleTimeout => {
+                let message =
+                    format!("the batch ends here, because nothing came for {IDLE_TIMEOUT:?}");
                 self.stop(Problem::invalid(message, "send the rest again"));
             }
         }
@@ -188,29 +189,37 @@ impl Batch {
     }
 
     /// Waits for the first answer, or for more of the body.
-    async fn wait(&mut self, reads: bool) -> Came {
-        let Batch { body, under_way, context, .. } = self;
-        let reply = under_way.front().and_then(|turn| match turn {
-            Turn::Asked { pending, deadline, .. } => {
-                Some(async { Came::Reply(deadline.wait(pending.reply()).await) })
+    async fn wait(&mut self, reads: bool) -> BatchEvent {
+        let Batch { body, in_flight, context, .. } = self;
+        let reply = in_flight.front().and_then(|turn| match turn {
+            PendingLine::InFlight { pending, deadline, .. } => {
+                Some(async { BatchEvent::Reply(deadline.wait(pending.reply()).await) })
             }
-            Turn::Wrong(_) => None,
+            PendingLine::Rejected(_) => None,
         });
-        let more =
-            body.as_mut().filter(|_| reads).map(|body| async { Came::Body(body.frame().await) });
-        let lapse = async { Came::Lapse(context.secrets.wait_until(|_| context.lapse()).await) };
+        let more = body
+            .as_mut()
+            .filter(|_| reads)
+            .map(|body| async { BatchEvent::Body(body.frame().await) });
+        let lapse = async {
+            BatchEvent::CredentialsEnded(
+                context.secrets.wait_until(|_| context.credentials_error()).await,
+            )
+        };
         match (reply, more) {
             (Some(reply), Some(more)) => reply.or(more).await,
             (Some(reply), None) => reply.await,
-            (None, Some(more)) => rt::timeout(PAUSE, more.or(lapse)).await.unwrap_or(Came::Silence),
-            (None, None) => Came::Silence,
+            (None, Some(more)) => {
+                rt::timeout(IDLE_TIMEOUT, more.or(lapse)).await.unwrap_or(BatchEvent::IdleTimeout)
+            }
+            (None, None) => BatchEvent::IdleTimeout,
         }
     }
 
     /// Whether another request may be started.
     fn may_start(&self) -> bool {
         let most = self.window.min(WINDOW_BYTES / self.largest).max(1);
-        self.next.is_none() && self.under_way.len() < most && self.bytes < WINDOW_BYTES
+        self.next.is_none() && self.in_flight.len() < most && self.bytes < WINDOW_BYTES
     }
 
     /// Starts requests as far as there are lines and room.
@@ -229,31 +238,32 @@ impl Batch {
             let request = lines::request(&line, &self.shared);
             match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
-                Err(problem) => self.under_way.push_back(Turn::Wrong(problem)),
+                Err(problem) => self.in_flight.push_back(PendingLine::Rejected(problem)),
             }
         }
     }
 
     fn start(&mut self, message: Message, asked: Asked, bytes: usize) {
         let Some(key) = message.key().cloned() else { return };
-        let same = |turn: &Turn| matches!(turn, Turn::Asked { key: other, .. } if *other == key);
-        if self.under_way.iter().any(same) {
+        let same = |turn: &PendingLine| matches!(turn, PendingLine::InFlight { key: other, .. } if *other == key);
+        if self.in_flight.iter().any(same) {
             self.next = Some((message, asked, bytes));
             return;
         }
-        if let Some(problem) = self.context.lapse() {
+        if let Some(problem) = self.context.credentials_error() {
             return self.stop(problem);
         }
         if let Err(Denied(why)) = self.context.access.check(&message, wall_ms()) {
-            return self.under_way.push_back(Turn::Wrong(Problem::forbidden(why)));
+            return self.in_flight.push_back(PendingLine::Rejected(Problem::forbidden(why)));
         }
         let (kind, began, deadline) =
             (RequestKind::of(&message), Instant::now(), Deadline::of(&message));
         match LocalClient::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
-                let turn = Turn::Asked { key, asked, kind, began, bytes, pending, deadline };
-                self.under_way.push_back(turn);
+                let turn =
+                    PendingLine::InFlight { key, asked, kind, began, bytes, pending, deadline };
+                self.in_flight.push_back(turn);
             }
             Err(_stopped) => self.stop(Problem::stopping()),
         }
@@ -284,14 +294,14 @@ impl Batch {
     }
 
     /// Adds a piece of the body to the unread bytes.
-    fn append(&mut self, piece: &[u8], last: bool) {
-        let data = match self.text.decode(piece, last) {
+    fn append(&mut self, piece: &[u8], final_error: bool) {
+        let data = match self.text.decode(piece, final_error) {
             Ok(data) => data,
             Err(problem) => return self.stop(problem),
         };
         match self.context.http.body_budget.try_reserve(self.unread.len() + data.len()) {
-            Ok(held) => {
-                self.held = held;
+            Ok(reservation) => {
+                self.reservation = reservation;
                 self.unread.extend_from_slice(&data);
             }
             Err(problem) => self.stop(problem),
@@ -303,12 +313,14 @@ impl Batch {
         self.body = None;
         self.unread.clear();
         (self.searched, self.next) = (0, None);
-        self.last.get_or_insert(problem);
+        self.final_error.get_or_insert(problem);
     }
 
     /// The line for the reply to the first request under way.
     fn line(&mut self, reply: Result<Result<Message, Stopped>, Problem>) -> Bytes {
-        let Some(Turn::Asked { asked, kind, began, bytes, .. }) = self.under_way.pop_front() else {
+        let Some(PendingLine::InFlight { asked, kind, began, bytes, .. }) =
+            self.in_flight.pop_front()
+        else {
             return Bytes::new();
         };
         let end = if let Ok(Ok(reply)) = &reply {

@@ -20,10 +20,10 @@ use crate::rt;
 use crate::server::shared::http_state::{BodyBudget, Reservation};
 
 /// How long the body of one request may take.
-const BODY_TIME: Duration = Duration::from_secs(120);
+const BODY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How much of a refused request's body is read, and for how long, to keep its connection open.
 const DISCARD_BYTES: usize = 64 * 1024;
-const DISCARD_TIME: Duration = Duration::from_millis(250);
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The body of a response.
 pub(super) type Content = UnsyncBoxBody<Bytes, Infallible>;
@@ -98,8 +98,8 @@ impl Upload {
         }
         self.waits = false;
         let all = collect(room, body, most, too_large);
-        rt::timeout(BODY_TIME, all).await.unwrap_or_else(|_| {
-            let message = format!("the body took longer than {BODY_TIME:?}; nothing was done");
+        rt::timeout(BODY_TIMEOUT, all).await.unwrap_or_else(|_| {
+            let message = format!("the body took longer than {BODY_TIMEOUT:?}; nothing was done");
             Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again"))
         })
     }
@@ -121,7 +121,7 @@ impl Upload {
             }
             true
         };
-        rt::timeout(DISCARD_TIME, discard).await.unwrap_or(false)
+        rt::timeout(DISCARD_TIMEOUT, discard).await.unwrap_or(false)
     }
 }
 

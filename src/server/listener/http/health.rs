@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 
-use super::ask::{Asker, question};
+use super::ask::{RequestContext, question};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::route::Health;
@@ -23,7 +23,7 @@ use crate::wire::gossip::DiskState;
 use crate::wire::{Answer, Question, Status};
 
 /// How long the threads of this node have to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The width of the text of `GET /`, in characters.
 const WIDTH: usize = 100;
 /// Where to go on from `GET /`.
@@ -40,21 +40,21 @@ type Check = (&'static str, Result<(), String>);
 
 /// Answers a probe.
 pub(super) async fn answer(
-    context: &Asker,
+    context: &RequestContext,
     health: Health,
     mut query: Query,
 ) -> Result<Whole, Problem> {
     let verbose = query.switch("verbose")?;
     query.end()?;
     match health {
-        Health::Live => Ok(told(&live(context).await, verbose)),
-        Health::Ready => Ok(told(&ready(context).await, verbose)),
+        Health::Live => Ok(check_response(&live(context).await, verbose)),
+        Health::Ready => Ok(check_response(&ready(context).await, verbose)),
         Health::Cluster => cluster(context, verbose).await,
     }
 }
 
 /// The response for these checks.
-fn told(checks: &[Check], verbose: bool) -> Whole {
+fn check_response(checks: &[Check], verbose: bool) -> Whole {
     let failed = checks.iter().filter_map(|(name, result)| Some((name, result.as_ref().err()?)));
     let failed: Vec<String> = failed.map(|(name, why)| format!("{name}: {why}")).collect();
     if verbose {
@@ -80,40 +80,50 @@ fn unhealthy(message: String) -> Problem {
 }
 
 /// The figures of all shards; `None` for one whose driver does not answer within `patience`.
-pub(super) async fn figures(context: &NodeContext, patience: Duration) -> Vec<Option<ShardGauges>> {
+pub(super) async fn shard_gauges(
+    context: &NodeContext,
+    patience: Duration,
+) -> Vec<Option<ShardGauges>> {
     let asked = context.drivers.iter().map(|driver| {
         let (reply_to, answer) = async_channel::bounded(1);
         driver.complete(Completion::ReportGauges(reply_to));
         answer
     });
     let asked: Vec<_> = asked.collect();
-    let mut figures = Vec::with_capacity(asked.len());
+    let mut shard_gauges = Vec::with_capacity(asked.len());
     // One deadline for all, so that a hanging disk under many shards does not outlast a probe's timeout.
     let deadline = Instant::now() + patience;
     for answer in asked {
         let left = deadline.saturating_duration_since(Instant::now());
-        figures.push(rt::timeout(left, answer.recv()).await.ok().and_then(Result::ok));
+        shard_gauges.push(rt::timeout(left, answer.recv()).await.ok().and_then(Result::ok));
     }
-    figures
+    shard_gauges
 }
 
 async fn live(context: &NodeContext) -> Vec<Check> {
-    let silent =
-        figures(context, PATIENCE).await.iter().filter(|figures| figures.is_none()).count();
+    let silent = shard_gauges(context, PROBE_TIMEOUT)
+        .await
+        .iter()
+        .filter(|shard_gauges| shard_gauges.is_none())
+        .count();
     let shards = match silent {
         0 => Ok(()),
-        some => Err(format!("{some} of {} did not answer within {PATIENCE:?}", context.shards)),
+        some => {
+            Err(format!("{some} of {} did not answer within {PROBE_TIMEOUT:?}", context.shards))
+        }
     };
-    let control = rt::timeout(PATIENCE, LocalClient::ask_control(context, Question::Members)).await;
-    let control = control.map(drop).map_err(|_| format!("no answer within {PATIENCE:?}"));
+    let control =
+        rt::timeout(PROBE_TIMEOUT, LocalClient::ask_control(context, Question::Members)).await;
+    let control = control.map(drop).map_err(|_| format!("no answer within {PROBE_TIMEOUT:?}"));
     vec![("shards", shards), ("control", control)]
 }
 
 async fn ready(context: &NodeContext) -> Vec<Check> {
     let ring = context.ring().map(drop);
     let ring = ring.ok_or_else(|| "this node is in no cluster yet".to_owned());
-    let figures = figures(context, PATIENCE).await;
-    let worst = figures.iter().map(|figures| figures.map(|figures| figures.disk));
+    let shard_gauges = shard_gauges(context, PROBE_TIMEOUT).await;
+    let worst =
+        shard_gauges.iter().map(|shard_gauges| shard_gauges.map(|shard_gauges| shard_gauges.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
         Some(Some(DiskState::Fine)) => Ok(()),
         Some(Some(DiskState::Full)) => Err("the disk is full, so writes are refused".to_owned()),
@@ -127,7 +137,7 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
     vec![("ring", ring), ("storage", storage), ("running", running)]
 }
 
-async fn status(context: &Asker) -> Result<Status, Problem> {
+async fn status(context: &RequestContext) -> Result<Status, Problem> {
     match question(context, Question::Status).await? {
         Answer::Status(status) => Ok(status),
         _ => Err(Problem::wrong_answer()),
@@ -135,7 +145,7 @@ async fn status(context: &Asker) -> Result<Status, Problem> {
 }
 
 /// The health of the cluster as the status has it. A degraded one still serves every key at quorum.
-async fn cluster(context: &Asker, verbose: bool) -> Result<Whole, Problem> {
+async fn cluster(context: &RequestContext, verbose: bool) -> Result<Whole, Problem> {
     let status = status(context).await?;
     let unavailable = status.health == "unavailable";
     if verbose {
@@ -152,7 +162,7 @@ async fn cluster(context: &Asker, verbose: bool) -> Result<Whole, Problem> {
 }
 
 /// Which node this is, how the cluster is, and where the rest is.
-pub(super) async fn front(context: &Asker) -> Result<Whole, Problem> {
+pub(super) async fn front(context: &RequestContext) -> Result<Whole, Problem> {
     let status = status_text(&status(context).await?, WIDTH, Paint::Plain);
     let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());
     let node = if *name == addr.to_string() { name.clone() } else { format!("{name} ({addr})") };

@@ -7,19 +7,19 @@
 
 use std::time::{Duration, Instant};
 
-use super::ask::{Asker, question};
+use super::ask::{RequestContext, question};
 use crate::http::problem::Problem;
 use crate::http::reads;
 use crate::wire::{Answer, KeyPage, Question};
 
 /// After this time a response goes as it is.
-const TIME: Duration = Duration::from_secs(1);
+const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
 
 /// The keys that a client asks for, from as many pages as it takes.
-pub(super) async fn list(context: &Asker, asked: Question) -> Result<KeyPage, Problem> {
+pub(super) async fn list(context: &RequestContext, asked: Question) -> Result<KeyPage, Problem> {
     let began = Instant::now();
     let mut list = page(context, asked.clone()).await?;
-    while began.elapsed() < TIME
+    while began.elapsed() < LIST_TIME_BUDGET
         && let Some(rest) = reads::rest(&asked, &list)
     {
         // What there is so far is a page, too. The client is told of a lasting problem when it asks for the next one.
@@ -29,7 +29,7 @@ pub(super) async fn list(context: &Asker, asked: Question) -> Result<KeyPage, Pr
     Ok(list)
 }
 
-async fn page(context: &Asker, asked: Question) -> Result<KeyPage, Problem> {
+async fn page(context: &RequestContext, asked: Question) -> Result<KeyPage, Problem> {
     match question(context, asked).await? {
         Answer::Keys(page) => Ok(page),
         _ => Err(Problem::wrong_answer()),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_lite::future::zip;
 
-use super::health::figures;
+use super::health::shard_gauges;
 use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{Whole, respond};
@@ -25,9 +25,9 @@ use crate::wire::{Answer, HintStats, LogStats, MemberInfo, Message, Question, St
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
 /// metrics before it makes `/health/live` fail.
-const SHARD_PATIENCE: Duration = Duration::from_millis(500);
+const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the control thread and the disk have to answer. Prometheus gives a scrape 10 s by default.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many threads may wait for a hanging disk. Without a limit each scrape would leave one more behind.
 const MAX_DISK_PROBES: usize = 16;
 
@@ -38,9 +38,10 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
     page.gauge("ringdove_build_info", "The release of this node.", &[(version, 1)]);
     requests(&mut page, context);
     // At the same time, because a hanging disk stalls all of them and the scrape has a timeout.
-    let control = zip(look(context, Question::Status), look(context, Question::Members));
+    let control =
+        zip(ask_control(context, Question::Status), ask_control(context, Question::Members));
     let ((figures, disk), (status, all)) =
-        zip(zip(figures(context, SHARD_PATIENCE), measure_disk(context)), control).await;
+        zip(zip(shard_gauges(context, SHARD_TIMEOUT), measure_disk(context)), control).await;
     shards(&mut page, &figures);
     // A silent shard's last published counts may be of any age.
     let books: Option<Vec<ShardStats>> = figures
@@ -63,8 +64,8 @@ pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
 }
 
 /// The control thread's answer, if it comes in time.
-async fn look(context: &NodeContext, question: Question) -> Option<Answer> {
-    match rt::timeout(PATIENCE, LocalClient::ask_control(context, question)).await {
+async fn ask_control(context: &NodeContext, question: Question) -> Option<Answer> {
+    match rt::timeout(SCRAPE_TIMEOUT, LocalClient::ask_control(context, question)).await {
         Ok(Ok(Message::Answer(answer))) => Some(answer),
         _ => None,
     }
@@ -78,7 +79,7 @@ async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, u64)> {
         let _permit = permit;
         (free_bytes(&data), key_file_bytes(&data))
     });
-    rt::timeout(PATIENCE, measured).await.ok()
+    rt::timeout(SCRAPE_TIMEOUT, measured).await.ok()
 }
 
 /// The sample of a figure, if it is known.

@@ -48,9 +48,9 @@ use crate::server::shared::inbox::Permit;
 /// The most bytes of a request's first line and headers.
 const HEAD_BYTES: usize = 64 * 1024;
 /// How long a connection may take for the head of its next request, idle time included.
-const HEAD_TIME: Duration = Duration::from_secs(60);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a client has to read the last answer before its connection closes.
-const LINGER: Duration = Duration::from_secs(2);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves a connection until either end closes it, or the node stops.
 pub(in crate::server) async fn serve(
@@ -68,7 +68,7 @@ pub(in crate::server) async fn serve(
     });
     let connection = http1::Builder::new()
         .timer(SmolTimer::new())
-        .header_read_timeout(HEAD_TIME)
+        .header_read_timeout(HEAD_TIMEOUT)
         // A client may close its side after its last request, and still waits for the answers.
         .half_close(true)
         .max_buf_size(HEAD_BYTES)
@@ -93,7 +93,7 @@ pub(in crate::server) async fn serve(
         Ok(())
     };
     let ended = served.or(over).await;
-    let _ = rt::timeout(LINGER, linger(socket).or(context.connections.finishing())).await;
+    let _ = rt::timeout(LINGER_TIMEOUT, linger(socket).or(context.connections.finishing())).await;
     ended.map_err(io::Error::other)
 }
 

@@ -11,7 +11,7 @@ use hyper::header::{CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
 
-use super::ask::{Asker, ask, question};
+use super::ask::{RequestContext, ask, question};
 use super::body::{self, Content, Upload};
 use super::{batch, health, keys, metrics};
 use crate::http::headers::{bearer, check_type, check_unconditional};
@@ -30,9 +30,9 @@ use crate::server::shared::http_state::Reservation;
 use crate::wire::{Answer, Message, Question};
 
 /// The most bytes of a plan or change of the ring.
-const CHANGES_BYTES: usize = 1 << 20;
+const MAX_CHANGES_BYTES: usize = 1 << 20;
 /// How many keys with siblings are listed if the client names no number.
-const SIBLINGS: u32 = 100;
+const DEFAULT_SIBLINGS_LIMIT: u32 = 100;
 
 /// Answers a request.
 pub(super) async fn answer(
@@ -41,7 +41,8 @@ pub(super) async fn answer(
     request: Request<Incoming>,
 ) -> Response<Content> {
     let (head, body) = request.into_parts();
-    let mut reply_to = Asker { context: Arc::clone(context), access: access.clone(), from };
+    let mut reply_to =
+        RequestContext { context: Arc::clone(context), access: access.clone(), from };
     let mut body = Upload::of(&head, body);
     let response = respond(&mut reply_to, &head, &mut body).await;
     let mut response = response
@@ -54,11 +55,11 @@ pub(super) async fn answer(
 }
 
 async fn respond(
-    reply_to: &mut Asker,
+    reply_to: &mut RequestContext,
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
-    let route = routed(reply_to, head)?;
+    let route = route_and_authenticate(reply_to, head)?;
     let room = &reply_to.http.body_budget;
     if !route.takes(&head.method) {
         return Ok(body::sized(room, wrong_method(&head.method, route.allows())));
@@ -69,15 +70,15 @@ async fn respond(
             return batch::answer(reply_to, bucket, head, body).await;
         }
         (route, &Method::GET | &Method::HEAD) => {
-            negotiation::select(&head.headers, asked(reply_to, route, head, body).await?)?
+            negotiation::select(&head.headers, handle_route(reply_to, route, head, body).await?)?
         }
-        (route, _) => asked(reply_to, route, head, body).await?,
+        (route, _) => handle_route(reply_to, route, head, body).await?,
     };
     Ok(body::sized(room, response))
 }
 
 /// Finds out what a request names, and what its client may do. Nothing of the body is read before.
-fn routed(reply_to: &mut Asker, head: &Parts) -> Result<Route, Problem> {
+fn route_and_authenticate(reply_to: &mut RequestContext, head: &Parts) -> Result<Route, Problem> {
     guard::check((&head.uri, head.version, &head.headers), &reply_to.http.names)?;
     check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
@@ -96,8 +97,8 @@ fn granted(context: &NodeContext, token: Option<&str>) -> Result<Access, Problem
     context.secrets.grant(token, wall_ms()).map_err(|why| Problem::unauthorized(why.to_string()))
 }
 
-async fn asked(
-    context: &Asker,
+async fn handle_route(
+    context: &RequestContext,
     route: Route,
     head: &Parts,
     body: &mut Upload,
@@ -121,7 +122,7 @@ async fn asked(
             query.end()?;
             check_unconditional(&head.headers)?;
             check_type(&head.headers, &["application/json"])?;
-            let (body, _held) = read_body(context, body, CHANGES_BYTES).await?;
+            let (body, _held) = read_body(context, body, MAX_CHANGES_BYTES).await?;
             match route {
                 Route::Plan => plan(context, &body).await,
                 _ => apply(context, &body).await,
@@ -151,7 +152,12 @@ async fn asked(
     }
 }
 
-async fn read(context: &Asker, key: Key, query: Query, head: &Parts) -> Result<Whole, Problem> {
+async fn read(
+    context: &RequestContext,
+    key: Key,
+    query: Query,
+    head: &Parts,
+) -> Result<Whole, Problem> {
     let get = reads::get(key.clone(), query, &head.headers)?;
     context.startup_gate.wait(Some(get.timeout_ms)).await;
     match ask(context, Message::Get(get)).await {
@@ -162,7 +168,7 @@ async fn read(context: &Asker, key: Key, query: Query, head: &Parts) -> Result<W
 }
 
 async fn write(
-    context: &Asker,
+    context: &RequestContext,
     key: Key,
     query: Query,
     head: &Parts,
@@ -186,10 +192,11 @@ async fn write(
     }
 }
 
-async fn cluster(context: &Asker, view: View, mut query: Query) -> Result<Whole, Problem> {
-    let asked = match view {
+async fn cluster(context: &RequestContext, view: View, mut query: Query) -> Result<Whole, Problem> {
+    let handle_route = match view {
         View::Siblings => {
-            let (bucket, limit) = (query.take("bucket"), query.number("limit", SIBLINGS)?);
+            let (bucket, limit) =
+                (query.take("bucket"), query.number("limit", DEFAULT_SIBLINGS_LIMIT)?);
             // Any key shows whether the name is one.
             bucket.as_ref().map(|bucket| Key::new(bucket, b"k")).transpose()?;
             Question::Siblings { bucket, limit }
@@ -200,7 +207,7 @@ async fn cluster(context: &Asker, view: View, mut query: Query) -> Result<Whole,
         View::Doctor => Question::Doctor,
     };
     query.end()?;
-    let body: Bytes = match question(context, asked).await? {
+    let body: Bytes = match question(context, handle_route).await? {
         Answer::Siblings(list) => return Ok(reads::siblings(&list)),
         Answer::Status(status) => render::json_line(&status).into(),
         Answer::Members(members) => render::json_line(&members).into(),
@@ -211,9 +218,10 @@ async fn cluster(context: &Asker, view: View, mut query: Query) -> Result<Whole,
     Ok(json(body))
 }
 
-async fn plan(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
-    let (asked, changes) = changes::plan(body)?;
-    let Answer::Plan(plan) = question(context, asked).await.map_err(changes::refused)? else {
+async fn plan(context: &RequestContext, body: &[u8]) -> Result<Whole, Problem> {
+    let (handle_route, changes) = changes::plan(body)?;
+    let Answer::Plan(plan) = question(context, handle_route).await.map_err(changes::refused)?
+    else {
         return Err(Problem::wrong_answer());
     };
     let bytes = match question(context, Question::Status).await? {
@@ -224,7 +232,7 @@ async fn plan(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
     Ok(json(render::plan_json(&plan, &render::plan_id(&plan.basis, &changes), volume)))
 }
 
-async fn apply(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
+async fn apply(context: &RequestContext, body: &[u8]) -> Result<Whole, Problem> {
     match ask(context, Message::Question(changes::apply(body)?)).await {
         Ok(Message::Answer(Answer::Changed(changed))) => Ok(json(render::json_line(&changed))),
         Ok(Message::Answer(Answer::Undecided(why))) => Err(changes::undecided(why)),
@@ -236,10 +244,10 @@ async fn apply(context: &Asker, body: &[u8]) -> Result<Whole, Problem> {
 
 /// Reads a whole body, unless the client's credentials end while it arrives.
 async fn read_body(
-    context: &Asker,
+    context: &RequestContext,
     body: &mut Upload,
     most: usize,
 ) -> Result<(Bytes, Reservation), Problem> {
-    let lapse = async { Err(context.secrets.wait_until(|_| context.lapse()).await) };
+    let lapse = async { Err(context.secrets.wait_until(|_| context.credentials_error()).await) };
     body.read(&context.http.body_budget, most).or(lapse).await
 }

@@ -15,23 +15,23 @@ use crate::security::has_secret;
 use crate::server::shared::context::NodeContext;
 
 /// The time between two rounds, and before the first.
-const PACE: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time that a node has to answer. Shorter than [`PACE`], so that rounds do not overlap.
-const PATIENCE: Duration = Duration::from_millis(900);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(900);
 /// The nodes that are tried in a round.
-const MOST: usize = 16;
+const MAX_PROBES_PER_ROUND: usize = 16;
 
 /// The silent nodes that have another secret, or none.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Handshakes {
+pub(in crate::server) struct SecretProbes {
     last: Duration,
     locked_out: Arc<Mutex<BTreeSet<SocketAddr>>>,
 }
 
-impl Handshakes {
+impl SecretProbes {
     /// Whether it is time for the next round.
     pub(in crate::server) fn is_due(&self, now: Duration) -> bool {
-        now >= self.last + PACE
+        now >= self.last + PROBE_INTERVAL
     }
 
     /// Tries the silent nodes. Returns those that failed the last time.
@@ -43,12 +43,12 @@ impl Handshakes {
     ) -> BTreeSet<SocketAddr> {
         self.last = now;
         let reached = |addr: &&SocketAddr| context.links.open(context.advertise, **addr);
-        for addr in silent.iter().filter(reached).take(MOST).copied() {
+        for addr in silent.iter().filter(reached).take(MAX_PROBES_PER_ROUND).copied() {
             let (context, found) = (Arc::clone(context), Arc::clone(&self.locked_out));
             rt::spawn(async move {
                 let is_locked_out = match context.secrets.current() {
-                    Some(protection) => protection.is_locked_out(addr, PATIENCE).await,
-                    None => has_secret(addr, PATIENCE).await,
+                    Some(protection) => protection.is_locked_out(addr, PROBE_TIMEOUT).await,
+                    None => has_secret(addr, PROBE_TIMEOUT).await,
                 };
                 let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
                 if is_locked_out {

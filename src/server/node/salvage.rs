@@ -21,17 +21,17 @@ use crate::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, s
 /// How long a start waits for the other replicas, unless its options say otherwise.
 pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// After this time a start logs which replicas it waits for.
-const QUIET_WAIT: Duration = Duration::from_secs(1);
+const LOG_WAIT_AFTER: Duration = Duration::from_secs(1);
 /// The most damaged logs of a shard that an automatic salvage leaves, so that a failing disk does not fill up with them.
-const MAX_KEPT: usize = 3;
+const MAX_KEPT_LOGS: usize = 3;
 /// How often a running node looks whether the kept logs are still there.
-const KEPT_INTERVAL: Duration = Duration::from_secs(1);
+const KEPT_LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The code of the notice about a kept log.
 const SALVAGED: &str = "log-salvaged";
 
 /// Who decided on a salvage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Decided {
+pub(super) enum SalvageDecision {
     /// An operator, perhaps for the last copy. Nothing is removed.
     ByOperator,
     /// The node, after other replicas have answered. Older damaged logs may be removed.
@@ -48,7 +48,7 @@ pub(super) fn await_replicas(
     let verdict = peers.ask(state, None, |roll_call, now| {
         let replicas = state.other_replicas(|id| roll_call.has_answered(id, now));
         let OtherReplicas::Silent(names) = &replicas else { return Some(replicas) };
-        if now >= QUIET_WAIT && !std::mem::replace(&mut logged, true) {
+        if now >= LOG_WAIT_AFTER && !std::mem::replace(&mut logged, true) {
             log::warn!(
                 "waiting up to {} s for the other replicas ({}) before the damaged log is salvaged; if they \
                  are gone or damaged too, start with --salvage",
@@ -75,7 +75,7 @@ pub(super) fn salvage_shard(
     directory: &mut DataDirectory,
     shard: u16,
     options: Options,
-    decided: Decided,
+    decided: SalvageDecision,
 ) -> Result<(), StartError> {
     let dir = directory.shard(shard);
     let failed = |why| StartError::Store { shard, why: StoreError::Io(why) };
@@ -86,7 +86,7 @@ pub(super) fn salvage_shard(
         };
         // The partial copy may have taken all the free space.
         RealDisk::remove_spare(&dir)?;
-        if decided == Decided::ByOperator || !is_out_of_space(&why) {
+        if decided == SalvageDecision::ByOperator || !is_out_of_space(&why) {
             return Err(why);
         }
         match RealDisk::kept(&dir).map_err(failed)?.first() {
@@ -107,9 +107,10 @@ pub(super) fn salvage_shard(
         "shard {shard}: the log was salvaged: {saved}; the damaged log is kept in {}",
         kept.display()
     );
-    if decided == Decided::ByNode {
-        for (_, old) in RealDisk::kept(&dir).map_err(failed)?.iter().rev().skip(MAX_KEPT) {
-            remove_kept(old, &format!("only the newest {MAX_KEPT} are kept")).map_err(failed)?;
+    if decided == SalvageDecision::ByNode {
+        for (_, old) in RealDisk::kept(&dir).map_err(failed)?.iter().rev().skip(MAX_KEPT_LOGS) {
+            remove_kept(old, &format!("only the newest {MAX_KEPT_LOGS} are kept"))
+                .map_err(failed)?;
         }
     }
     Ok(())
@@ -148,7 +149,7 @@ pub(super) fn report_kept(
     notices.replace(SALVAGED, kept.iter().map(|log| notice(log)));
     async move {
         while !kept.is_empty() {
-            rt::sleep(KEPT_INTERVAL).await;
+            rt::sleep(KEPT_LOG_CHECK_INTERVAL).await;
             kept =
                 rt::blocking(move || kept.into_iter().filter(|log| log.exists()).collect()).await;
             notices.replace(SALVAGED, kept.iter().map(|log| notice(log)));

@@ -9,7 +9,7 @@ use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 
 use super::peers::Peers;
-use super::salvaging::{Decided, REPLICA_WAIT, await_replicas, salvage_shard};
+use super::salvage::{REPLICA_WAIT, SalvageDecision, await_replicas, salvage_shard};
 use crate::control::{ControlState, Predecessor, RollCall};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::data::data_directory::{DataDirectory, LastState};
@@ -22,7 +22,7 @@ use crate::server::shared::inbox::{Inbox, Mailbox, inbox};
 use crate::storage::{DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError};
 
 /// A driver and its shard, before its thread runs.
-pub(super) struct Prepared {
+pub(super) struct PreparedDriver {
     pub(super) poll: mio::Poll,
     pub(super) inbox: Inbox,
     pub(super) mailbox: Mailbox,
@@ -32,7 +32,7 @@ pub(super) struct Prepared {
 }
 
 /// A node between locking its directory and serving.
-pub(super) struct Opening<'a> {
+pub(super) struct Startup<'a> {
     pub(super) config: &'a NodeConfig,
     pub(super) options: &'a NodeOptions,
     pub(super) directory: &'a mut DataDirectory,
@@ -40,13 +40,13 @@ pub(super) struct Opening<'a> {
     pub(super) peers: Peers<'a>,
 }
 
-impl Opening<'_> {
+impl Startup<'_> {
     /// Opens the shards, and brings the control state in line with what they hold. Returns them with the
     /// restore-detection file that the node goes on with.
     pub(super) fn run(
         mut self,
         mut restore_file: Option<RestoreFile>,
-    ) -> Result<(Vec<Prepared>, Option<RestoreFile>), StartError> {
+    ) -> Result<(Vec<PreparedDriver>, Option<RestoreFile>), StartError> {
         let mut prepared = self.open_shards()?;
         if self.state.is_freshly_detached() {
             self.state.name_detached(self.peers.config)?;
@@ -58,7 +58,7 @@ impl Opening<'_> {
             && self.state.ring.is_none()
         {
             restore_file =
-                self.directory.part_from_original(restore_file, self.config.pages.as_deref())?;
+                self.directory.detach_from_original(restore_file, self.config.pages.as_deref())?;
         }
         if self.options.rejoin {
             self.state.set_predecessor(None);
@@ -69,10 +69,10 @@ impl Opening<'_> {
     }
 
     /// Opens the shards, and salvages the damaged ones if that is allowed.
-    fn open_shards(&mut self) -> Result<Vec<Prepared>, StartError> {
+    fn open_shards(&mut self) -> Result<Vec<PreparedDriver>, StartError> {
         let (config, last_actor_nonce) = (self.config, self.directory.last_actor_nonce());
         let options = Options { segment_bytes: config.segment_bytes, last_actor_nonce };
-        let mut decided = config.salvage.then_some(Decided::ByOperator);
+        let mut decided = config.salvage.then_some(SalvageDecision::ByOperator);
         let mut prepared = Vec::new();
         for opened in open_all(self.directory, options, config) {
             let Err(StartError::Store { shard, why: StoreError::Damaged { file, offset, why } }) =
@@ -89,7 +89,12 @@ impl Opening<'_> {
                     StartError::Store { shard, why: damaged(format!("{why}; {reason}")) }
                 })?;
             }
-            salvage_shard(self.directory, shard, options, *decided.get_or_insert(Decided::ByNode))?;
+            salvage_shard(
+                self.directory,
+                shard,
+                options,
+                *decided.get_or_insert(SalvageDecision::ByNode),
+            )?;
             prepared.push(open_shard(self.directory, shard, options, config)?);
         }
         Ok(prepared)
@@ -100,18 +105,20 @@ impl Opening<'_> {
     fn handle_lost_data(
         &mut self,
         restore_file: Option<&RestoreFile>,
-        prepared: &mut [Prepared],
+        prepared: &mut [PreparedDriver],
     ) -> Result<Option<Predecessor>, StartError> {
         let salvaged = self.directory.is_salvaged();
         let restored = self.config.restored || self.directory.is_restored();
-        let went_back = restored || self.directory.lacks(restore_file, &ends(prepared))?;
+        let went_back =
+            restored || self.directory.is_missing_synced_data(restore_file, &log_ends(prepared))?;
         // A salvaged log is shorter than the restore-detection file says, but it is still the original.
         let is_copy = restored || went_back && !salvaged;
         let original_runs = (!is_copy || self.config.keep_id) && self.original_runs();
         let lacks = went_back || original_runs;
         let (directory, state) = (&*self.directory, &mut *self.state);
         // A node that began to catch up under its present ID has already given up the ID before it.
-        let anew = |one: &Prepared| one.store.recovering() && !directory.was_used_by(state.id);
+        let anew =
+            |one: &PreparedDriver| one.store.recovering() && !directory.was_used_by(state.id);
         if !lacks && !salvaged && !state.forgot && !prepared.iter().any(anew) {
             return Ok(None);
         }
@@ -127,7 +134,7 @@ impl Opening<'_> {
         }
         let mut last = directory.last_state(restore_file)?;
         // A damaged log leaves the control state intact. Votes that only other members miss are in no file here.
-        last.whole = (last.whole || !lacks) && !state.forgot;
+        last.is_newest = (last.is_newest || !lacks) && !state.forgot;
         let advertise = self.peers.config.advertise;
         last.alone = self.config.seeds.iter().all(|seed| *seed == advertise.to_string());
         let copied =
@@ -163,7 +170,7 @@ fn open_all(
     directory: &DataDirectory,
     options: Options,
     config: &NodeConfig,
-) -> Vec<Result<Prepared, StartError>> {
+) -> Vec<Result<PreparedDriver, StartError>> {
     std::thread::scope(|scope| {
         let opening: Vec<_> = (0..directory.shards)
             .map(|shard| scope.spawn(move || open_shard(directory, shard, options, config)))
@@ -181,7 +188,7 @@ fn open_shard(
     shard: u16,
     options: Options,
     config: &NodeConfig,
-) -> Result<Prepared, StartError> {
+) -> Result<PreparedDriver, StartError> {
     let started = Instant::now();
     let dir = directory.shard(shard);
     let files = log_files(raise_limit(), directory.shards);
@@ -206,7 +213,7 @@ fn open_shard(
     let counters = Arc::new(Counters::default());
     let (mailbox, inbox) = inbox(waker, Arc::clone(&counters));
     let position = Arc::new(AtomicU64::new(store.synced().0));
-    Ok(Prepared { poll, inbox, mailbox, counters, store, position })
+    Ok(PreparedDriver { poll, inbox, mailbox, counters, store, position })
 }
 
 /// Opens a shard's directory for a node that syncs it in this way, and may keep so many of its files open.
@@ -216,19 +223,24 @@ fn open_disk(dir: &Path, sync: SyncMode, files: usize) -> Result<RealDisk, Direc
 }
 
 /// Where the logs end.
-pub(super) fn ends(prepared: &[Prepared]) -> Vec<LogEnd> {
+pub(super) fn log_ends(prepared: &[PreparedDriver]) -> Vec<LogEnd> {
     prepared.iter().map(|one| one.store.end()).collect()
 }
 
 /// Handles the loss of synced data, which may include this node's votes: the node continues under a new ID, and replaces
 /// the old member with the data that it has.
-fn give_up_id(state: &mut ControlState, prepared: &[Prepared], last: LastState, is_copy: bool) {
+fn give_up_id(
+    state: &mut ControlState,
+    prepared: &[PreparedDriver],
+    last: LastState,
+    is_copy: bool,
+) {
     let old = state.id;
     let (file, random) = (last.state.as_ref(), &mut UnwrapErr(SysRng));
     if is_copy {
-        state.succeed(file, last.whole, random);
+        state.succeed(file, last.is_newest, random);
     } else {
-        state.succeed_in_place(file, last.whole, random);
+        state.succeed_in_place(file, last.is_newest, random);
     }
     let retired = prepared.iter().map(|one| one.store.retired().count()).max();
     state.data_know(retired.unwrap_or(0));
@@ -247,9 +259,9 @@ fn save(directory: &DataDirectory, state: &ControlState) -> Result<(), StartErro
 
 /// Has the logs of a detached backup refuse the actors that were retired while it was made. A shard that first heard of
 /// them from the ring would empty its slots, to copy them from replicas that this cluster does not have.
-fn refuse_retired(state: &ControlState, prepared: &mut [Prepared]) -> Result<(), StartError> {
+fn refuse_retired(state: &ControlState, prepared: &mut [PreparedDriver]) -> Result<(), StartError> {
     let retired = state.ring.as_ref().map_or(&[][..], |ring| ring.dead.actors());
-    for (shard, Prepared { store, .. }) in (0..).zip(prepared) {
+    for (shard, PreparedDriver { store, .. }) in (0..).zip(prepared) {
         for actor in retired {
             if !store.retired().contains(*actor) && !store.refuses(*actor) {
                 store.stage_refused(*actor);
@@ -261,7 +273,7 @@ fn refuse_retired(state: &ControlState, prepared: &mut [Prepared]) -> Result<(),
 }
 
 /// Records that synced data are missing, before the restore-detection file says that the directory is complete.
-fn begin_recovering(prepared: &mut [Prepared]) -> Result<(), StartError> {
+fn begin_recovering(prepared: &mut [PreparedDriver]) -> Result<(), StartError> {
     for (shard, one) in (0..).zip(prepared) {
         one.store.begin_recovering().map_err(|why| StartError::Store { shard, why })?;
     }
