@@ -9,7 +9,7 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use super::staggered::Staggered;
 use crate::rt;
-use crate::security::{Credentials, NoTls, Stream};
+use crate::security::{Credentials, Stream, TlsConnectError};
 use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
 
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
@@ -98,7 +98,7 @@ async fn connect(
     let connected = credentials.connect(addr, limit).await;
     let (stream, token) = connected.map_err(|why| DialError {
         why: why.to_string(),
-        access_denied: !matches!(why, NoTls::Io(_)),
+        access_denied: !matches!(why, TlsConnectError::Io(_)),
     })?;
     Ok((stream, Hello { token: Some(Credential(token.to_text().to_string())), ..hello }))
 }

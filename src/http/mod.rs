@@ -21,12 +21,12 @@
 //! Invariant: an unknown parameter is an error, because a mistyped context would replace other values than the client
 //! meant. Nothing here waits. Not here: sockets and limits of time (`server`), and the JSON of answers (`show`).
 
+pub(crate) mod batch_lines;
 pub(crate) mod changes;
 pub(crate) mod content;
 pub(crate) mod exposition;
 pub(crate) mod guard;
 pub(crate) mod headers;
-pub(crate) mod lines;
 pub(crate) mod negotiation;
 pub(crate) mod openapi;
 pub(crate) mod percent;
@@ -41,10 +41,14 @@ use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 
 /// A response with all of its body.
-pub(crate) type Whole = Response<Bytes>;
+pub(crate) type FullResponse = Response<Bytes>;
 
 /// A response of this content type. No cache may keep it, because the next read may have another answer.
-pub(crate) fn respond(status: StatusCode, content: &'static str, body: impl Into<Bytes>) -> Whole {
+pub(crate) fn respond(
+    status: StatusCode,
+    content: &'static str,
+    body: impl Into<Bytes>,
+) -> FullResponse {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content));
@@ -53,11 +57,11 @@ pub(crate) fn respond(status: StatusCode, content: &'static str, body: impl Into
 }
 
 /// A successful answer in JSON.
-pub(crate) fn json(body: impl Into<Bytes>) -> Whole {
+pub(crate) fn json(body: impl Into<Bytes>) -> FullResponse {
     respond(StatusCode::OK, "application/json", body)
 }
 
 /// A successful answer in plain text.
-pub(crate) fn text(body: impl Into<Bytes>) -> Whole {
+pub(crate) fn text(body: impl Into<Bytes>) -> FullResponse {
     respond(StatusCode::OK, "text/plain; charset=utf-8", body)
 }

@@ -8,7 +8,7 @@ use hyper::header::{
 };
 use hyper::{HeaderMap, StatusCode};
 
-use super::Whole;
+use super::FullResponse;
 use super::headers::{elements, split_unquoted, without_parameters};
 use super::problem::Problem;
 
@@ -45,7 +45,10 @@ impl Preferences {
 
 /// The response to a GET or HEAD, or the one that the request's `accept`, `accept-encoding` and preconditions ask for
 /// instead. Errors stay as they are.
-pub(crate) fn select(request: &HeaderMap, mut response: Whole) -> Result<Whole, Problem> {
+pub(crate) fn select(
+    request: &HeaderMap,
+    mut response: FullResponse,
+) -> Result<FullResponse, Problem> {
     if !response.status().is_success() {
         return Ok(response);
     }

@@ -35,7 +35,7 @@ mod tests {
             for method in [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE] {
                 let told = item.get(method.as_str().to_lowercase()).is_some();
                 // HEAD goes wherever GET does, and is told where it is of use.
-                let takes = route.takes(&method) && (method != Method::HEAD || told);
+                let takes = route.allows_method(&method) && (method != Method::HEAD || told);
                 assert_eq!(told, takes, "{method} {path}");
             }
         }

@@ -6,7 +6,7 @@ use hyper::header::{ACCEPT_ENCODING, ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHEN
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 
-use super::{Whole, respond};
+use super::{FullResponse, respond};
 use crate::key::KeyError;
 use crate::render::json_line;
 use crate::wire::{Failure, FailureCode};
@@ -132,12 +132,12 @@ impl Problem {
     }
 
     /// The response.
-    pub(crate) fn response(&self) -> Whole {
+    pub(crate) fn response(&self) -> FullResponse {
         self.with_body(self.document())
     }
 
     /// The response with a body that has more than the error.
-    pub(crate) fn with_body(&self, body: String) -> Whole {
+    pub(crate) fn with_body(&self, body: String) -> FullResponse {
         let mut response = respond(self.status, "application/json", body);
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -168,7 +168,7 @@ pub(crate) fn check_method(method: &Method) -> Result<(), Problem> {
 }
 
 /// The response to a method that a path does not have.
-pub(crate) fn wrong_method(method: &Method, allowed: &'static str) -> Whole {
+pub(crate) fn wrong_method(method: &Method, allowed: &'static str) -> FullResponse {
     let problem = Problem::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "method_not_allowed",

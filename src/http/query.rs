@@ -11,7 +11,7 @@ use crate::render::words::typed_time;
 use crate::wire::Level;
 
 /// The time that a node may take if the client names none.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters of a request that were not looked at yet.
 #[derive(Debug, Default)]
@@ -67,7 +67,8 @@ impl Query {
     /// Takes the time that the node may take, in milliseconds.
     pub(crate) fn timeout(&mut self) -> Result<u32, Problem> {
         let time = self.take("timeout").map(|text| typed_time(&text));
-        let time = time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or(TIMEOUT);
+        let time =
+            time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or(DEFAULT_TIMEOUT);
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
     }
 

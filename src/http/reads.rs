@@ -10,19 +10,19 @@ use super::headers::{self, CONTEXT, FLOOR, set, set_context};
 use super::negotiation::Preferences;
 use super::problem::{Problem, ProblemJson};
 use super::query::Query;
-use super::{Whole, json, respond};
+use super::{FullResponse, json, respond};
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::render::{self, json_line, words};
 use crate::wire::{Get, GetReply, KeyPage, Question, SiblingList, Source};
 
 /// The media type of a value.
-const BYTES: &str = "application/octet-stream";
+const OCTET_STREAM: &str = "application/octet-stream";
 /// How many keys are listed if the client names no number.
-const KEYS: u32 = 1_000;
+const DEFAULT_KEYS_LIMIT: u32 = 1_000;
 /// A list with so many keys, or so many bytes of keys, is long enough whatever its client asks for.
-const ENOUGH_KEYS: u32 = 10_000;
-const ENOUGH_BYTES: usize = 1 << 20;
+const MAX_KEYS_PER_RESPONSE: u32 = 10_000;
+const MAX_KEY_BYTES_PER_RESPONSE: usize = 1 << 20;
 
 /// The forms in which a client takes the values of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Form {
     /// bytes would take it for the value.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let accepted = Preferences::of(headers, &ACCEPT);
-        let bytes = accepted.media_type(BYTES);
+        let bytes = accepted.media_type(OCTET_STREAM);
         if bytes == Some(0.0) {
             return Form::Json;
         }
@@ -48,7 +48,7 @@ impl Form {
             return Form::Raw;
         };
         // At equal weights a named type wins over a wildcard.
-        let is_named = accepted.named(BYTES).is_some();
+        let is_named = accepted.named(OCTET_STREAM).is_some();
         match bytes {
             Some(bytes) if bytes > json || bytes == json && is_named => Form::Either,
             _ => Form::Json,
@@ -73,18 +73,18 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get
 }
 
 /// The answer to a read.
-pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
-    let got = GetResponse::from(reply);
-    let count = got.values.len() + usize::from(got.omitted);
+pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullResponse {
+    let get_response = GetResponse::from(reply);
+    let count = get_response.values.len() + usize::from(get_response.omitted);
     let problem = (count != 1).then(|| match count {
-        0 => no_value(key, got.source),
-        _ => conflict(key, count, &got),
+        0 => no_value(key, get_response.source),
+        _ => conflict(key, count, &get_response),
     });
     let mut response = match (&problem, form) {
-        (None, Form::Raw | Form::Either) if got.omitted == 0 => {
-            let (dot, value) = &got.values[0];
+        (None, Form::Raw | Form::Either) if get_response.omitted == 0 => {
+            let (dot, value) = &get_response.values[0];
             let bytes = value.bytes.clone();
-            let mut response = respond(StatusCode::OK, BYTES, bytes);
+            let mut response = respond(StatusCode::OK, OCTET_STREAM, bytes);
             // A browser must not take a value for a page of this node.
             set(response.headers_mut(), "x-content-type-options", "nosniff");
             set(response.headers_mut(), "accept-ranges", "none");
@@ -99,25 +99,25 @@ pub(crate) fn got(key: &Key, form: Form, reply: GetReply) -> Whole {
         }
         (Some(problem), _) if count == 0 => problem.response(),
         (Some(problem), Form::Raw) => {
-            let got = render::get_form(key, &got);
-            problem.with_body(json_line(&Listed { error: problem.form(), got }))
+            let get_response = render::get_form(key, &get_response);
+            problem.with_body(json_line(&ErrorWithValues { error: problem.form(), get_response }))
         }
-        _ => json(render::get_json(key, &got)),
+        _ => json(render::get_json(key, &get_response)),
     };
     let headers = response.headers_mut();
-    if let Some(at) = last_expiry(&got) {
+    if let Some(at) = last_expiry(&get_response) {
         set(headers, "ringdove-expires-at", words::time(at));
     }
     set(headers, "vary", "accept");
-    set_context(headers, &got.context);
-    set(headers, "ringdove-answered", got.answered);
-    set(headers, "ringdove-needed", got.needed);
-    set(headers, "ringdove-source", source(got.source));
+    set_context(headers, &get_response.context);
+    set(headers, "ringdove-answered", get_response.answered);
+    set(headers, "ringdove-needed", get_response.needed);
+    set(headers, "ringdove-source", source(get_response.source));
     response
 }
 
 /// The list of keys with conflicting values. Headers say whether it has all of them.
-pub(crate) fn siblings(list: &SiblingList) -> Whole {
+pub(crate) fn siblings(list: &SiblingList) -> FullResponse {
     let mut response = json(render::siblings_json(list));
     set(response.headers_mut(), "ringdove-more", list.more);
     if !list.missing.is_empty() {
@@ -132,7 +132,7 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem
         bucket: Some(bucket),
         prefix: query.take("prefix").unwrap_or_default().into_bytes(),
         after: query.take("after").unwrap_or_default(),
-        limit: query.number("limit", KEYS)?.max(1),
+        limit: query.number("limit", DEFAULT_KEYS_LIMIT)?.max(1),
     };
     query.end()?;
     Ok(question)
@@ -140,12 +140,12 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem
 
 /// The question for the rest of a list that has fewer keys than its client asked for; `None` if it is complete or long
 /// enough.
-pub(crate) fn rest(asked: &Question, list: &KeyPage) -> Option<Question> {
+pub(crate) fn next_page(asked: &Question, list: &KeyPage) -> Option<Question> {
     let Question::Keys { bucket, prefix, limit, .. } = asked else { return None };
     let count = u32::try_from(list.keys.len()).unwrap_or(u32::MAX);
-    let limit = (*limit).min(ENOUGH_KEYS).saturating_sub(count);
+    let limit = (*limit).min(MAX_KEYS_PER_RESPONSE).saturating_sub(count);
     let bytes: usize = list.keys.iter().map(|line| line.key.len()).sum();
-    if limit == 0 || bytes >= ENOUGH_BYTES || list.next.is_empty() {
+    if limit == 0 || bytes >= MAX_KEY_BYTES_PER_RESPONSE || list.next.is_empty() {
         return None;
     }
     let (bucket, prefix, after) = (bucket.clone(), prefix.clone(), list.next.clone());
@@ -154,10 +154,10 @@ pub(crate) fn rest(asked: &Question, list: &KeyPage) -> Option<Question> {
 
 /// An error with the values that caused it.
 #[derive(Serialize)]
-struct Listed<'a, T: Serialize> {
+struct ErrorWithValues<'a, T: Serialize> {
     error: ProblemJson<'a>,
     #[serde(flatten)]
-    got: T,
+    get_response: T,
 }
 
 fn source(source: Source) -> &'static str {
@@ -169,10 +169,10 @@ fn source(source: Source) -> &'static str {
 }
 
 /// When the last of the values expires. `None` if one of them stays, or may stay.
-fn last_expiry(got: &GetResponse) -> Option<u64> {
+fn last_expiry(get_response: &GetResponse) -> Option<u64> {
     let all: Option<Vec<u64>> =
-        got.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
-    all.filter(|_| got.omitted == 0)?.into_iter().max()
+        get_response.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
+    all.filter(|_| get_response.omitted == 0)?.into_iter().max()
 }
 
 /// The error for a key without a value.
@@ -189,9 +189,9 @@ fn no_value(key: &Key, source: Source) -> Problem {
 }
 
 /// The error for a key with several values where one was expected.
-fn conflict(key: &Key, count: usize, got: &GetResponse) -> Problem {
-    let expires = got.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
-    let ttl = match (last_expiry(got), expires) {
+fn conflict(key: &Key, count: usize, get_response: &GetResponse) -> Problem {
+    let expires = get_response.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
+    let ttl = match (last_expiry(get_response), expires) {
         (Some(_), _) => " and this ringdove-expires-at; without it the result never expires",
         (None, true) => "; some of them expire, but the result only if you send ringdove-ttl",
         (None, false) => "",
@@ -218,13 +218,13 @@ mod tests {
             let line = KeyInfo { bucket: "b".to_owned(), key: key.to_vec(), siblings: 1 };
             KeyPage { keys: vec![line; count], next: next.to_owned(), missing: vec![] }
         };
-        let rest = |text, page| rest(&asked(text), &page);
-        assert_eq!(rest("limit=5", page(3, b"k", "77")), Some(asked("limit=2&after=77")));
-        assert_eq!(rest("limit=0", page(0, b"k", "77")), Some(asked("limit=1&after=77")));
-        assert_eq!(rest("limit=5", page(5, b"k", "77")), None, "it is full");
-        assert_eq!(rest("limit=5", page(3, b"k", "")), None, "there are no more");
-        assert_eq!(rest("limit=4294967295", page(10_000, b"k", "77")), None);
-        assert_eq!(rest("limit=5000", page(300, &[b'k'; 4096], "77")), None);
+        let next_page = |text, page| next_page(&asked(text), &page);
+        assert_eq!(next_page("limit=5", page(3, b"k", "77")), Some(asked("limit=2&after=77")));
+        assert_eq!(next_page("limit=0", page(0, b"k", "77")), Some(asked("limit=1&after=77")));
+        assert_eq!(next_page("limit=5", page(5, b"k", "77")), None, "it is full");
+        assert_eq!(next_page("limit=5", page(3, b"k", "")), None, "there are no more");
+        assert_eq!(next_page("limit=4294967295", page(10_000, b"k", "77")), None);
+        assert_eq!(next_page("limit=5000", page(300, &[b'k'; 4096], "77")), None);
     }
 
     #[test]

@@ -101,7 +101,7 @@ impl Route {
     }
 
     /// The methods that it takes, as in the header `allow`. HEAD goes wherever GET does.
-    pub(crate) fn allows(&self) -> &'static str {
+    pub(crate) fn allow_header(&self) -> &'static str {
         match self {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
             Route::Bucket(_) => "GET, HEAD, POST",
@@ -116,13 +116,13 @@ impl Route {
     }
 
     /// Whether everybody may ask for it: probes and programs that read the description have no token.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_public(&self) -> bool {
         matches!(self, Route::Health(Health::Live | Health::Ready) | Route::OpenApi)
     }
 
     /// Whether it takes this method.
-    pub(crate) fn takes(&self, method: &Method) -> bool {
-        self.allows().split(", ").any(|allowed| allowed == method.as_str())
+    pub(crate) fn allows_method(&self, method: &Method) -> bool {
+        self.allow_header().split(", ").any(|allowed| allowed == method.as_str())
     }
 }
 

@@ -13,7 +13,7 @@ use super::headers::{
 };
 use super::problem::Problem;
 use super::query::Query;
-use super::{Whole, json};
+use super::{FullResponse, json};
 use crate::client::PutResponse;
 use crate::key::Key;
 use crate::render;
@@ -197,7 +197,7 @@ pub(super) fn operation_of(text: &str) -> Result<u128, Problem> {
 
 /// The facts about a write that its answer needs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Written {
+pub(crate) struct WriteSummary {
     operation: u128,
     repeatable: bool,
     strict: bool,
@@ -205,12 +205,12 @@ pub(crate) struct Written {
     ttl_ms: Option<u64>,
 }
 
-impl Written {
+impl WriteSummary {
     /// Those of this write.
     pub(crate) fn of(put: &Put) -> Self {
         let repeatable = put.basis != Basis::Overwrite;
         let (has_value, ttl_ms) = (put.value.is_some(), ttl_of(put));
-        Written { operation: put.operation, repeatable, strict: put.strict, has_value, ttl_ms }
+        WriteSummary { operation: put.operation, repeatable, strict: put.strict, has_value, ttl_ms }
     }
 
     /// The result of the write.
@@ -219,7 +219,7 @@ impl Written {
     }
 
     /// The error when the node stopped before it could tell the outcome.
-    pub(crate) fn unheard(self) -> Problem {
+    pub(crate) fn node_stopped(self) -> Problem {
         self.unknown(
             "the node stopped before it could answer; the write may have happened".to_owned(),
         )
@@ -234,7 +234,7 @@ impl Written {
     }
 
     /// The error when too few replicas confirmed it in time.
-    pub(super) fn late(self, reply: &PutReply) -> Problem {
+    pub(super) fn timed_out(self, reply: &PutReply) -> Problem {
         let (who, said) = match self.strict {
             true => ("replicas", reply.owners),
             false => ("replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks)),
@@ -258,10 +258,10 @@ impl Written {
     }
 
     /// The answer to a write.
-    pub(crate) fn answer(self, reply: PutReply) -> Whole {
+    pub(crate) fn answer(self, reply: PutReply) -> FullResponse {
         let mut response = match reply.outcome {
             Outcome::Ok => json(render::put_json(&self.done(reply.clone()), None)),
-            Outcome::Unknown => self.late(&reply).response(),
+            Outcome::Unknown => self.timed_out(&reply).response(),
         };
         let headers = response.headers_mut();
         set_context(headers, &reply.context);
@@ -355,7 +355,7 @@ mod tests {
         };
         let told = |query| {
             let named = write(query, &[("idempotency-key", "000000000000000000000000000000ff")]);
-            let response = Written::of(&named.unwrap()).answer(reply.clone());
+            let response = WriteSummary::of(&named.unwrap()).answer(reply.clone());
             assert_eq!(response.status(), 504);
             assert_eq!(response.headers()["ringdove-answered"], "1");
             serde_json::from_slice::<serde_json::Value>(response.body()).unwrap()["error"].clone()

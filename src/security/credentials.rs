@@ -7,7 +7,7 @@ use super::authority::{authority_certificate, pem_of};
 use super::secret_file::Secrets;
 use super::socket::Tls;
 use super::stream::Stream;
-use super::tls::{self, NoTls, Way};
+use super::tls::{self, Connector, TlsConnectError};
 use super::token::{Buckets, Grant, Role, Token, TokenError};
 
 /// The right to use a cluster that has a secret.
@@ -72,7 +72,7 @@ impl Credentials {
     )]
     pub(crate) fn begin(&self) -> (Box<Tls>, Token) {
         let token = self.tokens().swap_remove(0);
-        let way = Way::of_client(token.authority()).expect("a key of 32 bytes");
+        let way = Connector::of_client(token.authority()).expect("a key of 32 bytes");
         (Box::new(way.begin()), token)
     }
 
@@ -87,7 +87,7 @@ impl Credentials {
         'tokens: for token in tokens {
             let one = Credentials::from(token);
             for node in nodes {
-                if matches!(one.connect(*node, limit).await, Err(NoTls::Foreign)) {
+                if matches!(one.connect(*node, limit).await, Err(TlsConnectError::Foreign)) {
                     continue 'tokens;
                 }
             }
@@ -101,13 +101,13 @@ impl Credentials {
         &self,
         addr: SocketAddr,
         limit: Duration,
-    ) -> Result<(Stream, Token), NoTls> {
-        let mut why = NoTls::Foreign;
+    ) -> Result<(Stream, Token), TlsConnectError> {
+        let mut why = TlsConnectError::Foreign;
         for token in self.tokens() {
-            let way = Way::of_client(token.authority()).expect("a key of 32 bytes");
+            let way = Connector::of_client(token.authority()).expect("a key of 32 bytes");
             match tls::connect(&[way], addr, limit).await {
                 Ok(stream) => return Ok((stream, token)),
-                Err(NoTls::Foreign) => why = NoTls::Foreign,
+                Err(TlsConnectError::Foreign) => why = TlsConnectError::Foreign,
                 Err(other) => return Err(other),
             }
         }

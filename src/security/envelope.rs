@@ -39,7 +39,7 @@ const HEAD_BYTES: usize = 8;
 const PAYLOAD: u8 = 0;
 const INTRODUCTION: u8 = 1;
 /// Counts that may arrive this much late.
-const WINDOW: u64 = 128;
+const REPLAY_WINDOW_SIZE: u64 = 128;
 /// Addresses that are remembered. One that is forgotten costs an introduction.
 const PEERS_MAX: usize = 4096;
 
@@ -50,7 +50,7 @@ pub(crate) struct Envelope {
     run_id: u64,
     count: u64,
     /// The counts of each life that was heard. Only members add one, by a restart.
-    heard: HashMap<u64, Window>,
+    replay_windows: HashMap<u64, ReplayWindow>,
     peers: HashMap<SocketAddr, Peer>,
 }
 
@@ -66,12 +66,12 @@ struct Peer {
     /// The count of the last datagram for it.
     last: u64,
     /// That datagram, if it named no life: so no process has taken it, and it will be sent again.
-    unheard: Option<Vec<u8>>,
+    unconfirmed: Option<Vec<u8>>,
 }
 
 /// The counts that came from one life.
 #[derive(Debug, Default, Clone, Copy)]
-struct Window {
+struct ReplayWindow {
     highest: u64,
     /// Bit `n` stands for the count `highest - n`.
     seen: u128,
@@ -91,7 +91,7 @@ pub(crate) enum Opened {
 }
 
 /// The sealed part of a datagram.
-struct Letter<'a> {
+struct Plaintext<'a> {
     kind: u8,
     run_id: u64,
     count: u64,
@@ -99,16 +99,16 @@ struct Letter<'a> {
     body: &'a [u8],
 }
 
-impl Window {
+impl ReplayWindow {
     /// Notes a count, and returns whether it is new.
-    fn take(&mut self, count: u64) -> bool {
+    fn check_and_record(&mut self, count: u64) -> bool {
         if count > self.highest {
             let ahead = count - self.highest;
-            self.seen = if ahead < WINDOW { self.seen << ahead } else { 0 };
+            self.seen = if ahead < REPLAY_WINDOW_SIZE { self.seen << ahead } else { 0 };
             self.highest = count;
         }
         let late = self.highest - count;
-        let bit = if late < WINDOW { 1 << late } else { 0 };
+        let bit = if late < REPLAY_WINDOW_SIZE { 1 << late } else { 0 };
         let is_new = bit != 0 && self.seen & bit == 0;
         self.seen |= bit;
         is_new
@@ -123,7 +123,7 @@ impl GossipKey {
         GossipKey { hint: id.0[..3].try_into().expect("8 bytes"), key }
     }
 
-    fn seal(&self, letter: &Letter<'_>) -> Vec<u8> {
+    fn seal(&self, letter: &Plaintext<'_>) -> Vec<u8> {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).expect("the system gives random bytes");
         let mut sealed = Vec::with_capacity(letter.body.len() + 64);
@@ -140,12 +140,18 @@ impl GossipKey {
         [&head, nonce.as_slice(), &sealed].concat()
     }
 
-    fn open<'a>(&self, head: &[u8], nonce: Nonce, sealed: &'a mut [u8]) -> Option<Letter<'a>> {
+    fn open<'a>(&self, head: &[u8], nonce: Nonce, sealed: &'a mut [u8]) -> Option<Plaintext<'a>> {
         let open = self.key.open_in_place(nonce, Aad::from(head), sealed).ok()?;
         let (numbers, body) = open.split_at_checked(25)?;
         let number =
             |at: usize| u64::from_be_bytes(numbers[at..at + 8].try_into().expect("8 bytes"));
-        Some(Letter { kind: numbers[0], run_id: number(1), count: number(9), to: number(17), body })
+        Some(Plaintext {
+            kind: numbers[0],
+            run_id: number(1),
+            count: number(9),
+            to: number(17),
+            body,
+        })
     }
 }
 
@@ -159,15 +165,15 @@ impl Envelope {
             plain: false,
             run_id: u64::from_be_bytes(run_id),
             count: 0,
-            heard: HashMap::new(),
+            replay_windows: HashMap::new(),
             peers: HashMap::new(),
         };
-        envelope.change(secrets);
+        envelope.set_secrets(secrets);
         envelope
     }
 
     /// Uses other secrets from now on. Without any, datagrams travel as they are.
-    pub(crate) fn change(&mut self, secrets: Option<&Secrets>) {
+    pub(crate) fn set_secrets(&mut self, secrets: Option<&Secrets>) {
         let all = secrets.map_or(&[][..], |secrets| &secrets.all);
         self.keys = all.iter().map(GossipKey::new).collect();
         self.plain = secrets.is_none_or(|secrets| secrets.plain);
@@ -185,14 +191,14 @@ impl Envelope {
         let peer = self.peers.entry(to).or_default();
         peer.last = self.count;
         let run_id = peer.run_id;
-        peer.unheard = run_id.is_none().then(|| datagram.clone());
+        peer.unconfirmed = run_id.is_none().then(|| datagram.clone());
         let mut packets = self.packets(PAYLOAD, run_id.unwrap_or(0), &datagram);
         packets.extend((self.plain && run_id.is_none()).then_some(datagram));
         packets
     }
 
     fn packets(&self, kind: u8, to: u64, body: &[u8]) -> Vec<Vec<u8>> {
-        let letter = Letter { kind, run_id: self.run_id, count: self.count, to, body };
+        let letter = Plaintext { kind, run_id: self.run_id, count: self.count, to, body };
         self.keys.iter().map(|key| key.seal(&letter)).collect()
     }
 
@@ -222,12 +228,12 @@ impl Envelope {
                 Opened::Nothing
             };
         }
-        if !self.heard.entry(letter.run_id).or_default().take(letter.count) {
+        if !self.replay_windows.entry(letter.run_id).or_default().check_and_record(letter.count) {
             return Opened::Nothing;
         }
         match letter.kind {
             PAYLOAD => Opened::Datagram(letter.body.to_vec()),
-            _ => self.introduced(letter.run_id, letter.body),
+            _ => self.on_introduction(letter.run_id, letter.body),
         }
     }
 
@@ -250,22 +256,22 @@ impl Envelope {
     }
 
     /// Tells the sender of a datagram which life this is.
-    fn introduce(&mut self, key: usize, from: SocketAddr, about: &Letter<'_>) -> Opened {
+    fn introduce(&mut self, key: usize, from: SocketAddr, about: &Plaintext<'_>) -> Opened {
         self.count += 1;
         let body = about.count.to_be_bytes();
         let (run_id, count) = (self.run_id, self.count);
-        let letter = Letter { kind: INTRODUCTION, run_id, count, to: about.run_id, body: &body };
+        let letter = Plaintext { kind: INTRODUCTION, run_id, count, to: about.run_id, body: &body };
         Opened::Send(from, vec![self.keys[key].seal(&letter)])
     }
 
     /// Another node answered the datagram with this count by an introduction.
-    fn introduced(&mut self, run_id: u64, count: &[u8]) -> Opened {
+    fn on_introduction(&mut self, run_id: u64, count: &[u8]) -> Opened {
         let Ok(count) = count.try_into().map(u64::from_be_bytes) else { return Opened::Nothing };
         let Some((&to, peer)) = self.peers.iter_mut().find(|(_, peer)| peer.last == count) else {
             return Opened::Nothing;
         };
         peer.run_id = Some(run_id);
-        match peer.unheard.take() {
+        match peer.unconfirmed.take() {
             Some(datagram) => Opened::Send(to, self.seal(to, datagram)),
             None => Opened::Nothing,
         }

@@ -14,7 +14,7 @@ use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, Tag};
 
 use super::pem::{Kind, Section, sections};
-use super::private_file::{Unusable, read_private_bytes, read_public_bytes};
+use super::private_file::{FileProblem, read_private_bytes, read_public_bytes};
 use crate::shell;
 
 /// A certificate chain with its key.
@@ -28,13 +28,13 @@ pub(crate) struct HostCertificate {
 /// The first and the last second in which a certificate is valid.
 #[derive(Debug, Clone)]
 pub(crate) struct Validity {
-    pub(crate) from: Moment,
-    pub(crate) until: Moment,
+    pub(crate) from: CertificateTime,
+    pub(crate) until: CertificateTime,
 }
 
 /// A time in a certificate.
 #[derive(Debug, Clone)]
-pub(crate) struct Moment {
+pub(crate) struct CertificateTime {
     /// Seconds since 1970.
     pub(crate) seconds: i64,
     /// The date and time for people.
@@ -43,7 +43,7 @@ pub(crate) struct Moment {
 
 impl HostCertificate {
     /// Reads a certificate chain and its key. Both may be in one file.
-    pub(crate) fn read(chain: &Path, key: &Path) -> Result<Self, Unusable> {
+    pub(crate) fn read(chain: &Path, key: &Path) -> Result<Self, FileProblem> {
         let certificates = certificates_in(chain, &read_public_bytes(chain)?)?;
         let signing_key = key_in(key, &read_private_bytes(key)?)?;
         HostCertificate::new((chain, certificates), (key, signing_key))
@@ -51,7 +51,7 @@ impl HostCertificate {
 
     /// Reads a certificate chain and its key from memory.
     #[cfg(any(feature = "fuzzing", test))]
-    pub(crate) fn parse(chain: &[u8], key: &[u8]) -> Result<Self, Unusable> {
+    pub(crate) fn parse(chain: &[u8], key: &[u8]) -> Result<Self, FileProblem> {
         let paths = (Path::new("host.pem"), Path::new("host.key"));
         let (certificates, key) = (certificates_in(paths.0, chain), key_in(paths.1, key));
         HostCertificate::new((paths.0, certificates?), (paths.1, key?))
@@ -60,20 +60,20 @@ impl HostCertificate {
     fn new(
         (chain_path, mut chain): (&Path, Vec<(CertificateDer<'static>, Validity)>),
         (key_path, key): (&Path, Arc<dyn SigningKey>),
-    ) -> Result<Self, Unusable> {
+    ) -> Result<Self, FileProblem> {
         let (chain_name, key_name) = (chain_path.display(), key_path.display());
         let check = |certificate: &CertificateDer<'static>| {
             CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match()
         };
         let Some(own) = chain.iter().position(|(certificate, _)| check(certificate).is_ok()) else {
             return Err(match check(&chain[0].0) {
-                Err(rustls::Error::InvalidCertificate(_)) => Unusable::new(
+                Err(rustls::Error::InvalidCertificate(_)) => FileProblem::new(
                     format!(
                         "the certificate in {chain_name} is of X.509 version 1, or has an extension that TLS clients refuse"
                     ),
                     "make one of version 3, with the host's name as subjectAltName",
                 ),
-                _ => Unusable::new(
+                _ => FileProblem::new(
                     format!(
                         "the key in {key_name} belongs to another certificate than {chain_name}"
                     ),
@@ -105,28 +105,28 @@ impl PartialEq for HostCertificate {
 fn certificates_in(
     path: &Path,
     bytes: &[u8],
-) -> Result<Vec<(CertificateDer<'static>, Validity)>, Unusable> {
+) -> Result<Vec<(CertificateDer<'static>, Validity)>, FileProblem> {
     let sections = sections(path, bytes)?;
     let mut chain = Vec::new();
     for section in sections.iter().filter(|section| section.kind == Kind::Certificate) {
         let validity = validity_of(&section.der).map_err(|_| {
             let (number, path) = (chain.len() + 1, path.display());
             let fact = format!("certificate {number} in {path} is corrupt, or not X.509");
-            Unusable::new(fact, "copy the whole file again")
+            FileProblem::new(fact, "copy the whole file again")
         })?;
         chain.push((CertificateDer::from(section.der.to_vec()), validity));
     }
     if chain.is_empty() { Err(wrong_file(path, &sections, Kind::Certificate)) } else { Ok(chain) }
 }
 
-fn key_in(path: &Path, bytes: &[u8]) -> Result<Arc<dyn SigningKey>, Unusable> {
+fn key_in(path: &Path, bytes: &[u8]) -> Result<Arc<dyn SigningKey>, FileProblem> {
     let sections = sections(path, bytes)?;
     let Some(section) = sections.iter().find(|section| section.kind == Kind::PrivateKey) else {
         return Err(wrong_file(path, &sections, Kind::PrivateKey));
     };
     let key = PrivateKeyDer::try_from(&section.der[..]).ok();
     key.and_then(|key| any_supported_type(&key).ok()).ok_or_else(|| {
-        Unusable::new(
+        FileProblem::new(
             format!("the key in {} is corrupt, or of an unsupported type", path.display()),
             "use RSA with 2048 bits or more, ECDSA with P-256, P-384 or P-521, or Ed25519",
         )
@@ -134,7 +134,7 @@ fn key_in(path: &Path, bytes: &[u8]) -> Result<Arc<dyn SigningKey>, Unusable> {
 }
 
 /// Says what a file holds instead of the certificate or key that is wanted.
-fn wrong_file(path: &Path, sections: &[Section], wanted: Kind) -> Unusable {
+fn wrong_file(path: &Path, sections: &[Section], wanted: Kind) -> FileProblem {
     let wants_key = wanted == Kind::PrivateKey;
     let (what, flag) =
         if wants_key { ("private key", "--tls-key") } else { ("certificate", "--tls-cert") };
@@ -143,7 +143,7 @@ fn wrong_file(path: &Path, sections: &[Section], wanted: Kind) -> Unusable {
     let is_telling = |section: &&Section| section.kind != Kind::Other("EC PARAMETERS".to_owned());
     let encrypted = sections.iter().find(|it| wants_key && it.kind == Kind::EncryptedKey);
     let Some(found) = encrypted.or(sections.iter().find(is_telling)) else {
-        return Unusable::new(
+        return FileProblem::new(
             format!("{} has no {what} in PEM or DER", path.display()),
             name_another,
         );
@@ -175,7 +175,7 @@ fn wrong_file(path: &Path, sections: &[Section], wanted: Kind) -> Unusable {
         }
         Kind::Other(label) => (&*format!("no {what} for TLS, but a section {label}"), name_another),
     };
-    Unusable::new(format!("{} has {holds}", path.display()), remedy)
+    FileProblem::new(format!("{} has {holds}", path.display()), remedy)
 }
 
 /// A name for the converted copy of a file. The advised command must not overwrite anything.
@@ -208,13 +208,13 @@ fn validity_of(certificate: &[u8]) -> ASN1Result<Validity> {
     })
 }
 
-fn moment(reader: BERReader<'_, '_>) -> ASN1Result<Moment> {
+fn moment(reader: BERReader<'_, '_>) -> ASN1Result<CertificateTime> {
     let time = match reader.lookahead_tag()? {
         TAG_UTCTIME => *reader.read_utctime()?.datetime(),
         _ => *reader.read_generalized_time()?.datetime(),
     };
     let text = format!("{} at {:02}:{:02} UTC", time.date(), time.hour(), time.minute());
-    Ok(Moment { seconds: time.unix_timestamp(), text })
+    Ok(CertificateTime { seconds: time.unix_timestamp(), text })
 }
 
 #[cfg(test)]

@@ -32,16 +32,16 @@ mod token;
 pub use credentials::{Credentials, authority_pem};
 pub(crate) use envelope::{Envelope, Opened};
 pub(crate) use host_certificate::HostCertificate;
-pub(crate) use node::{Protection, has_secret};
+pub(crate) use node::{NodeSecurity, has_secret};
 #[cfg(feature = "cli")]
 pub(crate) use private_file::is_exposed;
+pub(crate) use private_file::{FileProblem, is_readable_by_all};
 pub use private_file::{PrivateFileError, read_private};
-pub(crate) use private_file::{Unusable, is_readable_by_all};
 pub use secret::{ClusterSecret, SECRET_PREFIX, SecretError, SecretId};
 pub use secret_file::Secrets;
 #[cfg(any(feature = "cli", feature = "fuzzing"))]
 pub(crate) use secret_file::token_in;
 pub(crate) use socket::{Received, Tls, receive, send};
-pub(crate) use stream::{Link, ReadingHalf, Stream, WritingHalf};
-pub(crate) use tls::{NoTls, is_foreign};
+pub(crate) use stream::{DetachedStream, ReadingHalf, Stream, WritingHalf};
+pub(crate) use tls::{TlsConnectError, is_wrong_secret};
 pub use token::{Buckets, Grant, Role, TOKEN_PREFIX, Token, TokenError, number_text, typed_number};

@@ -14,23 +14,23 @@ use super::host_certificate::HostCertificate;
 use super::secret::{ClusterSecret, SecretId};
 use super::secret_file::Secrets;
 use super::stream::Stream;
-use super::tls::{self, Entrance, Member, NoTls, Way};
+use super::tls::{self, Acceptor, Connector, MemberIdentity, TlsConnectError};
 use super::token::{Grant, Signer, Token, TokenError};
 use crate::rt::{self, TcpStream};
 
 /// The secrets of a node, ready for use.
-pub(crate) struct Protection {
+pub(crate) struct NodeSecurity {
     /// Under which it is reached, the newest first.
     ids: Vec<SecretId>,
-    ways: Vec<Way>,
+    connectors: Vec<Connector>,
     signers: Vec<Signer>,
-    entrance: Entrance,
+    acceptor: Acceptor,
     secrets: Secrets,
     /// Nodes that have spoken TLS: they are never again dialled without it.
     reached: Mutex<BTreeSet<SocketAddr>>,
 }
 
-impl std::fmt::Debug for Protection {
+impl std::fmt::Debug for NodeSecurity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Protection")
             .field("ids", &self.ids)
@@ -39,27 +39,27 @@ impl std::fmt::Debug for Protection {
     }
 }
 
-impl Protection {
+impl NodeSecurity {
     /// Makes everything that follows from the secrets. Clients may also call the node by these names and addresses.
     pub(crate) fn new(
         secrets: &Secrets,
         hosts: &[String],
         own: Option<&HostCertificate>,
     ) -> Result<Self, String> {
-        let members = secrets.all.iter().map(|secret| Member::new(secret, hosts));
+        let members = secrets.all.iter().map(|secret| MemberIdentity::new(secret, hosts));
         let members = members.collect::<Result<Vec<_>, _>>()?;
-        Ok(Protection {
+        Ok(NodeSecurity {
             ids: members.iter().map(|member| member.id).collect(),
-            ways: members.iter().map(|member| member.way.clone()).collect(),
+            connectors: members.iter().map(|member| member.connector.clone()).collect(),
             signers: secrets.all.iter().map(Signer::new).collect(),
-            entrance: Entrance::new(&secrets.all, &members, own)?,
+            acceptor: Acceptor::new(&secrets.all, &members, own)?,
             secrets: secrets.clone(),
             reached: Mutex::default(),
         })
     }
 
     /// Remembers which nodes have spoken TLS with the secrets before.
-    pub(crate) fn follow(&self, earlier: &Protection) {
+    pub(crate) fn inherit_tls_peers(&self, earlier: &NodeSecurity) {
         self.reached().extend(earlier.reached().iter().copied());
     }
 
@@ -79,37 +79,39 @@ impl Protection {
     }
 
     /// Whether a connection that was let in before would be let in now: this is what its ends had proved.
-    pub(crate) fn still_takes(&self, is_under_tls: bool, secrets: [Option<SecretId>; 2]) -> bool {
+    pub(crate) fn still_accepts(&self, is_under_tls: bool, secrets: [Option<SecretId>; 2]) -> bool {
         let known = |secret: SecretId| self.ids.contains(&secret);
         if is_under_tls { secrets.into_iter().flatten().all(known) } else { self.secrets.plain }
     }
 
     /// Shakes hands with a caller that speaks TLS.
     pub(crate) async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
-        self.entrance.accept(socket).await
+        self.acceptor.accept(socket).await
     }
 
     /// Dials another member.
     pub(crate) async fn connect(&self, addr: SocketAddr, limit: Duration) -> io::Result<Stream> {
-        match tls::connect(&self.ways, addr, limit).await {
+        match tls::connect(&self.connectors, addr, limit).await {
             Ok(stream) => {
                 self.reached().insert(addr);
                 Ok(stream)
             }
-            Err(NoTls::Plain) if self.secrets.plain && !self.reached().contains(&addr) => {
+            Err(TlsConnectError::Plain)
+                if self.secrets.plain && !self.reached().contains(&addr) =>
+            {
                 Ok(rt::connect(addr, limit).await?.into())
             }
-            Err(NoTls::Io(error)) => Err(error),
+            Err(TlsConnectError::Io(error)) => Err(error),
             Err(why) => Err(io::Error::other(why.to_string())),
         }
     }
 
     /// Whether a node there takes connections, and has none of these secrets.
     pub(crate) async fn is_locked_out(&self, addr: SocketAddr, limit: Duration) -> bool {
-        match tls::connect(&self.ways, addr, limit).await {
-            Err(NoTls::Foreign) => true,
-            Err(NoTls::Plain) => !self.secrets.plain,
-            Err(NoTls::Io(_)) | Ok(_) => false,
+        match tls::connect(&self.connectors, addr, limit).await {
+            Err(TlsConnectError::Foreign) => true,
+            Err(TlsConnectError::Plain) => !self.secrets.plain,
+            Err(TlsConnectError::Io(_)) | Ok(_) => false,
         }
     }
 
@@ -133,6 +135,6 @@ impl Protection {
 
 /// Whether a node there takes connections and has a secret, for a node that has none: no node has this one.
 pub(crate) async fn has_secret(addr: SocketAddr, limit: Duration) -> bool {
-    let Ok(way) = Way::of_client(ClusterSecret::random().authority()) else { return false };
-    matches!(tls::connect(&[way], addr, limit).await, Err(NoTls::Foreign))
+    let Ok(way) = Connector::of_client(ClusterSecret::random().authority()) else { return false };
+    matches!(tls::connect(&[way], addr, limit).await, Err(TlsConnectError::Foreign))
 }

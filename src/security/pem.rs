@@ -10,7 +10,7 @@ use yasna::Tag;
 use yasna::tags::{TAG_BITSTRING, TAG_INTEGER, TAG_OCTETSTRING, TAG_OID, TAG_SEQUENCE};
 use zeroize::Zeroizing;
 
-use super::private_file::{Unusable, decode};
+use super::private_file::{FileProblem, decode};
 
 /// What a section of a file holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,14 +37,14 @@ pub(super) struct Section {
 }
 
 /// The sections of a file. Text between them is ignored, as OpenSSL does.
-pub(super) fn sections(path: &Path, bytes: &[u8]) -> Result<Vec<Section>, Unusable> {
+pub(super) fn sections(path: &Path, bytes: &[u8]) -> Result<Vec<Section>, FileProblem> {
     if let Some(kind) = kind_of_der(bytes) {
         return Ok(vec![Section { kind, der: Zeroizing::new(bytes.to_vec()), is_binary: true }]);
     }
     let text = decode(path, bytes)?;
     let sections = text.split("-----BEGIN ").skip(1).map(section);
     sections.collect::<Result<_, _>>().map_err(|why| {
-        Unusable::new(
+        FileProblem::new(
             format!("{} is invalid PEM: {why}", path.display()),
             "copy the whole file again",
         )

@@ -137,15 +137,15 @@ impl Permissions {
 }
 
 /// The path for an advised command. `doctor` shows a node's advice in another working directory.
-fn whole(path: &Path) -> std::path::PathBuf {
+fn absolute_path(path: &Path) -> std::path::PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
 /// What other users can do with a file that is not private, and what helps.
 pub(super) fn explain_exposed(path: &Path) -> (&'static str, String) {
     match path.metadata().map(|metadata| Permissions::new(path, &metadata)) {
-        Ok(permissions) => (permissions.exposure(), permissions.remedy(&whole(path))),
-        Err(_) => ("read", format!("type:\nchmod 600 {}", shell::path(whole(path)))),
+        Ok(permissions) => (permissions.exposure(), permissions.remedy(&absolute_path(path))),
+        Err(_) => ("read", format!("type:\nchmod 600 {}", shell::path(absolute_path(path)))),
     }
 }
 
@@ -159,7 +159,7 @@ pub(super) fn explain_denied(path: &Path) -> (String, String) {
             "it belongs to user {owner} and group {group} with mode {mode:04o}, and this process \
              runs as user {user}"
         );
-        return (why, permissions.remedy(&whole(path)));
+        return (why, permissions.remedy(&absolute_path(path)));
     }
     // The last directory that can be examined is the one that cannot be entered, unless a symbolic
     // link leads elsewhere.

@@ -46,16 +46,16 @@ pub enum PrivateFileError {
 
 /// Why a file cannot be used, in words.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Unusable {
+pub(crate) struct FileProblem {
     /// What is wrong, with the name of the file.
     pub(crate) fact: String,
     /// What helps. It is empty if the fact says so already. A command stands on a second line.
     pub(crate) remedy: String,
 }
 
-impl Unusable {
+impl FileProblem {
     pub(super) fn new(fact: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Unusable { fact: fact.into(), remedy: remedy.into() }
+        FileProblem { fact: fact.into(), remedy: remedy.into() }
     }
 
     /// What helps, as a full sentence.
@@ -72,7 +72,7 @@ impl Unusable {
     }
 }
 
-impl fmt::Display for Unusable {
+impl fmt::Display for FileProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let joint = if self.remedy.is_empty() { "" } else { "; " };
         write!(f, "{}{joint}{}", self.fact, self.remedy.replace('\n', " "))
@@ -82,28 +82,28 @@ impl fmt::Display for Unusable {
 impl PrivateFileError {
     /// The error in words. It looks at the file again, because the remedy depends on its owner and
     /// its file system.
-    fn explain(&self) -> Unusable {
+    fn explain(&self) -> FileProblem {
         match self {
             PrivateFileError::Io { path, why } => {
                 let (why, remedy) = explain_unreadable(path, why);
-                Unusable::new(format!("{} cannot be read: {why}", path.display()), remedy)
+                FileProblem::new(format!("{} cannot be read: {why}", path.display()), remedy)
             }
             PrivateFileError::Open(path) => {
                 #[cfg(unix)]
                 let (verb, remedy) = permissions::explain_exposed(path);
                 #[cfg(not(unix))]
                 let (verb, remedy) = ("read", "");
-                Unusable::new(format!("other users can {verb} {}", path.display()), remedy)
+                FileProblem::new(format!("other users can {verb} {}", path.display()), remedy)
             }
-            PrivateFileError::TooLong(path) => Unusable::new(
+            PrivateFileError::TooLong(path) => FileProblem::new(
                 format!("{} has more than {BYTES_MAX} bytes", path.display()),
                 "no secret, token, key or certificate is so large; name another file",
             ),
             PrivateFileError::Line { path, line, why } => {
                 let (why, remedy) = why.split_once("; ").unwrap_or((why, ""));
-                Unusable::new(format!("{}, line {line}: {why}", path.display()), remedy)
+                FileProblem::new(format!("{}, line {line}: {why}", path.display()), remedy)
             }
-            PrivateFileError::Empty(path) => Unusable::new(
+            PrivateFileError::Empty(path) => FileProblem::new(
                 format!("{} has no secret", path.display()),
                 "`ringdove secret new` makes one",
             ),
@@ -119,7 +119,7 @@ impl fmt::Display for PrivateFileError {
 
 impl std::error::Error for PrivateFileError {}
 
-impl From<PrivateFileError> for Unusable {
+impl From<PrivateFileError> for FileProblem {
     fn from(error: PrivateFileError) -> Self {
         error.explain()
     }

@@ -12,11 +12,11 @@ use std::io::{self, ErrorKind, Read, Write};
 use rustls::Connection;
 
 /// How much is read from a socket at a time.
-const CHUNK: usize = 64 * 1024;
+const READ_CHUNK_BYTES: usize = 64 * 1024;
 
 thread_local! {
     /// Where records lie until they are decrypted. One for each driver, because there are many connections.
-    static SEALED: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK]);
+    static CIPHERTEXT_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_CHUNK_BYTES]);
 }
 
 /// The TLS of one connection.
@@ -73,7 +73,7 @@ impl Tls {
         socket: &mut (impl Read + Write),
         into: &mut [u8],
     ) -> io::Result<Received> {
-        SEALED.with_borrow_mut(|sealed| self.read_through(sealed, socket, into))
+        CIPHERTEXT_BUFFER.with_borrow_mut(|sealed| self.read_through(sealed, socket, into))
     }
 
     fn read_through(
@@ -162,7 +162,7 @@ impl Tls {
     }
 
     /// Tells the other end that nothing follows, so that it can tell this from a cut connection.
-    pub(crate) fn say_goodbye(&mut self, socket: &mut impl Write) {
+    pub(crate) fn send_close_notify(&mut self, socket: &mut impl Write) {
         self.0.send_close_notify();
         // If there is no room, the end comes without it.
         let _ = self.flush(socket);

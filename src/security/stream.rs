@@ -16,22 +16,22 @@ use crate::rt::{self, TcpStream};
 /// A connection.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    carrier: Carrier,
+    transport: Transport,
     /// The secret that its ends have proved to each other, if the caller named one.
     secret: Option<SecretId>,
     /// Bytes that were read and nobody has taken yet.
-    ahead: Vec<u8>,
+    read_ahead: Vec<u8>,
 }
 
 #[derive(Debug)]
-enum Carrier {
+enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 /// A connection that was taken from the runtime.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct DetachedStream {
     /// The socket, non-blocking.
     pub(crate) socket: std::net::TcpStream,
     /// Its TLS, if it has any.
@@ -39,25 +39,25 @@ pub(crate) struct Link {
     /// The secret that its ends have proved to each other, if the caller named one.
     pub(crate) secret: Option<SecretId>,
     /// Bytes that came already.
-    pub(crate) ahead: Vec<u8>,
+    pub(crate) read_ahead: Vec<u8>,
 }
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Stream { carrier: Carrier::Plain(socket), secret: None, ahead: Vec::new() }
+        Stream { transport: Transport::Plain(socket), secret: None, read_ahead: Vec::new() }
     }
 }
 
 impl Stream {
     pub(super) fn under_tls(stream: TlsStream<TcpStream>, secret: Option<SecretId>) -> Self {
-        Stream { carrier: Carrier::Tls(Box::new(stream)), secret, ahead: Vec::new() }
+        Stream { transport: Transport::Tls(Box::new(stream)), secret, read_ahead: Vec::new() }
     }
 
     /// The socket.
     pub(crate) fn socket(&self) -> &TcpStream {
-        match &self.carrier {
-            Carrier::Plain(socket) => socket,
-            Carrier::Tls(stream) => stream.get_ref().0,
+        match &self.transport {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(stream) => stream.get_ref().0,
         }
     }
 
@@ -68,36 +68,39 @@ impl Stream {
 
     /// Whether the other end has shown the certificate of a member.
     pub(crate) fn is_member(&self) -> bool {
-        match &self.carrier {
-            Carrier::Plain(_) => false,
-            Carrier::Tls(stream) => stream.get_ref().1.peer_certificates().is_some(),
+        match &self.transport {
+            Transport::Plain(_) => false,
+            Transport::Tls(stream) => stream.get_ref().1.peer_certificates().is_some(),
         }
     }
 
     /// Waits until `tell` makes something of the first bytes, which stay unread. It must do so
     /// after a limited number of them.
-    pub(crate) async fn first<T>(&mut self, tell: impl Fn(&[u8]) -> Option<T>) -> io::Result<T> {
+    pub(crate) async fn peek_until<T>(
+        &mut self,
+        tell: impl Fn(&[u8]) -> Option<T>,
+    ) -> io::Result<T> {
         loop {
-            if let Some(told) = tell(&self.ahead) {
+            if let Some(told) = tell(&self.read_ahead) {
                 return Ok(told);
             }
             let mut more = [0; 256];
-            let read = match &mut self.carrier {
-                Carrier::Plain(socket) => socket.read(&mut more).await?,
-                Carrier::Tls(stream) => stream.read(&mut more).await?,
+            let read = match &mut self.transport {
+                Transport::Plain(socket) => socket.read(&mut more).await?,
+                Transport::Tls(stream) => stream.read(&mut more).await?,
             };
             if read == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            self.ahead.extend_from_slice(&more[..read]);
+            self.read_ahead.extend_from_slice(&more[..read]);
         }
     }
 
     /// Takes it away from the runtime, for a driver with a poll of its own.
-    pub(crate) fn take(self) -> io::Result<Link> {
-        let (socket, tls) = match self.carrier {
-            Carrier::Plain(socket) => (socket, None),
-            Carrier::Tls(stream) => {
+    pub(crate) fn detach(self) -> io::Result<DetachedStream> {
+        let (socket, tls) = match self.transport {
+            Transport::Plain(socket) => (socket, None),
+            Transport::Tls(stream) => {
                 let (socket, connection) = match *stream {
                     TlsStream::Client(stream) => {
                         let (socket, connection) = stream.into_inner();
@@ -111,19 +114,19 @@ impl Stream {
                 (socket, Some(Box::new(Tls::new(connection))))
             }
         };
-        let (secret, ahead) = (self.secret, self.ahead);
-        Ok(Link { socket: rt::into_std(socket)?, tls, secret, ahead })
+        let (secret, read_ahead) = (self.secret, self.read_ahead);
+        Ok(DetachedStream { socket: rt::into_std(socket)?, tls, secret, read_ahead })
     }
 
     /// Two halves, for tasks that read and write at the same time. Without TLS they do not wait for each other.
     pub(crate) fn split(self) -> (ReadingHalf, WritingHalf) {
-        match self.carrier {
-            Carrier::Plain(socket) => {
+        match self.transport {
+            Transport::Plain(socket) => {
                 let writing = Box::new(socket.clone());
-                let reading = Stream { carrier: Carrier::Plain(socket), ..self };
+                let reading = Stream { transport: Transport::Plain(socket), ..self };
                 (Box::new(reading), writing)
             }
-            Carrier::Tls(_) => {
+            Transport::Tls(_) => {
                 let (reading, writing) = lite::split(self);
                 (Box::new(reading), Box::new(writing))
             }
@@ -143,15 +146,15 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        if !self.ahead.is_empty() {
-            let count = self.ahead.len().min(into.len());
-            into[..count].copy_from_slice(&self.ahead[..count]);
-            self.ahead.drain(..count);
+        if !self.read_ahead.is_empty() {
+            let count = self.read_ahead.len().min(into.len());
+            into[..count].copy_from_slice(&self.read_ahead[..count]);
+            self.read_ahead.drain(..count);
             return Poll::Ready(Ok(count));
         }
-        match &mut self.carrier {
-            Carrier::Plain(socket) => Pin::new(socket).poll_read(context, into),
-            Carrier::Tls(stream) => match ready!(Pin::new(stream).poll_read(context, into)) {
+        match &mut self.transport {
+            Transport::Plain(socket) => Pin::new(socket).poll_read(context, into),
+            Transport::Tls(stream) => match ready!(Pin::new(stream).poll_read(context, into)) {
                 // A connection that is cut ends like any other: what it carries has lengths of its own.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(0)),
                 read => Poll::Ready(read),
@@ -162,9 +165,9 @@ impl AsyncRead for Stream {
 
 impl Stream {
     fn inner(&mut self) -> &mut (dyn AsyncWrite + Send + Unpin) {
-        match &mut self.carrier {
-            Carrier::Plain(socket) => socket,
-            Carrier::Tls(stream) => stream,
+        match &mut self.transport {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(stream) => stream,
         }
     }
 }

@@ -11,10 +11,10 @@ use crate::rt::{self, TcpListener};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
-fn protection(secrets: &[&ClusterSecret], plain: bool) -> Protection {
+fn protection(secrets: &[&ClusterSecret], plain: bool) -> NodeSecurity {
     let all = secrets.iter().map(|secret| (*secret).clone()).collect();
     let hosts = ["127.0.0.1".to_owned(), "db.example".to_owned()];
-    Protection::new(&Secrets { all, plain }, &hosts, None).expect("certificates")
+    NodeSecurity::new(&Secrets { all, plain }, &hosts, None).expect("certificates")
 }
 
 fn credentials(secret: &ClusterSecret) -> Credentials {
@@ -23,7 +23,7 @@ fn credentials(secret: &ClusterSecret) -> Credentials {
 }
 
 /// Lets callers in, repeats their first byte, and tells of each whether it is a member, or why it was refused.
-async fn listen(host: Protection) -> (SocketAddr, async_channel::Receiver<Result<bool, String>>) {
+async fn listen(host: NodeSecurity) -> (SocketAddr, async_channel::Receiver<Result<bool, String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");
     let (tell, told) = async_channel::unbounded();
@@ -31,7 +31,7 @@ async fn listen(host: Protection) -> (SocketAddr, async_channel::Receiver<Result
         while let Ok((socket, _)) = listener.accept().await {
             let met = async {
                 let mut stream = host.accept(socket).await?;
-                let byte = stream.first(|bytes| bytes.first().copied()).await?;
+                let byte = stream.peek_until(|bytes| bytes.first().copied()).await?;
                 stream.write_all(&[byte]).await?;
                 stream.flush().await?;
                 std::io::Result::Ok(stream.is_member())
@@ -159,8 +159,9 @@ fn a_driver_goes_on_where_the_handshake_ended() {
         });
         let mut far = far;
         let first: [u8; 4] =
-            far.first(|bytes| bytes.first_chunk().copied()).await.expect("some bytes");
-        let Link { mut socket, tls, ahead, secret: proved } = far.take().expect("a socket");
+            far.peek_until(|bytes| bytes.first_chunk().copied()).await.expect("some bytes");
+        let DetachedStream { mut socket, tls, read_ahead: ahead, secret: proved } =
+            far.detach().expect("a socket");
         assert_eq!(proved, Some(SecretId::of(&secret)));
         let mut tls = tls.expect("it is under TLS");
         assert!(ahead.starts_with(&first));
@@ -182,7 +183,7 @@ fn a_driver_goes_on_where_the_handshake_ended() {
                     Err(error) => panic!("{error}"),
                 }
             }
-            tls.say_goodbye(&mut socket);
+            tls.send_close_notify(&mut socket);
         });
         echoed.await;
         writing.await;

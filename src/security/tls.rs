@@ -43,7 +43,7 @@ use super::stream::Stream;
 use crate::rt::{self, TcpStream};
 
 /// The protocols that both ends may name in their greeting. Programs that name neither are let in, too.
-const PROTOCOLS: [&[u8]; 2] = [b"ringdove", b"http/1.1"];
+const ALPN_PROTOCOLS: [&[u8]; 2] = [b"ringdove", b"http/1.1"];
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
@@ -56,22 +56,22 @@ fn roots(public_keys: impl IntoIterator<Item = [u8; 32]>) -> Arc<RootCertStore> 
 
 /// A way to other nodes under one secret.
 #[derive(Clone)]
-pub(crate) struct Way {
+pub(crate) struct Connector {
     id: SecretId,
     name: ServerName<'static>,
     config: Arc<ClientConfig>,
 }
 
-impl fmt::Debug for Way {
+impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Way({:?})", self.name)
     }
 }
 
-impl Way {
+impl Connector {
     /// For a client, which shows no certificate. It knows only the authority's public key.
     pub(super) fn of_client(public_key: [u8; 32]) -> Result<Self, rustls::Error> {
-        Way::new(public_key, None)
+        Connector::new(public_key, None)
     }
 
     /// The TLS of a new connection, before its handshake.
@@ -98,15 +98,15 @@ impl Way {
             None => config.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        config.alpn_protocols = vec![PROTOCOLS[0].to_vec()];
+        config.alpn_protocols = vec![ALPN_PROTOCOLS[0].to_vec()];
         let id = SecretId::of_key(&public_key);
-        Ok(Way { id, name: member_name(id), config: Arc::new(config) })
+        Ok(Connector { id, name: member_name(id), config: Arc::new(config) })
     }
 }
 
 /// Why no connection under a secret came about.
 #[derive(Debug)]
-pub(crate) enum NoTls {
+pub(crate) enum TlsConnectError {
     /// The node did not answer as TLS does: it has no secret, or another program listens there.
     Plain,
     /// The node has none of the secrets.
@@ -115,43 +115,43 @@ pub(crate) enum NoTls {
     Io(io::Error),
 }
 
-impl fmt::Display for NoTls {
+impl fmt::Display for TlsConnectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NoTls::Plain => f.write_str(
+            TlsConnectError::Plain => f.write_str(
                 "the node has no secret, so nothing was sent; start it with one, or ask without --secret-file and --token-file",
             ),
-            NoTls::Foreign => f.write_str("the node has another secret, so nothing was sent"),
-            NoTls::Io(error) => error.fmt(f),
+            TlsConnectError::Foreign => f.write_str("the node has another secret, so nothing was sent"),
+            TlsConnectError::Io(error) => error.fmt(f),
         }
     }
 }
 
 /// Connects under the first of these secrets that the other node has.
 pub(crate) async fn connect(
-    ways: &[Way],
+    ways: &[Connector],
     addr: SocketAddr,
     limit: Duration,
-) -> Result<Stream, NoTls> {
+) -> Result<Stream, TlsConnectError> {
     for way in ways {
-        let socket = rt::connect(addr, limit).await.map_err(NoTls::Io)?;
+        let socket = rt::connect(addr, limit).await.map_err(TlsConnectError::Io)?;
         let connector = TlsConnector::from(Arc::clone(&way.config));
         let shaken = rt::timeout(limit, connector.connect(way.name.clone(), socket)).await;
         match shaken.unwrap_or_else(|late| Err(late.into())) {
             Ok(stream) => return Ok(Stream::under_tls(stream.into(), Some(way.id))),
             Err(error) => match refusal(&error) {
                 Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {}
-                Some(rustls::Error::InvalidCertificate(_)) => return Err(NoTls::Foreign),
-                Some(rustls::Error::InvalidMessage(_)) => return Err(NoTls::Plain),
-                _ => return Err(NoTls::Io(error)),
+                Some(rustls::Error::InvalidCertificate(_)) => return Err(TlsConnectError::Foreign),
+                Some(rustls::Error::InvalidMessage(_)) => return Err(TlsConnectError::Plain),
+                _ => return Err(TlsConnectError::Io(error)),
             },
         }
     }
-    Err(NoTls::Foreign)
+    Err(TlsConnectError::Foreign)
 }
 
 /// Whether a caller's handshake failed because it has another secret.
-pub(crate) fn is_foreign(error: &io::Error) -> bool {
+pub(crate) fn is_wrong_secret(error: &io::Error) -> bool {
     // The first: it asked for a member under a secret that is not here.
     matches!(refusal(error), Some(rustls::Error::General(_) | rustls::Error::InvalidCertificate(_)))
 }
@@ -161,15 +161,15 @@ fn refusal(error: &io::Error) -> Option<&rustls::Error> {
 }
 
 /// The certificate of a node under one secret, and its way to others.
-pub(super) struct Member {
+pub(super) struct MemberIdentity {
     pub(super) id: SecretId,
     public_key: [u8; 32],
     certified: Arc<CertifiedKey>,
     /// The way to other members.
-    pub(super) way: Way,
+    pub(super) connector: Connector,
 }
 
-impl Member {
+impl MemberIdentity {
     /// Makes a certificate for this process. Clients may also call it by these names and addresses.
     pub(super) fn new(secret: &ClusterSecret, hosts: &[String]) -> Result<Self, String> {
         let public_key = secret.authority();
@@ -178,27 +178,30 @@ impl Member {
         let (chain, key) = (vec![own.certificate.clone()], own.key.clone_key());
         let certified = CertifiedKey::from_der(chain, key, &provider());
         let certified = certified.map_err(|error| error.to_string())?;
-        let way = Way::new(public_key, Some(own)).map_err(|error| error.to_string())?;
-        Ok(Member { id, public_key, certified: Arc::new(certified), way })
+        let connector = Connector::new(public_key, Some(own)).map_err(|error| error.to_string())?;
+        Ok(MemberIdentity { id, public_key, certified: Arc::new(certified), connector })
     }
 }
 
 /// Lets in members of any of the secrets, and clients.
 #[derive(Clone)]
-pub(super) struct Entrance {
+pub(super) struct Acceptor {
     acceptor: TlsAcceptor,
     /// For each secret, the check that accepts only its members.
     verifiers: Vec<(SecretId, Arc<dyn ClientCertVerifier>)>,
 }
 
-fn client_verifier(members: &[Member]) -> Result<Arc<dyn ClientCertVerifier>, String> {
+fn client_verifier(members: &[MemberIdentity]) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let roots = roots(members.iter().map(|member| member.public_key));
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
     verifier.allow_unauthenticated().build().map_err(|error| error.to_string())
 }
 
 /// The certificate of the oldest secret, with a path to the authority of each newer one.
-fn chain_to_all(secrets: &[ClusterSecret], oldest: &Member) -> Result<Arc<CertifiedKey>, String> {
+fn chain_to_all(
+    secrets: &[ClusterSecret],
+    oldest: &MemberIdentity,
+) -> Result<Arc<CertifiedKey>, String> {
     let mut certified = CertifiedKey::clone(&oldest.certified);
     for pair in secrets.windows(2).rev() {
         let cross = authority::cross_certificate(&pair[1], &pair[0]);
@@ -207,11 +210,11 @@ fn chain_to_all(secrets: &[ClusterSecret], oldest: &Member) -> Result<Arc<Certif
     Ok(Arc::new(certified))
 }
 
-impl Entrance {
+impl Acceptor {
     /// `members` has one for each secret, in the same order.
     pub(super) fn new(
         secrets: &[ClusterSecret],
-        members: &[Member],
+        members: &[MemberIdentity],
         own: Option<&HostCertificate>,
     ) -> Result<Self, String> {
         let (provider, verifier) = (provider(), client_verifier(members)?);
@@ -222,7 +225,7 @@ impl Entrance {
             None => chain_to_all(secrets, members.last().ok_or("there is no secret")?)?,
         };
         let shown = members.iter().map(|it| (member_host(it.id), Arc::clone(&it.certified)));
-        let certificates = Certificates { members: shown.collect(), for_others };
+        let certificates = CertificateResolver { members: shown.collect(), for_others };
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(|error| error.to_string())?
@@ -230,8 +233,8 @@ impl Entrance {
             .with_cert_resolver(Arc::new(certificates));
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
-        Ok(Entrance { acceptor: TlsAcceptor::from(Arc::new(config)), verifiers })
+        config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).into();
+        Ok(Acceptor { acceptor: TlsAcceptor::from(Arc::new(config)), verifiers })
     }
 
     /// Shakes hands with a caller that has begun to speak TLS.
@@ -263,14 +266,14 @@ impl Entrance {
 
 /// The certificates that a node can show.
 #[derive(Debug)]
-struct Certificates {
+struct CertificateResolver {
     /// By the names that members ask for, those of the newest secret first.
     members: Vec<(String, Arc<CertifiedKey>)>,
     /// For callers that ask for another name than a member's.
     for_others: Arc<CertifiedKey>,
 }
 
-impl ResolvesServerCert for Certificates {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let asked = hello.server_name().filter(|name| name.ends_with(MEMBER_SUFFIX));
         match asked {
@@ -292,14 +295,15 @@ mod tests {
     #[test]
     fn a_member_counts_under_the_secret_of_its_certificate_whichever_it_asks_for() {
         let secrets = [(); 2].map(|()| ClusterSecret::random());
-        let members = secrets.each_ref().map(|secret| Member::new(secret, &[]).expect("a member"));
-        let entrance = Entrance::new(&secrets, &members, None).expect("an entrance");
+        let members =
+            secrets.each_ref().map(|secret| MemberIdentity::new(secret, &[]).expect("a member"));
+        let entrance = Acceptor::new(&secrets, &members, None).expect("an entrance");
         let [new, old] = &members;
         let of_old = authority::certify(&secrets[1], old.id, &[]).expect("a certificate");
-        let way = Way::new(new.public_key, Some(of_old)).expect("a way");
+        let connector = Connector::new(new.public_key, Some(of_old)).expect("a way");
         rt::block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let (ways, at) = ([way], listener.local_addr().expect("an address"));
+            let (ways, at) = ([connector], listener.local_addr().expect("an address"));
             let accept = async { entrance.accept(listener.accept().await?.0).await };
             let dial = connect(&ways, at, Duration::from_secs(10));
             let (accepted, _open) = futures_lite::future::zip(accept, dial).await;

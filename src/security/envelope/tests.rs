@@ -147,7 +147,7 @@ fn while_a_secret_is_turned_on_old_nodes_are_heard_until_they_have_it() {
 
 #[test]
 fn a_window_takes_each_count_once_and_none_that_is_too_old() {
-    let mut window = Window::default();
-    let taken = [5, 3, 5, 3, 200, 72, 73, 200, 5].map(|count| window.take(count));
+    let mut window = ReplayWindow::default();
+    let taken = [5, 3, 5, 3, 200, 72, 73, 200, 5].map(|count| window.check_and_record(count));
     assert_eq!(taken, [true, true, false, false, true, false, true, false, false]);
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::control::Secrecy;
 use crate::rt::UdpSocket;
-use crate::security::{Envelope, Opened, Protection};
+use crate::security::{Envelope, NodeSecurity, Opened};
 use crate::server::shared::auth_failures::AuthFailureLog;
 use crate::server::shared::secrets::NodeSecrets;
 
@@ -20,7 +20,7 @@ pub(in crate::server) struct Datagrams {
     socket: UdpSocket,
     envelope: Envelope,
     /// The secrets that the envelope knows.
-    protection: Option<Arc<Protection>>,
+    protection: Option<Arc<NodeSecurity>>,
 }
 
 /// A packet as it came.
@@ -40,10 +40,10 @@ impl Datagrams {
     pub(in crate::server) fn renew(&mut self, secrets: &NodeSecrets) -> bool {
         let current = secrets.current();
         let same =
-            |old: &Arc<Protection>| current.as_ref().is_some_and(|new| Arc::ptr_eq(old, new));
+            |old: &Arc<NodeSecurity>| current.as_ref().is_some_and(|new| Arc::ptr_eq(old, new));
         let renews = !self.protection.as_ref().is_none_or(same);
         if renews {
-            self.envelope.change(current.as_ref().map(|protection| protection.secrets()));
+            self.envelope.set_secrets(current.as_ref().map(|protection| protection.secrets()));
             self.protection = current;
         }
         renews

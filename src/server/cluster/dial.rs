@@ -217,7 +217,7 @@ impl LaneDialler {
 
     fn hand_over(&mut self, stream: Stream, welcome: &Welcome) -> io::Result<()> {
         let (alive, open) = async_channel::bounded(1);
-        let link = stream.take()?;
+        let link = stream.detach()?;
         let secret = link.secret;
         let (member, number, shards) = (self.route.member, self.number, welcome.shards);
         let protocol = welcome.protocol;

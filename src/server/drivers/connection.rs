@@ -12,7 +12,7 @@ use super::in_flight::{InFlightRequests, Pressure};
 use super::redis_client::RedisClient;
 use crate::resp::{Session, Settings};
 use crate::ring::MemberNumber;
-use crate::security::{Link, Received, SecretId, Tls, receive, send};
+use crate::security::{DetachedStream, Received, SecretId, Tls, receive, send};
 use crate::server::metrics::metrics::Counters;
 use crate::server::shared::access::Access;
 use crate::server::shared::inbox::{LaneGuard, NewClient, NewLane};
@@ -133,7 +133,7 @@ impl Connection {
     /// The connection of a client that speaks the Redis protocol.
     pub(in crate::server) fn redis(mut client: NewClient, settings: Settings) -> Self {
         let waiting = InFlightRequests::new(client.permit);
-        let first = std::mem::take(&mut client.link.ahead);
+        let first = std::mem::take(&mut client.link.read_ahead);
         let redis = RedisClient::new(Session::new(settings), waiting, first);
         Connection::new(client.link, Role::Redis(Box::new(redis)), client.access)
     }
@@ -145,14 +145,14 @@ impl Connection {
         Connection::new(lane.link, Role::Lane(role), Access::Unrestricted)
     }
 
-    fn new(link: Link, role: Role, access: Access) -> Self {
+    fn new(link: DetachedStream, role: Role, access: Access) -> Self {
         Connection {
             socket: TcpStream::from_std(link.socket),
             tls: link.tls,
             secret: link.secret,
             role,
             access,
-            unparsed: link.ahead,
+            unparsed: link.read_ahead,
             out: Vec::new(),
             sent: 0,
             closing: false,
@@ -172,7 +172,7 @@ impl Connection {
     /// Whether it would still be let in under these secrets.
     pub(in crate::server) fn is_valid(&self, secrets: &NodeSecrets) -> bool {
         let proved = [self.secret, self.access.secret()];
-        let taken = secrets.current().is_none_or(|it| it.still_takes(self.tls.is_some(), proved));
+        let taken = secrets.current().is_none_or(|it| it.still_accepts(self.tls.is_some(), proved));
         taken && !self.access.token().is_some_and(|number| secrets.is_revoked(number))
     }
 
@@ -394,7 +394,7 @@ impl Connection {
         self.lingers = true;
         self.unparsed = Vec::new();
         if let Some(tls) = &mut self.tls {
-            tls.say_goodbye(&mut self.socket);
+            tls.send_close_notify(&mut self.socket);
         }
         if let Err(error) = self.socket.shutdown(std::net::Shutdown::Write) {
             log::debug!("cannot shut a connection down: {error}");

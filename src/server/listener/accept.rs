@@ -12,7 +12,7 @@ use futures_lite::FutureExt;
 
 use super::admit::Caller;
 use crate::rt::{self, TcpListener, TcpStream};
-use crate::security::is_foreign;
+use crate::security::is_wrong_secret;
 use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::network::fronts::{self, Front};
 use crate::server::shared::access::Access;
@@ -103,14 +103,14 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
     let strangers = &context.secrets.auth_failures;
     let accepted = protection.accept(stream).await;
     let mut stream = accepted.inspect_err(|error| {
-        if is_foreign(error) {
+        if is_wrong_secret(error) {
             strangers.record(from);
         }
     })?;
     if stream.is_member() {
         strangers.reset(from);
     }
-    let front = stream.first(fronts::front_of).await?;
+    let front = stream.peek_until(fronts::front_of).await?;
     Ok(Caller { stream, front, access: Access::Unauthenticated })
 }
 

@@ -199,7 +199,7 @@ async fn greet(
             let protocol = welcome.protocol;
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
             let number = lane_number((to_shard, context.shards), (shard, shards));
-            let link = stream.take()?;
+            let link = stream.detach()?;
             let lane = NewLane { member, number, shards, protocol, link, guard: None };
             context.drivers[usize::from(to_shard)].complete(Completion::Lane(lane));
             Ok(())

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::control::{Notice, Severity};
-use crate::security::{HostCertificate, Secrets, Unusable, is_readable_by_all};
+use crate::security::{FileProblem, HostCertificate, Secrets, is_readable_by_all};
 
 /// A certificate is reported from this many seconds before it expires. Clients of ACME renew
 /// certificates of 90 days when 30 are left, so this means that a renewal is overdue.
@@ -40,7 +40,7 @@ pub(super) struct CredentialFiles {
 struct Watched<T> {
     active: T,
     /// Why the last reading failed, if it did.
-    failure: Option<Unusable>,
+    failure: Option<FileProblem>,
     /// A pipe gives its content only once, and opening it again could block for ever.
     is_pipe: bool,
 }
@@ -67,14 +67,14 @@ impl PartialEq for SecretFile {
 }
 
 impl SecretFile {
-    fn read(path: &Path) -> Result<Self, Unusable> {
+    fn read(path: &Path) -> Result<Self, FileProblem> {
         let secrets = Secrets::read(path)?;
         Ok(SecretFile { path: path.to_owned(), secrets, is_exposed: is_readable_by_all(path) })
     }
 }
 
 impl HostFiles {
-    fn read(chain: &Path, key: &Path) -> Result<Self, Unusable> {
+    fn read(chain: &Path, key: &Path) -> Result<Self, FileProblem> {
         let (certificate, is_exposed) =
             (HostCertificate::read(chain, key)?, is_readable_by_all(key));
         Ok(HostFiles { chain: chain.to_owned(), key: key.to_owned(), certificate, is_exposed })
@@ -84,13 +84,13 @@ impl HostFiles {
 impl<T: Clone> Watched<T> {
     fn initial(
         paths: &[&Path],
-        read: impl FnOnce() -> Result<T, Unusable>,
-    ) -> Result<Self, Unusable> {
+        read: impl FnOnce() -> Result<T, FileProblem>,
+    ) -> Result<Self, FileProblem> {
         let is_pipe = paths.iter().any(|path| path.metadata().is_ok_and(|it| !it.is_file()));
         Ok(Watched { active: read()?, failure: None, is_pipe })
     }
 
-    fn reload(&self, read: impl FnOnce(&T) -> Result<T, Unusable>) -> Self {
+    fn reload(&self, read: impl FnOnce(&T) -> Result<T, FileProblem>) -> Self {
         if self.is_pipe {
             return self.clone();
         }
@@ -117,7 +117,7 @@ impl<T: Clone> Watched<T> {
 
 impl CredentialFiles {
     /// Reads a file of secrets, and the files of a certificate and its key. Blocks.
-    pub(super) fn read(secrets: &Path, host: Option<(&Path, &Path)>) -> Result<Self, Unusable> {
+    pub(super) fn read(secrets: &Path, host: Option<(&Path, &Path)>) -> Result<Self, FileProblem> {
         let secrets = Watched::initial(&[secrets], || SecretFile::read(secrets))?;
         let host = host
             .map(|(chain, key)| Watched::initial(&[chain, key], || HostFiles::read(chain, key)));

@@ -18,7 +18,7 @@ use super::access::Access;
 use super::gathers::Parts;
 use crate::causality::Actor;
 use crate::ring::{Epoch, MemberNumber, Token, View};
-use crate::security::{Link, Stream};
+use crate::security::{DetachedStream, Stream};
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Counters;
@@ -73,7 +73,7 @@ pub(in crate::server) enum Completion {
 #[derive(Debug)]
 pub(in crate::server) struct NewClient {
     /// The connection.
-    pub(in crate::server) link: Link,
+    pub(in crate::server) link: DetachedStream,
     /// Its rights.
     pub(in crate::server) access: Access,
     /// Its place among the node's clients.
@@ -87,7 +87,7 @@ impl NewClient {
         access: Access,
         permit: Permit,
     ) -> io::Result<Self> {
-        Ok(NewClient { link: stream.take()?, access, permit })
+        Ok(NewClient { link: stream.detach()?, access, permit })
     }
 }
 
@@ -103,7 +103,7 @@ pub(in crate::server) struct NewLane {
     /// The protocol that both ends speak.
     pub(in crate::server) protocol: u16,
     /// The connection.
-    pub(in crate::server) link: Link,
+    pub(in crate::server) link: DetachedStream,
     /// Dropped with the lane, which tells the task that dialled.
     pub(in crate::server) guard: Option<LaneGuard>,
 }

@@ -22,7 +22,7 @@ use super::revocations::{REVOCATIONS_UNDONE, Revocations, Update};
 use crate::control::Notice;
 use crate::ring::Ring;
 use crate::rt;
-use crate::security::{Protection, SecretId, Stream, Token, TokenError};
+use crate::security::{NodeSecurity, SecretId, Stream, Token, TokenError};
 use crate::server::data::config::{NodeConfig, StartError};
 
 /// The interval at which the files are read.
@@ -39,7 +39,7 @@ pub(in crate::server) struct NodeSecrets {
     hosts: Vec<String>,
     /// One more address for them, after the advertised name has led to a new one.
     extra_address: Mutex<Option<IpAddr>>,
-    current: RwLock<Option<Arc<Protection>>>,
+    current: RwLock<Option<Arc<NodeSecurity>>>,
     revoked: RwLock<Revocations>,
     /// Replaced with each change, which closes the channel and wakes all who wait on it.
     changed: Mutex<(Sender<Infallible>, Receiver<Infallible>)>,
@@ -117,7 +117,7 @@ impl NodeSecrets {
     }
 
     /// The secrets in force, ready for use; `None` if the node has none.
-    pub(in crate::server) fn current(&self) -> Option<Arc<Protection>> {
+    pub(in crate::server) fn current(&self) -> Option<Arc<NodeSecurity>> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -155,7 +155,7 @@ impl NodeSecrets {
 
     /// Whether a member's connection under this secret, or under none, would still be let in.
     pub(in crate::server) fn accepts_member(&self, secret: Option<SecretId>) -> bool {
-        self.current().is_none_or(|it| it.still_takes(secret.is_some(), [secret, None]))
+        self.current().is_none_or(|it| it.still_accepts(secret.is_some(), [secret, None]))
     }
 
     /// Waits until `ended` returns a value. It is asked now, and after each change of the secrets
@@ -271,11 +271,11 @@ impl NodeSecrets {
         let extra_address = lock(&self.extra_address).map(|address| address.to_string());
         let extra_address = extra_address.filter(|address| !self.hosts.contains(address));
         let hosts: Vec<String> = self.hosts.iter().cloned().chain(extra_address).collect();
-        let loaded = Protection::new(files.secrets(), &hosts, files.certificate())?;
+        let loaded = NodeSecurity::new(files.secrets(), &hosts, files.certificate())?;
         log::info!("the secrets in force are {:?}", loaded.ids());
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(earlier) = current.as_ref() {
-            loaded.follow(earlier);
+            loaded.inherit_tls_peers(earlier);
         }
         *current = Some(Arc::new(loaded));
         drop(current);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::http::changes;
 use crate::http::problem::Problem;
-use crate::http::writes::Written;
+use crate::http::writes::WriteSummary;
 use crate::rt;
 use crate::security::TokenError;
 use crate::server::metrics::timings::{RequestKind, RequestOutcome};
@@ -70,7 +70,7 @@ pub(super) struct Deadline {
 #[derive(Debug, Clone, Copy)]
 enum Effect {
     Nothing,
-    Key(Written),
+    Key(WriteSummary),
     Ring,
 }
 
@@ -80,7 +80,7 @@ impl Deadline {
         let after = |timeout_ms: u32| Duration::from_millis(timeout_ms.into()) + DEADLINE_GRACE;
         let (time, effect) = match message {
             Message::Get(get) => (after(get.timeout_ms), Effect::Nothing),
-            Message::Put(put) => (after(put.timeout_ms), Effect::Key(Written::of(put))),
+            Message::Put(put) => (after(put.timeout_ms), Effect::Key(WriteSummary::of(put))),
             Message::Question(Question::Change { .. }) => (QUESTION_TIMEOUT, Effect::Ring),
             _ => (QUESTION_TIMEOUT, Effect::Nothing),
         };

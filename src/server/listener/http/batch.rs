@@ -20,9 +20,9 @@ use hyper::http::request::Parts;
 
 use super::ask::{Deadline, RequestContext};
 use super::body::{Content, Upload, counted};
+use crate::http::batch_lines::{self, BatchParameters, BatchText, LineRequest};
 use crate::http::content::check_trailers;
 use crate::http::headers::check_type;
-use crate::http::lines::{self, Asked, BatchText, Shared};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
@@ -55,7 +55,7 @@ pub(super) async fn answer(
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
-    let shared = Shared::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
+    let shared = BatchParameters::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
     let ttl = BatchTtl::of(&head.headers)?;
     check_type(&head.headers, &CONTENT_TYPES)?;
     context.startup_gate.wait(Some(shared.timeout_ms())).await;
@@ -93,7 +93,7 @@ pub(super) async fn answer(
 /// A batch under way.
 struct Batch {
     context: RequestContext,
-    shared: Shared,
+    shared: BatchParameters,
     ttl: BatchTtl,
     /// `None` once all is read.
     body: Option<Incoming>,
@@ -103,7 +103,7 @@ struct Batch {
     searched: usize,
     reservation: Reservation,
     /// A request that waits for an earlier one with the same key.
-    next: Option<(Message, Asked, usize)>,
+    next: Option<(Message, LineRequest, usize)>,
     in_flight: VecDeque<PendingLine>,
     /// The bytes of the lines under way.
     bytes: usize,
@@ -119,7 +119,7 @@ enum PendingLine {
     /// It is under way.
     InFlight {
         key: Key,
-        asked: Asked,
+        asked: LineRequest,
         kind: RequestKind,
         began: Instant,
         bytes: usize,
@@ -235,7 +235,7 @@ impl Batch {
             if !self.context.is_open() {
                 return self.stop(Problem::stopping());
             }
-            let request = lines::request(&line, &self.shared);
+            let request = batch_lines::request(&line, &self.shared);
             match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
                 Err(problem) => self.in_flight.push_back(PendingLine::Rejected(problem)),
@@ -243,7 +243,7 @@ impl Batch {
         }
     }
 
-    fn start(&mut self, message: Message, asked: Asked, bytes: usize) {
+    fn start(&mut self, message: Message, asked: LineRequest, bytes: usize) {
         let Some(key) = message.key().cloned() else { return };
         let same = |turn: &PendingLine| matches!(turn, PendingLine::InFlight { key: other, .. } if *other == key);
         if self.in_flight.iter().any(same) {
@@ -332,7 +332,7 @@ impl Batch {
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);
         let line = match reply {
-            Ok(reply) => lines::result(&asked, reply.ok()),
+            Ok(reply) => batch_lines::result(&asked, reply.ok()),
             Err(stalled) => stalled.document(),
         };
         self.largest = self.largest.max(line.len());

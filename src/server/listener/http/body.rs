@@ -13,7 +13,7 @@ use hyper::body::{Body, Incoming};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 
-use crate::http::Whole;
+use crate::http::FullResponse;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
 use crate::rt;
@@ -44,7 +44,7 @@ pub(super) fn counted(room: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem>
 }
 
 /// The response, whose body takes its room; or an error if there is none.
-pub(super) fn sized(room: &BodyBudget, response: Whole) -> Response<Content> {
+pub(super) fn sized(room: &BodyBudget, response: FullResponse) -> Response<Content> {
     let (head, body) = response.into_parts();
     let response = match counted(room, body) {
         Ok(body) => Response::from_parts(head, body),

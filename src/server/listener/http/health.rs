@@ -11,7 +11,7 @@ use super::ask::{RequestContext, question};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::route::Health;
-use crate::http::{Whole, respond, text};
+use crate::http::{FullResponse, respond, text};
 use crate::render::paint::Paint;
 use crate::render::status_text;
 use crate::rt;
@@ -43,7 +43,7 @@ pub(super) async fn answer(
     context: &RequestContext,
     health: Health,
     mut query: Query,
-) -> Result<Whole, Problem> {
+) -> Result<FullResponse, Problem> {
     let verbose = query.switch("verbose")?;
     query.end()?;
     match health {
@@ -54,7 +54,7 @@ pub(super) async fn answer(
 }
 
 /// The response for these checks.
-fn check_response(checks: &[Check], verbose: bool) -> Whole {
+fn check_response(checks: &[Check], verbose: bool) -> FullResponse {
     let failed = checks.iter().filter_map(|(name, result)| Some((name, result.as_ref().err()?)));
     let failed: Vec<String> = failed.map(|(name, why)| format!("{name}: {why}")).collect();
     if verbose {
@@ -145,7 +145,7 @@ async fn status(context: &RequestContext) -> Result<Status, Problem> {
 }
 
 /// The health of the cluster as the status has it. A degraded one still serves every key at quorum.
-async fn cluster(context: &RequestContext, verbose: bool) -> Result<Whole, Problem> {
+async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse, Problem> {
     let status = status(context).await?;
     let unavailable = status.health == "unavailable";
     if verbose {
@@ -162,7 +162,7 @@ async fn cluster(context: &RequestContext, verbose: bool) -> Result<Whole, Probl
 }
 
 /// Which node this is, how the cluster is, and where the rest is.
-pub(super) async fn front(context: &RequestContext) -> Result<Whole, Problem> {
+pub(super) async fn front(context: &RequestContext) -> Result<FullResponse, Problem> {
     let status = status_text(&status(context).await?, WIDTH, Paint::Plain);
     let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());
     let node = if *name == addr.to_string() { name.clone() } else { format!("{name} ({addr})") };

@@ -20,7 +20,7 @@ pub(super) async fn list(context: &RequestContext, asked: Question) -> Result<Ke
     let began = Instant::now();
     let mut list = page(context, asked.clone()).await?;
     while began.elapsed() < LIST_TIME_BUDGET
-        && let Some(rest) = reads::rest(&asked, &list)
+        && let Some(rest) = reads::next_page(&asked, &list)
     {
         // What there is so far is a page, too. The client is told of a lasting problem when it asks for the next one.
         let Ok(more) = page(context, rest).await else { break };

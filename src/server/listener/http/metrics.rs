@@ -11,7 +11,7 @@ use futures_lite::future::zip;
 use super::health::shard_gauges;
 use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
-use crate::http::{Whole, respond};
+use crate::http::{FullResponse, respond};
 use crate::rt;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Metrics;
@@ -32,7 +32,7 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_DISK_PROBES: usize = 16;
 
 /// Answers with the page.
-pub(super) async fn answer(context: &NodeContext) -> Result<Whole, Problem> {
+pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Problem> {
     let mut page = Page::default();
     let version: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION"))];
     page.gauge("ringdove_build_info", "The release of this node.", &[(version, 1)]);

@@ -19,8 +19,8 @@ use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
 use crate::http::reads::{self, Form};
 use crate::http::route::{Route, View};
-use crate::http::writes::{self, Written};
-use crate::http::{Whole, changes, content, guard, json, negotiation, openapi};
+use crate::http::writes::{self, WriteSummary};
+use crate::http::{FullResponse, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
 use crate::server::shared::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
@@ -61,8 +61,8 @@ async fn respond(
 ) -> Result<Response<Content>, Problem> {
     let route = route_and_authenticate(reply_to, head)?;
     let room = &reply_to.http.body_budget;
-    if !route.takes(&head.method) {
-        return Ok(body::sized(room, wrong_method(&head.method, route.allows())));
+    if !route.allows_method(&head.method) {
+        return Ok(body::sized(room, wrong_method(&head.method, route.allow_header())));
     }
     content::check(head)?;
     let response = match (route, &head.method) {
@@ -86,7 +86,7 @@ fn route_and_authenticate(reply_to: &mut RequestContext, head: &Parts) -> Result
     if matches!(reply_to.access, Access::Unrestricted) && !reply_to.secrets.accepts_plaintext() {
         return Err(Problem::forbidden(NEEDS_TLS));
     }
-    if reply_to.access.is_unauthenticated() && !route.is_open() {
+    if reply_to.access.is_unauthenticated() && !route.is_public() {
         reply_to.access = granted(reply_to, bearer(&head.headers)?)?;
     }
     Ok(route)
@@ -102,7 +102,7 @@ async fn handle_route(
     route: Route,
     head: &Parts,
     body: &mut Upload,
-) -> Result<Whole, Problem> {
+) -> Result<FullResponse, Problem> {
     let query = Query::of(head.uri.query())?;
     match route {
         Route::Key(key) if matches!(head.method, Method::GET | Method::HEAD) => {
@@ -157,11 +157,13 @@ async fn read(
     key: Key,
     query: Query,
     head: &Parts,
-) -> Result<Whole, Problem> {
+) -> Result<FullResponse, Problem> {
     let get = reads::get(key.clone(), query, &head.headers)?;
     context.startup_gate.wait(Some(get.timeout_ms)).await;
     match ask(context, Message::Get(get)).await {
-        Ok(Message::GetReply(reply)) => Ok(reads::got(&key, Form::of(&head.headers), reply)),
+        Ok(Message::GetReply(reply)) => {
+            Ok(reads::get_response(&key, Form::of(&head.headers), reply))
+        }
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }
@@ -173,7 +175,7 @@ async fn write(
     query: Query,
     head: &Parts,
     body: &mut Upload,
-) -> Result<Whole, Problem> {
+) -> Result<FullResponse, Problem> {
     let mut put = writes::put(key, query, &head.headers)?;
     let expiry = writes::expiry(&head.method, &head.headers)?;
     let (value, _held) = read_body(context, body, VALUE_BYTES_MAX).await?;
@@ -184,15 +186,19 @@ async fn write(
     }
     context.startup_gate.wait(Some(put.timeout_ms)).await;
     let put = writes::with_expiry(put, expiry, wall_ms())?;
-    let written = Written::of(&put);
+    let written = WriteSummary::of(&put);
     match ask(context, Message::Put(put)).await {
         Ok(Message::PutReply(reply)) => Ok(written.answer(reply)),
         Ok(_) => Err(Problem::wrong_answer()),
-        Err(problem) => Err(problem.unwrap_or_else(|| written.unheard())),
+        Err(problem) => Err(problem.unwrap_or_else(|| written.node_stopped())),
     }
 }
 
-async fn cluster(context: &RequestContext, view: View, mut query: Query) -> Result<Whole, Problem> {
+async fn cluster(
+    context: &RequestContext,
+    view: View,
+    mut query: Query,
+) -> Result<FullResponse, Problem> {
     let handle_route = match view {
         View::Siblings => {
             let (bucket, limit) =
@@ -218,7 +224,7 @@ async fn cluster(context: &RequestContext, view: View, mut query: Query) -> Resu
     Ok(json(body))
 }
 
-async fn plan(context: &RequestContext, body: &[u8]) -> Result<Whole, Problem> {
+async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
     let (handle_route, changes) = changes::plan(body)?;
     let Answer::Plan(plan) = question(context, handle_route).await.map_err(changes::refused)?
     else {
@@ -232,7 +238,7 @@ async fn plan(context: &RequestContext, body: &[u8]) -> Result<Whole, Problem> {
     Ok(json(render::plan_json(&plan, &render::plan_id(&plan.basis, &changes), volume)))
 }
 
-async fn apply(context: &RequestContext, body: &[u8]) -> Result<Whole, Problem> {
+async fn apply(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
     match ask(context, Message::Question(changes::apply(body)?)).await {
         Ok(Message::Answer(Answer::Changed(changed))) => Ok(json(render::json_line(&changed))),
         Ok(Message::Answer(Answer::Undecided(why))) => Err(changes::undecided(why)),

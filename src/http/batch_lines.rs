@@ -8,7 +8,7 @@ use super::content::not_text;
 use super::headers;
 use super::problem::Problem;
 use super::query::Query;
-use super::writes::{Written, basis, operation_of, with_ttl_header, writer};
+use super::writes::{WriteSummary, basis, operation_of, with_ttl_header, writer};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{get_json, put_json};
 use crate::text::{Decoder, NotText};
@@ -16,7 +16,7 @@ use crate::wire::{Get, Level, Message, Outcome, Put};
 
 /// The parameters that all lines of a batch share.
 #[derive(Debug, Clone)]
-pub(crate) struct Shared {
+pub(crate) struct BatchParameters {
     bucket: String,
     read: Level,
     write: Level,
@@ -25,7 +25,7 @@ pub(crate) struct Shared {
     writer: String,
 }
 
-impl Shared {
+impl BatchParameters {
     /// Those of this request.
     pub(crate) fn of(
         bucket: String,
@@ -34,7 +34,7 @@ impl Shared {
     ) -> Result<Self, Problem> {
         headers::check_known(headers)?;
         headers::check_unconditional(headers)?;
-        let shared = Shared {
+        let shared = BatchParameters {
             bucket,
             read: query.level("r")?,
             write: query.level("w")?,
@@ -96,15 +96,18 @@ enum Op {
 
 /// The facts about a line that its answer needs.
 #[derive(Debug, Clone)]
-pub(crate) enum Asked {
+pub(crate) enum LineRequest {
     /// The read of a key.
     Read(Key),
     /// A write.
-    Write(Written),
+    Write(WriteSummary),
 }
 
 /// The request in a line.
-pub(crate) fn request(line: &[u8], shared: &Shared) -> Result<(Message, Asked), Problem> {
+pub(crate) fn request(
+    line: &[u8],
+    shared: &BatchParameters,
+) -> Result<(Message, LineRequest), Problem> {
     let line = std::str::from_utf8(line).map_err(|_| {
         let hint = format!("{}; send other bytes as `value_base64`", NotText::Line(1).advice(None));
         Problem::invalid(
@@ -141,7 +144,7 @@ pub(crate) fn request(line: &[u8], shared: &Shared) -> Result<(Message, Asked), 
         let floor = token(line.floor)?.unwrap_or_default().into();
         let (level, timeout_ms) = (shared.read, shared.timeout_ms);
         let get = Get { key: key.clone(), floor, level, timeout_ms, forwarded: false };
-        return Ok((Message::Get(get), Asked::Read(key)));
+        return Ok((Message::Get(get), LineRequest::Read(key)));
     }
     if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
         let message =
@@ -162,7 +165,7 @@ pub(crate) fn request(line: &[u8], shared: &Shared) -> Result<(Message, Asked), 
         forwarded: false,
     };
     let put = with_ttl_header(put, line.ttl)?;
-    let asked = Asked::Write(Written::of(&put));
+    let asked = LineRequest::Write(WriteSummary::of(&put));
     Ok((Message::Put(put), asked))
 }
 
@@ -188,17 +191,19 @@ fn bytes(
 }
 
 /// The line for an answer; `None` when the node stopped before it could answer.
-pub(crate) fn result(asked: &Asked, reply: Option<Message>) -> String {
+pub(crate) fn result(asked: &LineRequest, reply: Option<Message>) -> String {
     let problem = match (asked, reply) {
-        (Asked::Read(key), Some(Message::GetReply(reply))) => return get_json(key, &reply.into()),
-        (Asked::Write(written), Some(Message::PutReply(reply))) => match reply.outcome {
+        (LineRequest::Read(key), Some(Message::GetReply(reply))) => {
+            return get_json(key, &reply.into());
+        }
+        (LineRequest::Write(written), Some(Message::PutReply(reply))) => match reply.outcome {
             Outcome::Ok => return put_json(&written.done(reply), None),
-            Outcome::Unknown => written.late(&reply),
+            Outcome::Unknown => written.timed_out(&reply),
         },
         (_, Some(Message::Failure(failure))) => failure.into(),
-        (Asked::Write(written), _) => written.unheard(),
-        (Asked::Read(_), None) => Problem::stopping(),
-        (Asked::Read(_), Some(_)) => Problem::wrong_answer(),
+        (LineRequest::Write(written), _) => written.node_stopped(),
+        (LineRequest::Read(_), None) => Problem::stopping(),
+        (LineRequest::Read(_), Some(_)) => Problem::wrong_answer(),
     };
     problem.document()
 }
@@ -210,7 +215,8 @@ mod tests {
 
     fn read(line: &str) -> Result<Message, Problem> {
         let shared =
-            Shared::of("b".to_owned(), Query::default(), &hyper::HeaderMap::new()).unwrap();
+            BatchParameters::of("b".to_owned(), Query::default(), &hyper::HeaderMap::new())
+                .unwrap();
         request(line.as_bytes(), &shared).map(|(message, _)| message)
     }
 
