@@ -18,13 +18,13 @@ use crate::security::{Credentials, Received, Tls, receive, send};
 use crate::wire::{self, Credential, Greeting, Hello, Message, WireError};
 
 /// Bytes that wait to be sent before the connection takes no further requests.
-const UNSENT_MAX: usize = 256 * 1024;
+const UNSENT_BYTES_MAX: usize = 256 * 1024;
 /// A node that sent nothing for so long, while requests wait, gets no more of them if another node can take them.
-const SILENCE: Duration = Duration::from_secs(1);
+const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a client asks.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Asked {
+pub(super) enum Outgoing {
     /// A request that is measured.
     Request(Request),
     /// A question about the cluster.
@@ -32,8 +32,8 @@ pub(super) enum Asked {
 }
 
 /// An answer to a request.
-pub(super) struct Answered {
-    pub asked: Asked,
+pub(super) struct Response {
+    pub asked: Outgoing,
     /// When the request was sent.
     pub sent: Instant,
     /// When the answer came.
@@ -50,12 +50,12 @@ pub(super) struct Connection {
     written: usize,
     unread: BytesMut,
     /// The requests under way, by ascending ID, with the times when they were asked. The first one still waits.
-    waiting: VecDeque<Option<(Asked, Instant)>>,
+    waiting: VecDeque<Option<(Outgoing, Instant)>>,
     /// The ID of the first.
     first: u64,
-    heard: Instant,
+    last_received: Instant,
     /// It takes no requests before.
-    rests: Instant,
+    paused_until: Instant,
 }
 
 enum Stage {
@@ -66,7 +66,7 @@ enum Stage {
 
 /// What a connection can take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fit {
+pub(super) enum Readiness {
     /// Nothing now.
     No,
     /// Requests, but the node is silent.
@@ -85,8 +85,8 @@ impl Connection {
             unread: BytesMut::new(),
             waiting: VecDeque::new(),
             first: 1,
-            heard: now,
-            rests: now,
+            last_received: now,
+            paused_until: now,
         }
     }
 
@@ -118,26 +118,31 @@ impl Connection {
     }
 
     /// Whether it takes another request now.
-    pub(super) fn fit(&self, now: Instant) -> Fit {
-        if !self.is_open() || self.out.len() - self.written >= UNSENT_MAX || now < self.rests {
-            return Fit::No;
+    pub(super) fn readiness(&self, now: Instant) -> Readiness {
+        if !self.is_open()
+            || self.out.len() - self.written >= UNSENT_BYTES_MAX
+            || now < self.paused_until
+        {
+            return Readiness::No;
         }
         let waits = self.waiting.front().and_then(Option::as_ref);
-        match waits.is_some_and(|(_, asked)| now > self.heard.max(*asked) + SILENCE) {
-            true => Fit::Silent,
-            false => Fit::Yes,
+        match waits
+            .is_some_and(|(_, asked)| now > self.last_received.max(*asked) + SILENT_NODE_TIMEOUT)
+        {
+            true => Readiness::Silent,
+            false => Readiness::Yes,
         }
     }
 
     /// Gives it no requests before this moment.
-    pub(super) fn rest(&mut self, until: Instant) {
-        self.rests = until;
+    pub(super) fn pause_until(&mut self, until: Instant) {
+        self.paused_until = until;
     }
 
     /// Adds a request to the next write. `encode` gets its ID.
-    pub(super) fn ask(
+    pub(super) fn enqueue(
         &mut self,
-        asked: Asked,
+        asked: Outgoing,
         now: Instant,
         encode: impl FnOnce(u64, &mut Vec<u8>) -> Result<(), WireError>,
     ) -> Result<(), WireError> {
@@ -172,7 +177,7 @@ impl Connection {
         &mut self,
         bytes: &mut [u8],
         to_end: bool,
-        mut answered: impl FnMut(Answered),
+        mut answered: impl FnMut(Response),
     ) -> Result<(), String> {
         loop {
             let (Stage::Greeting(socket, _) | Stage::Open(socket)) = &mut self.stage else {
@@ -189,7 +194,7 @@ impl Connection {
                     _ => return Err(error.to_string()),
                 },
             };
-            self.heard = Instant::now();
+            self.last_received = Instant::now();
             self.unread.extend_from_slice(&bytes[..received.len]);
             self.take_frames(&mut answered)?;
             // The socket had no more than this, and reports what comes later.
@@ -199,7 +204,7 @@ impl Connection {
         }
     }
 
-    fn take_frames(&mut self, answered: &mut impl FnMut(Answered)) -> Result<(), String> {
+    fn take_frames(&mut self, answered: &mut impl FnMut(Response)) -> Result<(), String> {
         while let Some((header, body)) =
             wire::split_raw(&mut self.unread).map_err(|error| error.to_string())?
         {
@@ -220,14 +225,14 @@ impl Connection {
             }
             let frame = wire::decode(header, body).map_err(|error| error.to_string())?;
             if let Some((asked, sent)) = self.end(frame.request) {
-                answered(Answered { asked, sent, at: self.heard, message: frame.message });
+                answered(Response { asked, sent, at: self.last_received, message: frame.message });
             }
         }
         Ok(())
     }
 
     /// Ends a request. `None` when it was late.
-    fn end(&mut self, id: u64) -> Option<(Asked, Instant)> {
+    fn end(&mut self, id: u64) -> Option<(Outgoing, Instant)> {
         let at = usize::try_from(id.checked_sub(self.first)?).ok()?;
         let ended = self.waiting.get_mut(at)?.take();
         self.drop_ended();
@@ -242,19 +247,22 @@ impl Connection {
     }
 
     /// Ends the first request if it was sent before `limit`.
-    pub(super) fn late(&mut self, limit: Instant) -> Option<(Asked, Instant)> {
+    pub(super) fn take_timed_out(&mut self, limit: Instant) -> Option<(Outgoing, Instant)> {
         let late = self.waiting.front_mut()?.take_if(|(_, sent)| *sent < limit);
         self.drop_ended();
         late
     }
 
     /// Whether the node has sent anything since.
-    pub(super) fn is_heard_since(&self, moment: Instant) -> bool {
-        self.heard > moment
+    pub(super) fn has_received_since(&self, moment: Instant) -> bool {
+        self.last_received > moment
     }
 
     /// Closes it, and gives back the requests that were under way.
-    pub(super) fn close(&mut self, now: Instant) -> impl Iterator<Item = (Asked, Instant)> + use<> {
+    pub(super) fn close(
+        &mut self,
+        now: Instant,
+    ) -> impl Iterator<Item = (Outgoing, Instant)> + use<> {
         std::mem::replace(self, Connection::closed(now)).waiting.into_iter().flatten()
     }
 }

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token};
 
-use super::connection::{Asked, Connection, Fit};
-use super::ended::{Ended, Outcome};
-use super::quickest::Quickest;
+use super::completion::{Completion, Outcome};
+use super::connection::{Connection, Outgoing, Readiness};
 use super::requests::{Request, Requests};
 use super::routes::Routes;
+use super::selector::NodeSelector;
 use super::timer::Timer;
 use crate::key::Key;
 use crate::ring::{Slot, Token as KeyToken};
@@ -23,10 +23,10 @@ use crate::security::Credentials;
 use crate::wire::{Hello, RingInfo};
 
 /// The time between two attempts to reach a node.
-pub(super) const AGAIN: Duration = Duration::from_secs(1);
+pub(super) const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// How many connections of a node are looked at for one request. Under overload most are full, and a look at hundreds would
 /// cost more than the request. The next request begins with others.
-const LOOKS_MAX: usize = 8;
+const CANDIDATES_MAX: usize = 8;
 /// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
 const TIMER: Token = Token(usize::MAX);
@@ -39,7 +39,7 @@ pub(super) struct Link {
     /// How often it was dialled since it was last open.
     pub tries: usize,
     /// When it was dialled, or when it will be.
-    pub dials: Instant,
+    pub dial_at: Instant,
     /// Why it was closed last.
     pub why: String,
 }
@@ -53,13 +53,13 @@ pub(super) struct Links {
     /// The connections of each node.
     pub(super) by_node: Vec<Vec<usize>>,
     /// How quick the nodes are.
-    pub(super) quickest: Quickest,
+    pub(super) quickest: NodeSelector,
     /// Connections to be written.
     pub(super) dirty: Vec<usize>,
     pub(super) hello: Hello,
     pub(super) credentials: Option<Credentials>,
     /// How long a node may take to let the client in, and to answer a request.
-    pub(super) patience: (Duration, Duration),
+    pub(super) connect_timeout: (Duration, Duration),
     pub(super) connections: usize,
     turn: usize,
     pub(super) swept: Instant,
@@ -74,7 +74,7 @@ impl Links {
         routes: Routes,
         connections: usize,
         (hello, credentials): (Hello, Option<Credentials>),
-        patience: (Duration, Duration),
+        connect_timeout: (Duration, Duration),
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
         let timer = Timer::new(poll.registry(), TIMER)?;
@@ -86,11 +86,11 @@ impl Links {
             routes,
             links: Vec::new(),
             by_node: Vec::new(),
-            quickest: Quickest::default(),
+            quickest: NodeSelector::default(),
             dirty: Vec::new(),
             hello,
             credentials,
-            patience,
+            connect_timeout,
             connections,
             turn: 0,
             swept: now,
@@ -98,7 +98,7 @@ impl Links {
             ring: None,
             bytes: vec![0; READ_BYTES],
         };
-        links.cover_nodes(now);
+        links.add_missing_links(now);
         Ok(links)
     }
 
@@ -107,23 +107,23 @@ impl Links {
         self.turn = self.turn.wrapping_add(1);
         let (replicas, members) = (self.routes.replicas(slot), &self.routes.members);
         let ways = [
-            (replicas, Fit::Yes),
-            (members, Fit::Yes),
-            (replicas, Fit::Silent),
-            (members, Fit::Silent),
+            (replicas, Readiness::Yes),
+            (members, Readiness::Yes),
+            (replicas, Readiness::Silent),
+            (members, Readiness::Silent),
         ];
         ways.into_iter().find_map(|(nodes, least)| self.pick(nodes, least, now))
     }
 
     /// A connection to the quickest of these nodes. The connections of each take turns.
-    fn pick(&self, nodes: &[usize], least: Fit, now: Instant) -> Option<usize> {
-        let fits = |link: &usize| self.links[*link].connection.fit(now) >= least;
+    fn pick(&self, nodes: &[usize], least: Readiness, now: Instant) -> Option<usize> {
+        let fits = |link: &usize| self.links[*link].connection.readiness(now) >= least;
         let link = |node: usize| {
             let links = &self.by_node[node];
             let (before, after) = links.split_at(self.turn / nodes.len() % links.len());
-            after.iter().chain(before).take(LOOKS_MAX).copied().find(fits)
+            after.iter().chain(before).take(CANDIDATES_MAX).copied().find(fits)
         };
-        self.quickest.of(nodes, self.turn, link)
+        self.quickest.fastest(nodes, self.turn, link)
     }
 
     /// Adds a request to the next write of a connection.
@@ -136,19 +136,19 @@ impl Links {
         now: Instant,
     ) {
         let encode = |id, out: &mut Vec<u8>| requests.encode(&request, key, id, out);
-        let asked = self.links[link].connection.ask(Asked::Request(request), now, encode);
+        let asked = self.links[link].connection.enqueue(Outgoing::Request(request), now, encode);
         asked.expect("the longest value fits into a frame");
         self.quickest.asked(self.links[link].node);
         self.dirty.push(link);
     }
 
     /// Gives a connection no requests before a moment.
-    pub(super) fn rest(&mut self, link: usize, until: Instant) {
-        self.links[link].connection.rest(until);
+    pub(super) fn pause_until(&mut self, link: usize, until: Instant) {
+        self.links[link].connection.pause_until(until);
     }
 
     /// Writes what was added, each connection once.
-    pub(super) fn write(&mut self, ended: &mut Vec<Ended>) {
+    pub(super) fn write(&mut self, ended: &mut Vec<Completion>) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.sort_unstable();
         dirty.dedup();
@@ -164,7 +164,7 @@ impl Links {
     pub(super) fn wait(
         &mut self,
         until: Option<Instant>,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<Completion>,
     ) -> io::Result<()> {
         let limit = self.timer.set(until, Instant::now())?;
         match self.poll.poll(&mut self.events, Some(limit)) {
@@ -185,12 +185,12 @@ impl Links {
         Ok(())
     }
 
-    fn read(&mut self, at: usize, to_end: bool, ended: &mut Vec<Ended>) {
+    fn read(&mut self, at: usize, to_end: bool, ended: &mut Vec<Completion>) {
         let mut answers = Vec::new();
         let link = &mut self.links[at];
         let (node, quickest) = (link.node, &mut self.quickest);
         let read = link.connection.read(&mut self.bytes, to_end, |answer| match answer.asked {
-            Asked::Request(request) => {
+            Outgoing::Request(request) => {
                 let outcome = Outcome::of(answer.message);
                 match outcome {
                     Outcome::Read(_) | Outcome::Written => {
@@ -199,15 +199,21 @@ impl Links {
                     }
                     _ => quickest.failed(node, answer.at),
                 }
-                ended.push(Ended { request, link: at, sent: answer.sent, at: answer.at, outcome });
+                ended.push(Completion {
+                    request,
+                    link: at,
+                    sent: answer.sent,
+                    at: answer.at,
+                    outcome,
+                });
             }
-            Asked::Question => answers.push(answer.message),
+            Outgoing::Question => answers.push(answer.message),
         });
         if link.connection.is_open() {
             link.tries = 0;
         }
         for answer in answers {
-            self.learn(answer);
+            self.update_from_ring(answer);
         }
         if let Err(why) = read {
             self.close(at, &why, ended);
@@ -215,21 +221,24 @@ impl Links {
     }
 
     /// Closes a connection. The requests under way on it are lost.
-    pub(super) fn close(&mut self, at: usize, why: &str, ended: &mut Vec<Ended>) {
+    pub(super) fn close(&mut self, at: usize, why: &str, ended: &mut Vec<Completion>) {
         let now = Instant::now();
         let link = &mut self.links[at];
         let node = &self.routes.nodes[link.node];
         // The other addresses of a name are tried at once.
-        let pause =
-            if link.tries.is_multiple_of(node.addrs.len()) { AGAIN } else { Duration::ZERO };
-        link.dials = now + pause;
+        let pause = if link.tries.is_multiple_of(node.addrs.len()) {
+            RECONNECT_INTERVAL
+        } else {
+            Duration::ZERO
+        };
+        link.dial_at = now + pause;
         link.why = why.to_owned();
         self.quickest.lost(link.node, now);
         for (asked, sent) in link.connection.close(now) {
-            if let Asked::Request(request) = asked {
-                let outcome = Outcome::Broken(format!("{}: {why}", node.name));
+            if let Outgoing::Request(request) = asked {
+                let outcome = Outcome::Disconnected(format!("{}: {why}", node.name));
                 self.quickest.failed(link.node, now);
-                ended.push(Ended { request, link: at, sent, at: now, outcome });
+                ended.push(Completion { request, link: at, sent, at: now, outcome });
             }
         }
     }

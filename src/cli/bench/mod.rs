@@ -5,28 +5,28 @@
 //!
 //! Invariant: the client costs little beside the nodes: one thread, one poll, no task per request.
 
+mod completion;
 mod connection;
-mod drive;
-mod ended;
+mod event_loop;
 mod links;
-mod pace;
-mod quickest;
+mod maintenance;
 mod report;
 mod requests;
 mod routes;
-mod tally;
+mod schedule;
+mod selector;
+mod stats;
 mod timer;
-mod upkeep;
 
 use std::io;
 use std::time::{Duration, Instant};
 
-use self::drive::{Drive, Results};
+use self::event_loop::{EventLoop, Results};
 use self::links::Links;
-use self::pace::Pace;
 use self::requests::{Requests, millis};
 use self::routes::Routes;
-use self::tally::Tally;
+use self::schedule::Schedule;
+use self::stats::Stats;
 use super::args::{BenchArgs, Common, Format};
 use super::credentials::credentials;
 use super::error::CliError;
@@ -40,9 +40,9 @@ use crate::server::raise_open_files_limit;
 use crate::wire::{Answer, Hello, Purpose, Question};
 
 /// The longest wait for a node to accept this client.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Added to the time that a node may take, so that its own report of a time-out still arrives.
-const GRACE: Duration = Duration::from_millis(500);
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
 
 /// Measures, and prints the results.
 pub(crate) async fn bench(
@@ -54,10 +54,10 @@ pub(crate) async fn bench(
     raise_open_files_limit();
     let routes = routes(common, args).await?;
     let hello = Hello {
-        patience_ms: Some(millis(CONNECT)),
+        patience_ms: Some(millis(CONNECT_TIMEOUT)),
         ..Hello::new(Purpose::Client { name: common.writer.clone() })
     };
-    let patience = (common.timeout.min(CONNECT), common.timeout + GRACE);
+    let patience = (common.timeout.min(CONNECT_TIMEOUT), common.timeout + TIMEOUT_MARGIN);
     let connections = usize::from(args.connections);
     let mut credentials = credentials(common)?;
     if let Some(all) = credentials.take() {
@@ -69,10 +69,10 @@ pub(crate) async fn bench(
         let mut links = Links::new(routes, connections, (hello, credentials), patience)?;
         links.open().map(|()| links)
     });
-    let links = opened.await.map_err(|error| broken(&error))?;
-    let nodes = check(&links, output)?;
+    let links = opened.await.map_err(|error| poll_error(&error))?;
+    let nodes = report_unreachable(&links, output)?;
     if output.format == Format::Table {
-        output.print(intention(args, nodes));
+        output.print(describe_run(args, nodes));
         output.flush();
     }
     let (requests, timeout) = (Requests::new(common, args), common.timeout);
@@ -81,12 +81,12 @@ pub(crate) async fn bench(
     let measured = rt::blocking(move || {
         let start = Instant::now();
         let pace = match rate {
-            Some(rate) => Pace::open(start, warm, length, rate),
-            None => Pace::closed(start, warm, length, places),
+            Some(rate) => Schedule::open_loop(start, warm, length, rate),
+            None => Schedule::closed_loop(start, warm, length, places),
         };
-        Drive { links, requests, pace, tally: Tally::new(timeout), timeout }.run()
+        EventLoop { links, requests, pace, tally: Stats::new(timeout), timeout }.run()
     });
-    let results: Results = measured.await.map_err(|error| broken(&error))?;
+    let results: Results = measured.await.map_err(|error| poll_error(&error))?;
     report::report(args, nodes, &results, output)
 }
 
@@ -105,7 +105,7 @@ async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, CliError> {
 }
 
 /// Tells which nodes are left out. Returns the number of those that take part, which must not be 0.
-fn check(links: &Links, output: &mut Output) -> Result<usize, CliError> {
+fn report_unreachable(links: &Links, output: &mut Output) -> Result<usize, CliError> {
     let (unreachable, reached) = links.unreachable();
     let told = |(name, addr, why): &(String, String, String)| format!("{name} at {addr} ({why})");
     if reached == 0 {
@@ -123,11 +123,11 @@ fn check(links: &Links, output: &mut Output) -> Result<usize, CliError> {
     Ok(reached)
 }
 
-fn broken(error: &io::Error) -> CliError {
+fn poll_error(error: &io::Error) -> CliError {
     CliError::io("the benchmark could not use its sockets", error, "nothing was measured")
 }
 
-fn intention(args: &BenchArgs, nodes: usize) -> String {
+fn describe_run(args: &BenchArgs, nodes: usize) -> String {
     let load = match args.rate {
         Some(rate) => format!("{} per second", count(rate, "request", "requests")),
         None => format!(

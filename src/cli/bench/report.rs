@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::drive::Results;
+use super::event_loop::Results;
 use crate::cli::args::{BenchArgs, Format};
 use crate::cli::columns::plain_columns;
 use crate::cli::error::CliError;
@@ -16,7 +16,7 @@ use crate::cli::words::{count, grouped};
 
 /// Percentiles in microseconds.
 #[derive(Debug, Serialize)]
-struct Measured {
+struct Latencies {
     count: u64,
     per_second: f64,
     mean_us: f64,
@@ -27,9 +27,9 @@ struct Measured {
     max_us: u64,
 }
 
-impl Measured {
+impl Latencies {
     fn of(histogram: &Histogram<u64>, took: Duration) -> Self {
-        Measured {
+        Latencies {
             count: histogram.len(),
             per_second: (histogram.len() as f64 / took.as_secs_f64() * 10.0).round() / 10.0,
             mean_us: (histogram.mean() * 10.0).round() / 10.0,
@@ -71,8 +71,8 @@ struct Report {
     seed: u64,
     operations: u64,
     per_second: f64,
-    reads: Measured,
-    writes: Measured,
+    reads: Latencies,
+    writes: Latencies,
     not_found: u64,
     conflicts: u64,
     unknown: u64,
@@ -97,7 +97,7 @@ pub(super) fn report(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let (sum, took) = (&results.tally, results.took);
-    let (reads, writes) = (Measured::of(&sum.reads, took), Measured::of(&sum.writes, took));
+    let (reads, writes) = (Latencies::of(&sum.reads, took), Latencies::of(&sum.writes, took));
     let operations = reads.count + writes.count;
     if let (0, Some(error)) = (operations, &sum.error) {
         return Err(error.clone());
@@ -148,7 +148,7 @@ pub(super) fn report(
     })
 }
 
-fn table(reads: &Measured, writes: &Measured) -> String {
+fn table(reads: &Latencies, writes: &Latencies) -> String {
     let heading = ["", "COUNT", "PER SECOND", "P50 MS", "P90 MS", "P99 MS", "P99.9 MS", "MAX MS"];
     let mut rows = vec![heading.map(str::to_owned).to_vec()];
     for (name, measured) in [("reads", reads), ("writes", writes)] {

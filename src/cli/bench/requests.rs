@@ -30,7 +30,7 @@ pub(super) struct Request {
 }
 
 /// How keys are chosen.
-enum Choice {
+enum KeyDistribution {
     Uniform,
     Zipfian(Zipf<f64>),
 }
@@ -39,7 +39,7 @@ enum Choice {
 pub(super) struct Requests {
     args: BenchArgs,
     random: ChaCha8Rng,
-    choice: Choice,
+    choice: KeyDistribution,
     value: Bytes,
     writer: String,
     timeout_ms: u32,
@@ -53,8 +53,8 @@ impl Requests {
         let mut value = vec![0; args.value_bytes as usize];
         random.fill_bytes(&mut value);
         let choice = match args.zipf {
-            None => Choice::Uniform,
-            Some(theta) => Choice::Zipfian(
+            None => KeyDistribution::Uniform,
+            Some(theta) => KeyDistribution::Zipfian(
                 Zipf::new(args.keys as f64, theta).expect("both were checked when they were typed"),
             ),
         };
@@ -72,9 +72,9 @@ impl Requests {
     /// The next request.
     pub(super) fn next(&mut self, due: Instant, counts: bool) -> Request {
         let key = match &self.choice {
-            Choice::Uniform => self.random.random_range(0..self.args.keys),
+            KeyDistribution::Uniform => self.random.random_range(0..self.args.keys),
             // Its numbers begin at 1, and rounding may give one beyond the last.
-            Choice::Zipfian(zipf) => {
+            KeyDistribution::Zipfian(zipf) => {
                 (zipf.sample(&mut self.random) as u64).clamp(1, self.args.keys) - 1
             }
         };

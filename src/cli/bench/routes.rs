@@ -52,7 +52,7 @@ impl Routes {
     /// Each request goes to a replica of its key.
     pub(super) fn to_replicas(ring: &RingInfo, members: &[MemberInfo]) -> Self {
         let mut routes = Routes::default();
-        routes.learn(ring, members);
+        routes.update_from_ring(ring, members);
         routes
     }
 
@@ -62,7 +62,7 @@ impl Routes {
     }
 
     /// Takes over the present ring.
-    pub(super) fn learn(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
+    pub(super) fn update_from_ring(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
         if self.epoch == Some(ring.epoch) {
             return;
         }
@@ -146,7 +146,7 @@ mod tests {
             (&[0, 1][..], &[1][..])
         );
         assert_eq!(routes.nodes.iter().map(|node| node.up).collect::<Vec<_>>(), [true, false]);
-        routes.learn(&ring(2, [&["ann", "cyd"], &["cyd"]]), &[ann, cyd]);
+        routes.update_from_ring(&ring(2, [&["ann", "cyd"], &["cyd"]]), &[ann, cyd]);
         assert_eq!(
             (routes.replicas(slot(0)), routes.replicas(slot(16_383))),
             (&[0, 2][..], &[2][..])

@@ -7,36 +7,36 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::ended::Ended;
+use super::completion::Completion;
 use super::links::Links;
-use super::pace::Pace;
 use super::requests::{Request, Requests};
-use super::tally::Tally;
+use super::schedule::Schedule;
+use super::stats::Stats;
 use super::timer::thread_time;
 
 /// The pause of a node that is not ready.
-const NOT_READY: Duration = Duration::from_millis(50);
+const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A benchmark under way.
-pub(super) struct Drive {
+pub(super) struct EventLoop {
     pub links: Links,
     pub requests: Requests,
-    pub pace: Pace,
-    pub tally: Tally,
+    pub pace: Schedule,
+    pub tally: Stats,
     /// The time that a request may wait for a node that can take it.
     pub timeout: Duration,
 }
 
 /// What a benchmark measured.
 pub(super) struct Results {
-    pub tally: Tally,
+    pub tally: Stats,
     /// The time of the requests that count.
     pub took: Duration,
     /// The processor time of the client for one request; `None` where the system does not say.
     pub client: Option<Duration>,
 }
 
-impl Drive {
+impl EventLoop {
     /// Runs until the last request has ended.
     pub(super) fn run(mut self) -> io::Result<Results> {
         let begun = thread_time();
@@ -46,17 +46,17 @@ impl Drive {
         let (mut all, mut under_way) = (0_u32, 0_usize);
         loop {
             let now = Instant::now();
-            self.links.tend(now, &mut ended);
+            self.links.maintain(now, &mut ended);
             let sent = self.send(&mut waiting, now);
             all = all.saturating_add(u32::try_from(sent).unwrap_or(u32::MAX));
             under_way += sent;
             self.links.write(&mut ended);
-            if under_way == 0 && waiting.is_empty() && self.pace.is_over(now) {
+            if under_way == 0 && waiting.is_empty() && self.pace.is_finished(now) {
                 break;
             }
             if ended.is_empty() {
                 // Requests that wait for a node are sent when one has news.
-                let wakes = self.pace.wakes().filter(|_| waiting.is_empty());
+                let wakes = self.pace.next_wakeup().filter(|_| waiting.is_empty());
                 self.links.wait(wakes, &mut ended)?;
             }
             under_way -= ended.len();
@@ -96,9 +96,9 @@ impl Drive {
         Some(request)
     }
 
-    fn end(&mut self, ended: Ended, waiting: &mut VecDeque<Request>) {
+    fn end(&mut self, ended: Completion, waiting: &mut VecDeque<Request>) {
         if ended.outcome.is_not_ready() {
-            self.links.rest(ended.link, ended.at + NOT_READY);
+            self.links.pause_until(ended.link, ended.at + NOT_READY_BACKOFF);
             return waiting.push_back(ended.request);
         }
         let at = ended.at;

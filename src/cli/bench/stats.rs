@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use super::ended::{Ended, Outcome};
+use super::completion::{Completion, Outcome};
 use super::requests::Request;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -14,10 +14,10 @@ use crate::client::{ClientError, Unknown};
 use crate::wire::FailureCode;
 
 /// A request that is sent so much after it was due was held up by the client, or found no connection.
-const IN_TIME: Duration = Duration::from_millis(1);
+const SEND_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The results so far.
-pub(super) struct Tally {
+pub(super) struct Stats {
     /// Microseconds of accepted reads, from the moment when they were due.
     pub reads: Histogram<u64>,
     /// The same of writes.
@@ -40,11 +40,11 @@ pub(super) struct Tally {
     timeout: Duration,
 }
 
-impl Tally {
+impl Stats {
     pub(super) fn new(timeout: Duration) -> Self {
         // Three significant digits; the histogram grows as needed.
         let empty = || Histogram::new(3).expect("three digits are within its limits");
-        Tally {
+        Stats {
             reads: empty(),
             writes: empty(),
             due: 0,
@@ -80,13 +80,13 @@ impl Tally {
     }
 
     /// A request has ended. Returns whether it was accepted.
-    pub(super) fn end(&mut self, ended: Ended) -> bool {
-        let Ended { request, sent, at, outcome, .. } = ended;
+    pub(super) fn end(&mut self, ended: Completion) -> bool {
+        let Completion { request, sent, at, outcome, .. } = ended;
         let is_accepted = matches!(outcome, Outcome::Read(_) | Outcome::Written);
         if !request.counts {
             return is_accepted;
         }
-        self.sent_late += u64::from(sent > request.due + IN_TIME);
+        self.sent_late += u64::from(sent > request.due + SEND_DELAY_MAX);
         let waited = at.saturating_duration_since(request.due).as_micros();
         let waited = u64::try_from(waited).unwrap_or(u64::MAX).max(1);
         match outcome {
@@ -102,14 +102,14 @@ impl Tally {
                 self.overloaded += u64::from(failure.code == FailureCode::Overloaded);
                 self.fail(ClientError::Refused(failure));
             }
-            Outcome::Late if request.reads => {
+            Outcome::TimedOut if request.reads => {
                 self.fail(ClientError::Timeout { after: self.timeout });
             }
-            Outcome::Late => self.doubt(format!("no answer within {:?}", self.timeout)),
-            Outcome::Unclear(why) | Outcome::Broken(why) if request.reads => {
+            Outcome::TimedOut => self.count_unknown(format!("no answer within {:?}", self.timeout)),
+            Outcome::Unclear(why) | Outcome::Disconnected(why) if request.reads => {
                 self.fail(ClientError::Broken(why));
             }
-            Outcome::Unclear(why) | Outcome::Broken(why) => self.doubt(why),
+            Outcome::Unclear(why) | Outcome::Disconnected(why) => self.count_unknown(why),
         }
         if is_accepted {
             self.last = self.last.max(Some(at));
@@ -118,7 +118,7 @@ impl Tally {
     }
 
     /// A write may or may not have happened.
-    fn doubt(&mut self, why: String) {
+    fn count_unknown(&mut self, why: String) {
         self.unknown += 1;
         let unknown = Unknown { operation: 0, why, reply: None, repeatable: false };
         self.error.get_or_insert_with(|| ClientError::Unknown(Box::new(unknown)).into());

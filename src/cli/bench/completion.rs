@@ -16,13 +16,13 @@ pub(super) enum Outcome {
     /// A node answered, and the request has no regular result, for this reason.
     Unclear(String),
     /// No answer came in time.
-    Late,
+    TimedOut,
     /// The connection ended, for this reason.
-    Broken(String),
+    Disconnected(String),
 }
 
 /// A request that ended.
-pub(super) struct Ended {
+pub(super) struct Completion {
     pub request: Request,
     /// The connection that had it.
     pub link: usize,

@@ -9,22 +9,22 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The pause after a failed request, so that a node that refuses at once is not asked in a busy loop.
-const REST: Duration = Duration::from_millis(10);
+const FAILURE_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The times at which requests are due.
-pub(super) struct Pace {
+pub(super) struct Schedule {
     /// Requests that are due before do not count.
     from: Instant,
     until: Instant,
-    beat: Beat,
+    model: LoadModel,
 }
 
-enum Beat {
+enum LoadModel {
     Closed {
         /// How many more requests may be under way.
         free: u32,
         /// When others may be, after failures.
-        resting: VecDeque<Instant>,
+        backing_off: VecDeque<Instant>,
     },
     Open {
         start: Instant,
@@ -36,31 +36,36 @@ enum Beat {
     },
 }
 
-impl Pace {
+impl Schedule {
     /// Keeps this many requests under way.
-    pub(super) fn closed(start: Instant, warm: Duration, length: Duration, places: u32) -> Self {
-        let beat = Beat::Closed { free: places, resting: VecDeque::new() };
-        Pace { from: start + warm, until: start + warm + length, beat }
+    pub(super) fn closed_loop(
+        start: Instant,
+        warm: Duration,
+        length: Duration,
+        places: u32,
+    ) -> Self {
+        let model = LoadModel::Closed { free: places, backing_off: VecDeque::new() };
+        Schedule { from: start + warm, until: start + warm + length, model }
     }
 
     /// Has this many requests due in a second.
-    pub(super) fn open(start: Instant, warm: Duration, length: Duration, rate: u64) -> Self {
+    pub(super) fn open_loop(start: Instant, warm: Duration, length: Duration, rate: u64) -> Self {
         let within = |time: Duration| {
             let number = (u128::from(rate) * time.as_nanos()).div_ceil(NANOS);
             u64::try_from(number).unwrap_or(u64::MAX)
         };
         let before = within(warm);
         let all = before.saturating_add(within(length));
-        let beat = Beat::Open { start, rate, next: 0, warm: before, all };
-        Pace { from: start + warm, until: start + warm + length, beat }
+        let model = LoadModel::Open { start, rate, next: 0, warm: before, all };
+        Schedule { from: start + warm, until: start + warm + length, model }
     }
 
     /// The moment when the next request is due, if it has come, and whether the request counts.
     pub(super) fn next(&mut self, now: Instant) -> Option<(Instant, bool)> {
-        match &mut self.beat {
-            Beat::Closed { free, resting } => {
-                while resting.front().is_some_and(|end| *end <= now) {
-                    resting.pop_front();
+        match &mut self.model {
+            LoadModel::Closed { free, backing_off } => {
+                while backing_off.front().is_some_and(|end| *end <= now) {
+                    backing_off.pop_front();
                     *free += 1;
                 }
                 if *free == 0 || now >= self.until {
@@ -69,7 +74,7 @@ impl Pace {
                 *free -= 1;
                 Some((now, now >= self.from))
             }
-            Beat::Open { start, rate, next, warm, all } => {
+            LoadModel::Open { start, rate, next, warm, all } => {
                 let due = *start + offset(*next, *rate);
                 if *next == *all || due > now {
                     return None;
@@ -82,29 +87,29 @@ impl Pace {
 
     /// A request has ended.
     pub(super) fn ended(&mut self, now: Instant, failed: bool) {
-        if let Beat::Closed { free, resting } = &mut self.beat {
+        if let LoadModel::Closed { free, backing_off } = &mut self.model {
             match failed {
-                true => resting.push_back(now + REST),
+                true => backing_off.push_back(now + FAILURE_BACKOFF),
                 false => *free += 1,
             }
         }
     }
 
     /// When a request may be due without news from a node.
-    pub(super) fn wakes(&self) -> Option<Instant> {
-        match &self.beat {
-            Beat::Closed { resting, .. } => resting.front().copied(),
-            Beat::Open { start, rate, next, all, .. } => {
+    pub(super) fn next_wakeup(&self) -> Option<Instant> {
+        match &self.model {
+            LoadModel::Closed { backing_off, .. } => backing_off.front().copied(),
+            LoadModel::Open { start, rate, next, all, .. } => {
                 (next < all).then(|| *start + offset(*next, *rate))
             }
         }
     }
 
     /// Whether no more requests will be due.
-    pub(super) fn is_over(&self, now: Instant) -> bool {
-        match &self.beat {
-            Beat::Closed { .. } => now >= self.until,
-            Beat::Open { next, all, .. } => next == all,
+    pub(super) fn is_finished(&self, now: Instant) -> bool {
+        match &self.model {
+            LoadModel::Closed { .. } => now >= self.until,
+            LoadModel::Open { next, all, .. } => next == all,
         }
     }
 
@@ -131,31 +136,31 @@ mod tests {
     #[test]
     fn an_open_loop_has_its_requests_due_whatever_the_answers_do() {
         let start = Instant::now();
-        let mut pace = Pace::open(start, SECOND / 2, SECOND, 1_000);
+        let mut pace = Schedule::open_loop(start, SECOND / 2, SECOND, 1_000);
         assert_eq!(pace.next(start), Some((start, false)));
         assert_eq!(pace.next(start), None, "the next is due a millisecond later");
-        assert_eq!(pace.wakes(), Some(start + SECOND / 1_000));
+        assert_eq!(pace.next_wakeup(), Some(start + SECOND / 1_000));
         // Nobody looked for a long time: all are due, each from its own moment.
         let late = start + SECOND * 9;
         let due: Vec<_> = std::iter::from_fn(|| pace.next(late)).collect();
         assert_eq!(due.len(), 1_499);
         assert_eq!(due.iter().filter(|(_, counts)| *counts).count(), 1_000);
         assert_eq!(due.last(), Some(&(start + SECOND * 1_499 / 1_000, true)));
-        assert!(pace.is_over(late));
+        assert!(pace.is_finished(late));
     }
 
     #[test]
     fn a_closed_loop_waits_for_answers_and_rests_after_failures() {
         let start = Instant::now();
-        let mut pace = Pace::closed(start, Duration::ZERO, SECOND, 2);
+        let mut pace = Schedule::closed_loop(start, Duration::ZERO, SECOND, 2);
         assert!(pace.next(start).is_some() && pace.next(start).is_some());
         assert_eq!(pace.next(start), None, "two are under way");
         pace.ended(start, false);
         assert!(pace.next(start).is_some());
         pace.ended(start, true);
         assert_eq!(pace.next(start), None);
-        assert_eq!(pace.wakes(), Some(start + REST));
-        assert_eq!(pace.next(start + REST), Some((start + REST, true)));
+        assert_eq!(pace.next_wakeup(), Some(start + FAILURE_BACKOFF));
+        assert_eq!(pace.next(start + FAILURE_BACKOFF), Some((start + FAILURE_BACKOFF, true)));
         pace.ended(start, false);
         assert_eq!(pace.next(start + SECOND), None, "the time is over");
     }

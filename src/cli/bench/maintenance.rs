@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use mio::Token;
 
-use super::connection::{Asked, Connection, Fit};
-use super::ended::{Ended, Outcome};
-use super::links::{AGAIN, Link, Links};
+use super::completion::{Completion, Outcome};
+use super::connection::{Connection, Outgoing, Readiness};
+use super::links::{Link, Links, RECONNECT_INTERVAL};
 use crate::ring::{Epoch, Slot, Token as KeyToken};
 use crate::wire::{self, Answer, Frame, Message, Question};
 
 /// The interval at which late requests are ended.
-const SWEEP: Duration = Duration::from_millis(50);
+const TIMEOUT_SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Links {
     /// Adds connections to new nodes.
-    pub(super) fn cover_nodes(&mut self, now: Instant) {
+    pub(super) fn add_missing_links(&mut self, now: Instant) {
         let nodes = self.routes.nodes.len();
         for node in self.by_node.len()..nodes {
             let share = self.connections / nodes + usize::from(node < self.connections % nodes);
@@ -30,7 +30,7 @@ impl Links {
                     connection,
                     node,
                     tries: 0,
-                    dials: now,
+                    dial_at: now,
                     why: String::new(),
                 });
             }
@@ -41,7 +41,7 @@ impl Links {
 
     /// Opens the connections. Waits for nodes that are said to be up, within their patience.
     pub(super) fn open(&mut self) -> io::Result<()> {
-        let end = Instant::now() + self.patience.0;
+        let end = Instant::now() + self.connect_timeout.0;
         let mut none = Vec::new();
         self.dial(Instant::now());
         while Instant::now() < end && self.links.iter().any(|link| self.is_awaited(link)) {
@@ -73,29 +73,35 @@ impl Links {
     }
 
     /// Does what is done at intervals: ends late requests, opens closed connections, and asks for the ring.
-    pub(super) fn tend(&mut self, now: Instant, ended: &mut Vec<Ended>) {
-        if now < self.swept + SWEEP {
+    pub(super) fn maintain(&mut self, now: Instant, ended: &mut Vec<Completion>) {
+        if now < self.swept + TIMEOUT_SWEEP_INTERVAL {
             return;
         }
         self.swept = now;
         for at in 0..self.links.len() {
-            self.end_late(at, now, ended);
+            self.expire_requests(at, now, ended);
         }
         self.dial(now);
-        if self.routes.follow_ring() && now >= self.asked + AGAIN {
+        if self.routes.follow_ring() && now >= self.asked + RECONNECT_INTERVAL {
             self.asked = now;
             self.ask_for_ring(now);
         }
     }
 
-    fn end_late(&mut self, at: usize, now: Instant, ended: &mut Vec<Ended>) {
-        let Some(limit) = now.checked_sub(self.patience.1) else { return };
-        while let Some((asked, sent)) = self.links[at].connection.late(limit) {
-            if let Asked::Request(request) = asked {
+    fn expire_requests(&mut self, at: usize, now: Instant, ended: &mut Vec<Completion>) {
+        let Some(limit) = now.checked_sub(self.connect_timeout.1) else { return };
+        while let Some((asked, sent)) = self.links[at].connection.take_timed_out(limit) {
+            if let Outgoing::Request(request) = asked {
                 self.quickest.failed(self.links[at].node, now);
-                ended.push(Ended { request, link: at, sent, at: now, outcome: Outcome::Late });
+                ended.push(Completion {
+                    request,
+                    link: at,
+                    sent,
+                    at: now,
+                    outcome: Outcome::TimedOut,
+                });
             }
-            if !self.links[at].connection.is_heard_since(sent) {
+            if !self.links[at].connection.has_received_since(sent) {
                 return self.close(at, "the node is silent", ended);
             }
         }
@@ -106,7 +112,7 @@ impl Links {
         for at in 0..self.links.len() {
             let link = &mut self.links[at];
             let is_member = self.routes.members.contains(&link.node);
-            if link.connection.is_open() || now < link.dials || !is_member {
+            if link.connection.is_open() || now < link.dial_at || !is_member {
                 continue;
             }
             if !link.connection.is_closed() {
@@ -116,7 +122,7 @@ impl Links {
             let addrs = &self.routes.nodes[link.node].addrs;
             let addr = addrs[link.tries % addrs.len()];
             link.tries += 1;
-            link.dials = now + self.patience.0;
+            link.dial_at = now + self.connect_timeout.0;
             let dialled = link.connection.dial(
                 addr,
                 (&self.hello, self.credentials.as_ref()),
@@ -131,7 +137,8 @@ impl Links {
 
     /// Asks a node for the ring. The members come last, because they tell the addresses of all that are in the ring.
     fn ask_for_ring(&mut self, now: Instant) {
-        let Some(at) = self.links.iter().position(|link| link.connection.fit(now) == Fit::Yes)
+        let Some(at) =
+            self.links.iter().position(|link| link.connection.readiness(now) == Readiness::Yes)
         else {
             return;
         };
@@ -141,20 +148,20 @@ impl Links {
                 let (slot, token) = (Slot::FIRST, KeyToken(0));
                 wire::encode(&Frame { slot, epoch: Epoch(0), request, token, message }, out)
             };
-            let asked = self.links[at].connection.ask(Asked::Question, now, encode);
+            let asked = self.links[at].connection.enqueue(Outgoing::Question, now, encode);
             asked.expect("a question fits into a frame");
         }
         self.dirty.push(at);
     }
 
     /// Follows the ring.
-    pub(super) fn learn(&mut self, answer: Message) {
+    pub(super) fn update_from_ring(&mut self, answer: Message) {
         match answer {
             Message::Answer(Answer::Ring(ring)) => self.ring = Some(ring),
             Message::Answer(Answer::Members(members)) => {
                 if let Some(ring) = self.ring.take() {
-                    self.routes.learn(&ring, &members);
-                    self.cover_nodes(Instant::now());
+                    self.routes.update_from_ring(&ring, &members);
+                    self.add_missing_links(Instant::now());
                 }
             }
             // A node that is not ready refuses; another one is asked next time.

@@ -17,31 +17,31 @@
 use std::time::{Duration, Instant};
 
 /// One request of so many goes to the next node in turn.
-const PROBE: usize = 128;
+const PROBE_EVERY: usize = 128;
 /// The mean is over about so long.
-const AVERAGE: Duration = Duration::from_millis(500);
+const AVERAGING_WINDOW: Duration = Duration::from_millis(500);
 /// One answer stands for at most so long: a node that was not asked has not stood still.
-const ALONE: Duration = Duration::from_millis(100);
+const SAMPLE_WEIGHT_MAX: Duration = Duration::from_millis(100);
 /// A refusal comes quickly, but it is no answer: it counts as one that took so long.
-const REFUSED: Duration = Duration::from_millis(100);
+const REFUSAL_PENALTY: Duration = Duration::from_millis(100);
 
 /// What a client knows of its nodes.
 #[derive(Debug, Default)]
-pub(super) struct Quickest {
+pub(super) struct NodeSelector {
     nodes: Vec<Node>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Node {
     /// Requests that it has yet to answer.
-    under_way: usize,
+    in_flight: usize,
     /// The usual wait for an answer, in seconds.
-    usual: f64,
+    mean_latency: f64,
     /// When the last answer came.
     answered: Option<Instant>,
 }
 
-impl Quickest {
+impl NodeSelector {
     /// Adds a node, which gets the next number.
     pub(super) fn add(&mut self) {
         self.nodes.push(Node::default());
@@ -49,34 +49,35 @@ impl Quickest {
 
     /// A node was asked.
     pub(super) fn asked(&mut self, node: usize) {
-        self.nodes[node].under_way += 1;
+        self.nodes[node].in_flight += 1;
     }
 
     /// A node answered after so long. The answer stands for the time since the one before.
     pub(super) fn answered(&mut self, node: usize, after: Duration, now: Instant) {
         let node = &mut self.nodes[node];
-        node.under_way -= 1;
+        node.in_flight -= 1;
         let part = node.answered.map_or(1.0, |last| {
-            let alone = now.saturating_duration_since(last).min(ALONE).as_secs_f64();
-            alone / (alone + AVERAGE.as_secs_f64())
+            let alone = now.saturating_duration_since(last).min(SAMPLE_WEIGHT_MAX).as_secs_f64();
+            alone / (alone + AVERAGING_WINDOW.as_secs_f64())
         });
-        node.usual += (after.as_secs_f64() - node.usual) * part;
+        node.mean_latency += (after.as_secs_f64() - node.mean_latency) * part;
         node.answered = node.answered.max(Some(now));
     }
 
     /// A node refused a request, or it was lost there.
     pub(super) fn failed(&mut self, node: usize, now: Instant) {
-        self.answered(node, REFUSED, now);
+        self.answered(node, REFUSAL_PENALTY, now);
     }
 
     /// A connection to a node broke, or could not be opened.
     pub(super) fn lost(&mut self, node: usize, now: Instant) {
         let node = &mut self.nodes[node];
-        (node.usual, node.answered) = (node.usual.max(REFUSED.as_secs_f64()), Some(now));
+        (node.mean_latency, node.answered) =
+            (node.mean_latency.max(REFUSAL_PENALTY.as_secs_f64()), Some(now));
     }
 
     /// The node, of those with something that fits, that will probably answer first. Equal ones take turns.
-    pub(super) fn of<T>(
+    pub(super) fn fastest<T>(
         &self,
         nodes: &[usize],
         turn: usize,
@@ -85,12 +86,12 @@ impl Quickest {
         let (before, after) = nodes.split_at(turn.checked_rem(nodes.len())?);
         let mut fitting =
             after.iter().chain(before).filter_map(|node| Some((*node, fitting(*node)?)));
-        if turn.is_multiple_of(PROBE) {
+        if turn.is_multiple_of(PROBE_EVERY) {
             return fitting.next().map(|(_, found)| found);
         }
         let wait = |node: usize| {
-            let Node { under_way, usual: standard, .. } = self.nodes[node];
-            (under_way + 1) as f64 * standard * standard
+            let Node { in_flight, mean_latency: standard, .. } = self.nodes[node];
+            (in_flight + 1) as f64 * standard * standard
         };
         let first = fitting.min_by(|(one, _), (other, _)| wait(*one).total_cmp(&wait(*other)));
         first.map(|(_, found)| found)
@@ -107,7 +108,7 @@ mod tests {
     /// Sends a request each 100 µs for so many. Node 1 answers at its own times, the others after 2 ms. Returns how many
     /// requests each node got.
     fn send(
-        quickest: &mut Quickest,
+        quickest: &mut NodeSelector,
         count: u32,
         slow: impl Fn(Duration) -> Duration,
     ) -> [usize; 3] {
@@ -124,7 +125,7 @@ mod tests {
                 }
                 !ended
             });
-            let node = quickest.of(&NODES, turn as usize, Some).expect("all fit");
+            let node = quickest.fastest(&NODES, turn as usize, Some).expect("all fit");
             quickest.asked(node);
             got[node] += 1;
             due.push((node, now, if node == 1 { slow(now) } else { now + MS * 2 }));
@@ -135,8 +136,8 @@ mod tests {
         got
     }
 
-    fn three() -> Quickest {
-        let mut quickest = Quickest::default();
+    fn three() -> NodeSelector {
+        let mut quickest = NodeSelector::default();
         NODES.iter().for_each(|_| quickest.add());
         quickest
     }
@@ -180,7 +181,7 @@ mod tests {
         let began = quickest.nodes[0].answered.expect("it answered");
         for turn in 0..10_000 {
             let now = began + MS * turn as u32 / 10;
-            let node = quickest.of(&NODES, turn, Some).expect("all fit");
+            let node = quickest.fastest(&NODES, turn, Some).expect("all fit");
             quickest.asked(node);
             if node == 1 {
                 refused += 1;
@@ -196,9 +197,9 @@ mod tests {
     fn only_nodes_that_fit_are_chosen() {
         let quickest = three();
         for turn in 0..300 {
-            assert_eq!(quickest.of(&NODES, turn, |node| (node == 2).then_some(node)), Some(2));
+            assert_eq!(quickest.fastest(&NODES, turn, |node| (node == 2).then_some(node)), Some(2));
         }
-        assert_eq!(quickest.of(&NODES, 1, |_| None::<usize>), None);
-        assert_eq!(quickest.of(&[], 1, Some), None);
+        assert_eq!(quickest.fastest(&NODES, 1, |_| None::<usize>), None);
+        assert_eq!(quickest.fastest(&[], 1, Some), None);
     }
 }
