@@ -7,7 +7,7 @@ use std::path::Path;
 use super::args::{BackupArgs, Format, RestoreArgs, VerifyArgs};
 use super::error::CliError;
 use super::exit::Exit;
-use super::input::at_home;
+use super::input::expand_tilde;
 use super::output::Output;
 use super::render::{
     Detached, backed_up_json, backed_up_text, checked_json, checked_text, restored_json,
@@ -46,7 +46,7 @@ impl Doing {
 
 /// Copies the data directory of a node.
 pub(crate) fn back_up(args: &BackupArgs, output: &mut Output) -> Result<Exit, CliError> {
-    let (data, dir) = (data_of(&args.data)?, at_home(&args.dir)?);
+    let (data, dir) = (data_of(&args.data)?, expand_tilde(&args.dir)?);
     let done = server::back_up(&data, &dir).map_err(|why| failed(&why, Doing::BackUp))?;
     match output.format {
         Format::Table => output.print(backed_up_text(&done, &data)),
@@ -57,7 +57,7 @@ pub(crate) fn back_up(args: &BackupArgs, output: &mut Output) -> Result<Exit, Cl
 
 /// Checks a data directory or a backup.
 pub(crate) fn verify(args: &VerifyArgs, output: &mut Output) -> Result<Exit, CliError> {
-    let dir = at_home(&args.dir)?;
+    let dir = expand_tilde(&args.dir)?;
     let checked = server::verify(&dir).map_err(|why| failed(&why, Doing::Verify))?;
     tell(&checked, &dir, output);
     if checked.damage.is_empty() {
@@ -68,7 +68,7 @@ pub(crate) fn verify(args: &VerifyArgs, output: &mut Output) -> Result<Exit, Cli
 
 /// Puts a backup into a new data directory.
 pub(crate) fn restore(args: &RestoreArgs, output: &mut Output) -> Result<Exit, CliError> {
-    let (data, backup) = (data_of(&args.data)?, at_home(&args.backup)?);
+    let (data, backup) = (data_of(&args.data)?, expand_tilde(&args.backup)?);
     if args.detach {
         return detach(&backup, &data, output);
     }

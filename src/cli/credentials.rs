@@ -4,7 +4,7 @@
 
 use super::args::Common;
 use super::error::CliError;
-use super::input::at_home;
+use super::input::expand_tilde;
 use crate::security::{Credentials, PrivateFileError, Secrets, Token, read_private, token_in};
 
 /// The variable with a token itself. There is no flag for it, because other users can see command lines.
@@ -26,7 +26,7 @@ pub(crate) fn token(common: &Common) -> Result<Option<Token>, CliError> {
     let given = std::env::var(TOKEN).ok().filter(|token| !token.trim().is_empty());
     let (text, from) = match (&common.token_file, given) {
         (Some(path), _) => {
-            let path = at_home(path)?;
+            let path = expand_tilde(path)?;
             (read_private(&path).map_err(private)?, path.display().to_string())
         }
         (None, Some(token)) => (token.into(), TOKEN.to_owned()),
@@ -44,7 +44,7 @@ pub(crate) fn secrets(common: &Common) -> Result<Secrets, CliError> {
             "name its file with --secret-file, or in RINGDOVE_SECRET_FILE",
         ));
     };
-    Secrets::read(&at_home(path)?).map_err(private)
+    Secrets::read(&expand_tilde(path)?).map_err(private)
 }
 
 fn private(why: PrivateFileError) -> CliError {

@@ -33,13 +33,13 @@ use crate::wire::{Basis, Message};
 /// The number of writes in progress at once, and of values read ahead.
 const IN_FLIGHT: usize = 16;
 /// The number of attempts at a write that may succeed later, and the first pause between them.
-const TRIES: u32 = 6;
-const PAUSE: Duration = Duration::from_millis(50);
+const ATTEMPTS_MAX: u32 = 6;
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// The number of failed values that are named one by one.
 const NAMED_MAX: usize = 20;
 
 /// A value of the old directory, or the reason why it cannot be read.
-type Old = Result<(Key, Value), String>;
+type StoredValue = Result<(Key, Value), String>;
 
 /// The outcome of all writes.
 #[derive(Debug, Default, Serialize)]
@@ -117,7 +117,7 @@ pub(crate) async fn import(
 }
 
 /// Reads all values of the directory, until the channel closes. Blocks.
-fn read(directory: &Path, values: &Sender<Old>) -> Result<(), CliError> {
+fn read(directory: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> {
     let shard = |number: u32| directory.join(format!("shard-{number}"));
     if !shard(0).is_dir() {
         return Err(CliError::usage(
@@ -139,7 +139,7 @@ fn read(directory: &Path, values: &Sender<Old>) -> Result<(), CliError> {
     Ok(())
 }
 
-fn read_shard(dir: &Path, values: &Sender<Old>) -> Result<(), CliError> {
+fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> {
     let disk = RealDisk::open(dir).map_err(|why| refused(dir, &why))?;
     let (mut store, _) = Store::open(disk, Options::default()).map_err(|why| refused(dir, &why))?;
     let slots: Vec<_> = store.occupied().collect();
@@ -182,7 +182,7 @@ fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
 }
 
 /// Writes values until there are no more.
-async fn write(client: Client, values: Receiver<Old>, level: WriteArgs) -> Summary {
+async fn write(client: Client, values: Receiver<StoredValue>, level: WriteArgs) -> Summary {
     let mut summary = Summary::default();
     while let Ok(value) = values.recv().await {
         let written = match value {
@@ -227,11 +227,11 @@ async fn write_one(
         put.writer.clone_from(&value.meta.writer);
     }
     let expiry = value.meta.expires_at().map(Expiry::At);
-    let (mut pause, mut tries) = (PAUSE, 0);
+    let (mut pause, mut tries) = (FIRST_BACKOFF, 0);
     while let Some(attempt) = expiry::attempt(&message, expiry) {
         tries += 1;
         match client.submit(attempt).await {
-            Err(error) if error.retryable() && tries < TRIES => rt::sleep(pause).await,
+            Err(error) if error.retryable() && tries < ATTEMPTS_MAX => rt::sleep(pause).await,
             ended => return ended.map(|_| Imported::Written),
         }
         pause *= 2;

@@ -12,7 +12,7 @@ use serde::de::{Deserializer, Error};
 use super::args::{Common, DataArgs, FrontChoice, StartArgs, SyncChoice, copy_count, shard_count};
 use super::error::CliError;
 use super::exit::Exit;
-use super::input::{at_home, text_file};
+use super::input::{expand_tilde, text_file};
 use crate::server::{DEFAULT_PORT, Fronts, Limits, SyncMode};
 
 /// The interval of syncs with `sync = interval`.
@@ -101,7 +101,7 @@ impl Settings {
         let read = args.config.as_deref().map(read).transpose()?;
         let empty_file = read.as_ref().is_some_and(|(_, is_empty)| *is_empty);
         let (file, _) = read.unwrap_or_default();
-        let path = |path: PathBuf| at_home(&path);
+        let path = |path: PathBuf| expand_tilde(&path);
         let data = data_directory(args.data, file.data)?;
         let standard = Limits::default();
         let here = || format!("127.0.0.1:{DEFAULT_PORT}");
@@ -151,7 +151,7 @@ fn fronts(open: &[FrontChoice]) -> Fronts {
 
 /// The data directory, from a flag or variable, or else from the file.
 fn data_directory(typed: Option<PathBuf>, file: Option<PathBuf>) -> Result<PathBuf, CliError> {
-    at_home(&typed.or(file).unwrap_or_else(|| "ringdove-data".into()))
+    expand_tilde(&typed.or(file).unwrap_or_else(|| "ringdove-data".into()))
 }
 
 /// The data directory that `start` would use with these settings.
@@ -166,7 +166,7 @@ pub(crate) fn data_of(args: &DataArgs) -> Result<PathBuf, CliError> {
 
 /// Reads the file, and tells whether it sets nothing.
 fn read(path: &Path) -> Result<(File, bool), CliError> {
-    let path = &at_home(path)?;
+    let path = &expand_tilde(path)?;
     let text = text_file(path, FILE_BYTES_MAX, "the node did not start")?;
     let says_nothing = |line: &str| line.trim().is_empty() || line.trim().starts_with('#');
     let is_empty = text.lines().all(says_nothing);

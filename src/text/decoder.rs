@@ -9,7 +9,7 @@
 use zeroize::Zeroizing;
 
 use super::formats::{self, FRONT_BYTES};
-use super::refusal::NotText;
+use super::not_text::NotText;
 
 /// The length of the longest byte order mark.
 const MARK_BYTES: usize = 4;

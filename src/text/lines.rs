@@ -6,7 +6,7 @@ use std::io::{self, BufRead};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LineEnds {
     /// LF or CR LF. A CR elsewhere is data.
-    Feeds,
+    LfOrCrLf,
     /// LF, CR LF, or CR alone.
     Any,
 }
@@ -18,12 +18,12 @@ pub(crate) struct Lines {
     /// The number of the line that is read next, from 1.
     number: u64,
     /// Whether the last byte was a CR that ended a line, so that an LF now belongs to it.
-    after_return: bool,
+    after_cr: bool,
 }
 
 impl Lines {
     pub(crate) fn new(ends: LineEnds) -> Self {
-        Lines { ends, number: 1, after_return: false }
+        Lines { ends, number: 1, after_cr: false }
     }
 
     /// The number of the line that is read next, from 1.
@@ -34,9 +34,9 @@ impl Lines {
     /// Counts the line ends in the next bytes of the text, which the caller has read itself.
     pub(crate) fn count(&mut self, bytes: &[u8]) {
         for byte in bytes {
-            let completes_pair = self.after_return && *byte == b'\n';
+            let completes_pair = self.after_cr && *byte == b'\n';
             self.number += u64::from(self.is_end(*byte) && !completes_pair);
-            self.after_return = *byte == b'\r' && self.ends == LineEnds::Any;
+            self.after_cr = *byte == b'\r' && self.ends == LineEnds::Any;
         }
     }
 
@@ -61,7 +61,7 @@ impl Lines {
         source: &mut impl BufRead,
         most: usize,
     ) -> io::Result<Option<Vec<u8>>> {
-        if std::mem::take(&mut self.after_return) && source.fill_buf()?.starts_with(b"\n") {
+        if std::mem::take(&mut self.after_cr) && source.fill_buf()?.starts_with(b"\n") {
             source.consume(1);
         }
         let mut line = Vec::new();
@@ -124,7 +124,10 @@ mod tests {
         let text = "a\r\nb\rc\n\nfull\r\ntoo long\nd";
         for bytes in [1, 2, 3, 100] {
             assert_eq!(numbered(LineEnds::Any, text, bytes), "1:a 2:b 3:c 4: 5:full 6:too l 7:d");
-            assert_eq!(numbered(LineEnds::Feeds, text, bytes), r"1:a 2:b\rc 3: 4:full 5:too l 6:d");
+            assert_eq!(
+                numbered(LineEnds::LfOrCrLf, text, bytes),
+                r"1:a 2:b\rc 3: 4:full 5:too l 6:d"
+            );
         }
     }
 }

@@ -9,15 +9,15 @@
 mod decoder;
 mod formats;
 mod lines;
+mod not_text;
 #[cfg(feature = "cli")]
 mod reader;
-mod refusal;
 
 pub(crate) use decoder::Decoder;
 pub(crate) use lines::{LineEnds, Lines, with_line_feeds};
+pub(crate) use not_text::NotText;
 #[cfg(feature = "cli")]
 pub(crate) use reader::Reader;
-pub(crate) use refusal::NotText;
 use zeroize::Zeroizing;
 
 /// A whole file as text without a byte order mark, in which every line ends in LF.

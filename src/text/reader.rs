@@ -8,7 +8,7 @@ use flate2::read::MultiGzDecoder;
 
 use super::decoder::Decoder;
 use super::formats::GZIP;
-use super::refusal::NotText;
+use super::not_text::NotText;
 
 /// The number of bytes read at once.
 const CHUNK_BYTES: usize = 1 << 16;

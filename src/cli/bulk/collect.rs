@@ -7,16 +7,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_channel::{Receiver, Sender};
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::remainder::Remainder;
 use super::report::Summary;
-use super::request::{Ended, Line, News};
-use super::rest::Rest;
+use super::request::{Line, LineResult, WorkerEvent};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::rt;
 
 /// After the first Ctrl-C, lines under way may finish; the second ends the process.
-pub(super) async fn watch(stop: Arc<AtomicBool>, to_do: Receiver<Line>, interrupted: Sender<()>) {
+pub(super) async fn watch_interrupts(
+    stop: Arc<AtomicBool>,
+    to_do: Receiver<Line>,
+    interrupted: Sender<()>,
+) {
     let Ok(mut signals) = rt::StopSignals::listen() else { return };
     if signals.next().await.is_err() {
         return;
@@ -33,17 +37,17 @@ pub(super) async fn watch(stop: Arc<AtomicBool>, to_do: Receiver<Line>, interrup
 
 /// Counts results as they come, and prints those of reads in the lines' order.
 pub(super) async fn collect(
-    news: &Receiver<News>,
+    news: &Receiver<WorkerEvent>,
     output: &mut Output,
     summary: &mut Summary,
     progress: &ProgressBar,
 ) -> Option<CliError> {
-    let (mut unreachable, mut rest) = (None, Rest::default());
-    let mut waiting: BTreeMap<u64, Ended> = BTreeMap::new();
+    let (mut unreachable, mut rest) = (None, Remainder::default());
+    let mut waiting: BTreeMap<u64, LineResult> = BTreeMap::new();
     let mut expected = 0;
     let reads = summary.prints();
-    let mut tell = |one: Ended, output: &mut Output| {
-        let Ended { number, how, room, .. } = one;
+    let mut tell = |one: LineResult, output: &mut Output| {
+        let LineResult { number, outcome: how, permit: room, .. } = one;
         let (said, error) = summary.add(number, how, output);
         drop(room);
         if let Some(said) = said {
@@ -53,19 +57,19 @@ pub(super) async fn collect(
     };
     while let Ok(one) = news.recv().await {
         let one = match one {
-            News::Ended(one) => one,
-            News::ReadOnly(said) => {
+            WorkerEvent::Ended(one) => one,
+            WorkerEvent::ReadOnly(said) => {
                 rest.begin();
                 progress.suspend(|| output.note(&output.advice.complete(&said)));
                 continue;
             }
         };
         if !reads {
-            rest.note(one.number, &one.how);
+            rest.note(one.number, &one.outcome);
             tell(one, output);
             continue;
         }
-        waiting.insert(one.place, one);
+        waiting.insert(one.position, one);
         while let Some(next) = waiting.remove(&expected) {
             expected += 1;
             tell(next, output);

@@ -6,7 +6,7 @@
 use async_channel::Sender;
 
 use super::report::{Summary, add_one};
-use super::request::{How, News, Work};
+use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::words::count;
@@ -14,17 +14,17 @@ use crate::client::GetResponse;
 use crate::key::Key;
 use crate::wire::Level;
 
-impl Work {
+impl Worker {
     /// Reads a key until it has as many values as were listed, or all reachable replicas have answered.
     pub(super) async fn export(
         &self,
         key: &Key,
         level: Level,
         listed: u16,
-        done: &Sender<News>,
-    ) -> How {
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
         let mut how = self.send(key, self.client.get(key).level(level).into_message(), done).await;
-        while let How::Read(read) = &how {
+        while let LineOutcome::Read(read) = &how {
             let got = &read.1;
             if got.values.len() + usize::from(got.omitted) >= usize::from(listed) {
                 break;
@@ -32,7 +32,7 @@ impl Work {
             let more = Level::Count(got.needed.saturating_add(1));
             // There are no more replicas, or they do not answer.
             let Ok(got) = self.client.get(key).level(more).await else { break };
-            how = How::Read(Box::new((key.clone(), got)));
+            how = LineOutcome::Read(Box::new((key.clone(), got)));
         }
         how
     }

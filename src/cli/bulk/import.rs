@@ -8,7 +8,7 @@
 
 use async_channel::Sender;
 
-use super::request::{How, News, Work};
+use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::causality::Value;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
@@ -19,7 +19,7 @@ use crate::wire::{Level, Message};
 /// took, and by the difference of two clocks.
 const SAME_DEADLINE_MS: u64 = 5_000;
 
-impl Work {
+impl Worker {
     /// Writes those values of a line that the key does not have.
     pub(super) async fn import(
         &self,
@@ -27,18 +27,18 @@ impl Work {
         entry: Entry,
         (level, strict): (Level, bool),
         skip_existing: bool,
-        done: &Sender<News>,
-    ) -> How {
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
         if entry.values.is_empty() {
-            return How::Nothing;
+            return LineOutcome::NoValue;
         }
         let is_live = |index: &usize| !entry.expiry(*index).is_some_and(Expiry::has_passed);
         let live: Vec<usize> = (0..entry.values.len()).filter(is_live).collect();
         if live.is_empty() {
-            return How::Expired;
+            return LineOutcome::Expired;
         }
         let got = match self.send(key, self.client.get(key).into_message(), done).await {
-            How::Read(read) => read.1,
+            LineOutcome::Read(read) => read.1,
             other => return other,
         };
         let there: Vec<&Value> = got.values.iter().map(|(_, value)| value).collect();
@@ -48,9 +48,9 @@ impl Work {
         );
         // Values of an import that was interrupted do not count as others.
         if skip_existing && (others || got.omitted > 0) {
-            return How::Skipped;
+            return LineOutcome::Skipped;
         }
-        let (mut how, mut expired) = (How::Unchanged, entry.values.len() - live.len());
+        let (mut how, mut expired) = (LineOutcome::Unchanged, entry.values.len() - live.len());
         for (index, twin) in live.into_iter().zip(twins) {
             let expiry = entry.expiry(index);
             if let Some(twin) = twin {
@@ -73,16 +73,16 @@ impl Work {
                 put.writer.clone_from(writer);
             }
             match self.send_expiring(key, message, expiry, done).await {
-                How::Written => {
+                LineOutcome::Written => {
                     self.imported.add(1);
-                    how = How::Written;
+                    how = LineOutcome::Written;
                 }
-                How::Expired => expired += 1,
+                LineOutcome::Expired => expired += 1,
                 failed => return failed,
             }
         }
         if expired == entry.values.len() {
-            return How::Expired;
+            return LineOutcome::Expired;
         }
         self.ttls.expired_siblings.add(expired);
         how

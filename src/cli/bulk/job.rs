@@ -11,19 +11,19 @@ use std::time::Instant;
 use async_channel::Sender;
 use futures_lite::FutureExt;
 
-use super::collect::{collect, progress, watch};
+use super::backpressure::InFlightBudget;
+use super::collect::{collect, progress, watch_interrupts};
+use super::key_locks::KeyLocks;
 use super::read_only::Refusals;
 use super::report::Summary;
-use super::request::{Line, Request, Work};
-use super::room::Room;
-use super::source::{Form, Pieces, Source};
+use super::request::{Line, Request, Worker};
+use super::source::{InputFormat, Source, TextStream};
 use super::ttls::{Counter, Ttls};
-use super::turns::Turns;
-use super::{AS_SAID, LineSource, NOTHING};
+use super::{AS_SAID, LineSource, NOTHING_SENT};
 use crate::cli::args::{Common, LinesArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::input::{self, Against, Entry, Record, Records, Survey, Wanted};
+use crate::cli::input::{self, Entry, Objection, Preflight, Record, Records, Wanted};
 use crate::cli::link::connect;
 use crate::cli::output::Output;
 use crate::cli::words::count;
@@ -32,8 +32,9 @@ use crate::rt;
 use crate::text::NotText;
 
 /// The number of lines read ahead of the workers.
-const AHEAD: usize = 256;
-const OTHER_FORM: &str = "import reads what `export` prints; `put --lines` reads other forms";
+const READ_AHEAD_LINES: usize = 256;
+const IMPORT_FORMAT_ADVICE: &str =
+    "import reads what `export` prints; `put --lines` reads other forms";
 
 /// The operation for each line.
 pub(super) struct Job<'a> {
@@ -59,19 +60,19 @@ impl Job<'_> {
         // Checks the bucket first, so that an invalid one is one error, not one for each line.
         Key::new(self.bucket.unwrap_or(DEFAULT_BUCKET), b"k")?;
         let source = Source::open(text, output)?;
-        let (lines, to_do) = async_channel::bounded(AHEAD);
-        let (done, ended) = async_channel::bounded(AHEAD);
+        let (lines, to_do) = async_channel::bounded(READ_AHEAD_LINES);
+        let (done, ended) = async_channel::bounded(READ_AHEAD_LINES);
         let stop = Arc::new(AtomicBool::new(false));
         let (interrupted, bell) = async_channel::bounded(1);
         // The demo handles an interrupt for its whole process.
-        let watch = output
-            .reads_stdin
-            .then(|| rt::spawn(watch(Arc::clone(&stop), to_do.clone(), interrupted.clone())));
+        let watch = output.reads_stdin.then(|| {
+            rt::spawn(watch_interrupts(Arc::clone(&stop), to_do.clone(), interrupted.clone()))
+        });
 
-        let form = Form { args: self.lines, wanted: self.wanted() };
+        let form = InputFormat { args: self.lines, wanted: self.wanted() };
         let looked = {
             let stop = Arc::clone(&stop);
-            let look = async { Some(rt::blocking(move || source.look(form, &stop)).await) };
+            let look = async { Some(rt::blocking(move || source.preflight(form, &stop)).await) };
             let rung = async { bell.recv().await.ok().and(None) };
             look.or(rung).await
         };
@@ -79,16 +80,17 @@ impl Job<'_> {
             summary.interrupted = true;
             return Ok(());
         };
-        let (source, survey) = looked.map_err(|error| input::unread(file, &error, NOTHING))?;
+        let (source, survey) =
+            looked.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
         let source = self.usable(source, (file, &name), survey, output)?;
 
         let client = connect(self.common).await?;
         let progress = progress(source.size, output);
         let records = source.records(form, &progress);
-        let records = records.map_err(|error| input::unread(file, &error, NOTHING))?;
+        let records = records.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
         let records = records.map_err(|flaw| refused(&name, &flaw.what(), AS_SAID))?;
         let turns = (!matches!(self.request, Request::Get { .. } | Request::Export { .. }))
-            .then(Turns::default);
+            .then(KeyLocks::default);
         let from = self.lines.from_line.unwrap_or(1);
         let reader = {
             let stop = Arc::clone(&stop);
@@ -97,12 +99,12 @@ impl Job<'_> {
                 .spawn(move || read(records, from, &lines, turns.as_ref(), &stop))
         };
         let reader =
-            reader.map_err(|error| CliError::io("no thread for reading", &error, NOTHING))?;
+            reader.map_err(|error| CliError::io("no thread for reading", &error, NOTHING_SENT))?;
         let bucket = self.bucket.map(str::to_owned);
         let refusals = Refusals::new(self.common.timeout);
         let (stop, named) = (Arc::clone(&stop), summary.listed);
         let (ttls, imported) = (Arc::new(Ttls::default()), Arc::new(Counter::default()));
-        let work = Work {
+        let work = Worker {
             client,
             bucket,
             stop,
@@ -146,10 +148,10 @@ impl Job<'_> {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => {
                 let state = match summary.lines {
-                    0 => NOTHING,
+                    0 => NOTHING_SENT,
                     _ => "the lines before were sent, with the results counted above",
                 };
-                Err(input::unread(file, &error, state))
+                Err(input::read_error(file, &error, state))
             }
             Err(panic) => std::panic::resume_unwind(panic),
         }
@@ -168,28 +170,28 @@ impl Job<'_> {
         &self,
         source: Source,
         (file, name): (Option<&Path>, &str),
-        survey: Survey,
+        survey: Preflight,
         output: &mut Output,
     ) -> Result<Source, CliError> {
-        match survey.against {
-            Some((_, Against::NotText(why))) => {
-                let mut error = input::not_text(file, &why, NOTHING);
+        match survey.objection {
+            Some((_, Objection::NotText(why))) => {
+                let mut error = input::not_text(file, &why, NOTHING_SENT);
                 let may_be_data =
-                    matches!(why, NotText::Line(_) | NotText::Binary(_) | NotText::Returns(_));
+                    matches!(why, NotText::Line(_) | NotText::Binary(_) | NotText::BareCr(_));
                 if self.lines.format.is_none() && may_be_data {
                     error.next.push_str("\nor add --format lines to take each byte as it is");
                 }
                 return Err(error);
             }
-            Some((what, Against::Form(next))) => {
+            Some((what, Objection::WrongFormat(next))) => {
                 let next = match self.request {
-                    Request::Import { .. } => OTHER_FORM,
+                    Request::Import { .. } => IMPORT_FORMAT_ADVICE,
                     _ if self.lines.format.is_none() => next,
                     _ => AS_SAID,
                 };
                 return Err(refused(name, &what, next));
             }
-            Some((what, Against::Fields)) => {
+            Some((what, Objection::Fields)) => {
                 return Err(refused(name, &what, "correct that field, or remove it from the file"));
             }
             None => {}
@@ -202,28 +204,31 @@ impl Job<'_> {
 }
 
 fn refused(name: &str, what: &str, next: &str) -> CliError {
-    CliError::new(Exit::Usage, format!("{name}, {what}"), NOTHING, next)
+    CliError::new(Exit::Usage, format!("{name}, {what}"), NOTHING_SENT, next)
 }
 
 /// Reads lines until the text ends or the channel closes. Those before line `from` are skipped.
 fn read(
-    mut records: Records<Pieces>,
+    mut records: Records<TextStream>,
     from: u64,
     lines: &Sender<Line>,
-    turns: Option<&Turns>,
+    turns: Option<&KeyLocks>,
     stop: &AtomicBool,
 ) -> io::Result<()> {
-    let room = Room::default();
+    let room = InFlightBudget::default();
     let mut place = 0;
     while !stop.load(Ordering::Relaxed) {
         let Some(Record { line: number, entry }) = records.next()? else { break };
         if number < from {
             continue;
         }
-        let room = room.take(entry.as_ref().map_or(0, Entry::len));
+        let room = room.acquire(entry.as_ref().map_or(0, Entry::len));
         let key = entry.as_ref().map(|entry| entry.key.as_slice());
-        let turn = turns.and_then(|turns| key.ok().map(|key| turns.take(key)));
-        if lines.send_blocking(Line { number, place, entry, turn, room }).is_err() {
+        let turn = turns.and_then(|turns| key.ok().map(|key| turns.lock(key)));
+        if lines
+            .send_blocking(Line { number, position: place, entry, key_guard: turn, permit: room })
+            .is_err()
+        {
             break;
         }
         place += 1;

@@ -11,20 +11,20 @@
 //! be reached, when the node is read-only, when the command is interrupted, or when its output is closed; the summary
 //! says so.
 
+mod backpressure;
 mod collect;
 mod export;
 mod import;
 mod job;
-mod printed;
+mod key_locks;
+mod print;
 mod put;
 mod read_only;
+mod remainder;
 mod report;
 mod request;
-mod rest;
-mod room;
 mod source;
 mod ttls;
-mod turns;
 
 use std::io::Read;
 use std::path::Path;
@@ -41,7 +41,7 @@ use super::output::Output;
 use super::render;
 use super::words::count;
 
-const NOTHING: &str = "nothing was sent";
+const NOTHING_SENT: &str = "nothing was sent";
 const AS_SAID: &str = "correct the file, or name its form with --format";
 
 /// Where the lines come from.
@@ -170,7 +170,7 @@ pub(crate) async fn export(
             Format::Table => summary.exports(),
         });
     }
-    (ended.map(|()| summary.exit()), summary.first_left())
+    (ended.map(|()| summary.exit()), summary.first_unsent())
 }
 
 /// Lines of JSON, all of them.

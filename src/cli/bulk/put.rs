@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use async_channel::Sender;
 
-use super::request::{How, News, Work};
+use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
 use crate::key::Key;
 use crate::wire::Level;
 
-impl Work {
+impl Worker {
     /// Writes the values of a line that have not expired. A `ttl` from the command line replaces their own expiries.
     pub(super) async fn put(
         &self,
@@ -19,8 +19,8 @@ impl Work {
         (level, strict): (Level, bool),
         blind: bool,
         ttl: Option<Duration>,
-        done: &Sender<News>,
-    ) -> How {
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
         if ttl.is_some() {
             self.ttls.replaced.add(entry.expiries.iter().flatten().count());
         }
@@ -36,17 +36,17 @@ impl Work {
             }
             let expiry = ttl.map(Expiry::After).or(entry.expiry(index));
             match self.send_expiring(key, put.into_message(), expiry, done).await {
-                How::Written => written += 1,
-                How::Expired => expired += 1,
+                LineOutcome::Written => written += 1,
+                LineOutcome::Expired => expired += 1,
                 failed => return failed,
             }
         }
         match (written, expired) {
-            (0, 0) => How::Nothing,
-            (0, _) => How::Expired,
+            (0, 0) => LineOutcome::NoValue,
+            (0, _) => LineOutcome::Expired,
             _ => {
                 self.ttls.expired_siblings.add(expired);
-                How::Written
+                LineOutcome::Written
             }
         }
     }

@@ -45,30 +45,30 @@ impl ReadOnly {
 /// The refusals that all lines share.
 #[derive(Debug, Clone)]
 pub(super) struct Refusals {
-    patience: Duration,
-    told: Arc<AtomicBool>,
+    retry_for: Duration,
+    reported: Arc<AtomicBool>,
 }
 
 impl Refusals {
     /// A line may be refused for this long before the load stops.
-    pub(super) fn new(patience: Duration) -> Self {
-        Refusals { patience, told: Arc::default() }
+    pub(super) fn new(retry_for: Duration) -> Self {
+        Refusals { retry_for, reported: Arc::default() }
     }
 
     /// The text about the first refusal; `None` for later ones.
     pub(super) fn first(&self, why: ReadOnly) -> Option<String> {
-        if self.told.swap(true, Ordering::Relaxed) {
+        if self.reported.swap(true, Ordering::Relaxed) {
             return None;
         }
-        let patience = humantime::format_duration(self.patience);
+        let retry_for = humantime::format_duration(self.retry_for);
         Some(match why {
             ReadOnly::Full => format!(
                 "the node refuses writes because its disk is full. The load stops unless there is space \
-                 within {patience}. `ringdove doctor` names the node."
+                 within {retry_for}. `ringdove doctor` names the node."
             ),
             ReadOnly::KeysFull => format!(
                 "the node takes no new keys because they fill its memory for keys. The load stops unless there \
-                 is room within {patience}. `ringdove doctor` names the node."
+                 is room within {retry_for}. `ringdove doctor` names the node."
             ),
             ReadOnly::Failed => {
                 "the node refuses writes until a restart because its disk failed. The load stops. \
@@ -79,7 +79,7 @@ impl Refusals {
     }
 
     /// Whether a line that has been refused since then is sent again.
-    pub(super) fn repeats(&self, why: ReadOnly, since: Instant) -> bool {
-        why != ReadOnly::Failed && since.elapsed() < self.patience
+    pub(super) fn should_retry(&self, why: ReadOnly, since: Instant) -> bool {
+        why != ReadOnly::Failed && since.elapsed() < self.retry_for
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::request::How;
+use super::request::LineOutcome;
 use crate::cli::args::Format;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -11,7 +11,7 @@ use crate::cli::render;
 use crate::cli::words::{count, grouped};
 
 /// The number of problems that are reported one by one; the rest is counted.
-const TOLD_MAX: usize = 20;
+const REPORTED_MAX: usize = 20;
 
 /// The results of all lines.
 #[derive(Debug, Default, Serialize)]
@@ -110,7 +110,7 @@ impl Summary {
     }
 
     /// The first line that was left.
-    pub(super) fn first_left(&self) -> u64 {
+    pub(super) fn first_unsent(&self) -> u64 {
         self.reached.1.unwrap_or(self.reached.0 + 1)
     }
 
@@ -204,45 +204,47 @@ impl Summary {
     pub(super) fn add(
         &mut self,
         line: u64,
-        how: How,
+        how: LineOutcome,
         output: &mut Output,
     ) -> (Option<String>, Option<CliError>) {
         self.lines += 1;
         self.reached.0 = self.reached.0.max(line);
         let (outcome, message) = match how {
-            How::Left | How::ReadOnly(_) => {
+            LineOutcome::NotSent | LineOutcome::ReadOnly(_) => {
                 self.lines -= 1;
-                self.leave(line);
+                self.mark_unsent(line);
                 return (None, None);
             }
-            How::Written => {
+            LineOutcome::Written => {
                 match &mut self.deleted {
                     Some(deleted) => *deleted += 1,
                     None => add_one(&mut self.written),
                 }
                 return (None, None);
             }
-            How::Unchanged => {
+            LineOutcome::Unchanged => {
                 add_one(&mut self.unchanged);
                 return (None, None);
             }
-            How::Skipped => {
+            LineOutcome::Skipped => {
                 self.skipped += 1;
                 return (None, None);
             }
-            How::Expired => {
+            LineOutcome::Expired => {
                 self.expired += 1;
                 return (None, None);
             }
-            How::Nothing => {
+            LineOutcome::NoValue => {
                 self.without_value += 1;
                 return (None, None);
             }
-            How::Read(read) if self.exported.is_some() => match self.print_export(&read, output) {
-                Some(problem) => problem,
-                None => return (None, None),
-            },
-            How::Read(read) => {
+            LineOutcome::Read(read) if self.exported.is_some() => {
+                match self.print_export(&read, output) {
+                    Some(problem) => problem,
+                    None => return (None, None),
+                }
+            }
+            LineOutcome::Read(read) => {
                 let (key, got) = *read;
                 if output.format == Format::Json {
                     output.print(render::get_json(&key, &got));
@@ -251,23 +253,23 @@ impl Summary {
                     add_one(&mut self.not_found);
                     ("not found", key.to_string())
                 } else {
-                    match self.found(&key, &got, output) {
+                    match self.print_found(&key, &got, output) {
                         Some(problem) => problem,
                         None => return (None, None),
                     }
                 }
             }
-            How::Unknown(why) => {
+            LineOutcome::Unknown(why) => {
                 self.unknown += 1;
                 ("unknown", why)
             }
-            How::Failed(why) => {
+            LineOutcome::Failed(why) => {
                 self.failed += 1;
                 ("failed", why)
             }
-            How::Unreachable(error) => {
+            LineOutcome::Unreachable(error) => {
                 self.failed += 1;
-                self.leave(line);
+                self.mark_unsent(line);
                 let said = self.problem(line, "failed", error.what.clone(), output.format);
                 return (said, Some(error));
             }
@@ -275,7 +277,7 @@ impl Summary {
         (self.problem(line, outcome, message, output.format), None)
     }
 
-    fn leave(&mut self, line: u64) {
+    fn mark_unsent(&mut self, line: u64) {
         self.reached.1 = Some(self.reached.1.map_or(line, |first| first.min(line)));
     }
 
@@ -288,10 +290,10 @@ impl Summary {
         format: Format,
     ) -> Option<String> {
         let told = self.problems.len();
-        if told > TOLD_MAX {
+        if told > REPORTED_MAX {
             return None;
         }
-        let last = told == TOLD_MAX;
+        let last = told == REPORTED_MAX;
         let message =
             if last { "further lines like these are only counted".to_owned() } else { message };
         let problem = Problem { line: (!self.listed).then_some(line), outcome, message };

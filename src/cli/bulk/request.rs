@@ -6,60 +6,60 @@ use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
 
+use super::backpressure::Permit;
+use super::key_locks::KeyGuard;
 use super::read_only::{ReadOnly, Refusals};
-use super::room::Place;
 use super::ttls::{Counter, Ttls};
-use super::turns::Turn;
 use crate::cli::error::CliError;
 use crate::cli::expiry::{self, Expiry};
-use crate::cli::input::{Entry, Flaw};
+use crate::cli::input::{Entry, RecordError};
 use crate::client::{Client, ClientError, GetResponse};
 use crate::key::Key;
 use crate::rt;
 use crate::wire::{Level, Message};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
-const TRIES: u32 = 6;
-const PAUSE: Duration = Duration::from_millis(50);
+const ATTEMPTS_MAX: u32 = 6;
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// The longest pause before a line that a full disk refused is sent again.
-const PAUSE_MAX: Duration = Duration::from_millis(800);
+const BACKOFF_MAX: Duration = Duration::from_millis(800);
 
 /// A line as it was read.
 pub(super) struct Line {
     /// Its number in the file, from 1.
     pub number: u64,
     /// Its place among the lines that are not empty, from 0.
-    pub place: u64,
-    pub entry: Result<Entry, Flaw>,
+    pub position: u64,
+    pub entry: Result<Entry, RecordError>,
     /// Held until the line has its answer; only writes take turns.
-    pub turn: Option<Turn>,
+    pub key_guard: Option<KeyGuard>,
     /// Held until the line is reported.
-    pub room: Place,
+    pub permit: Permit,
 }
 
 /// What the workers report.
-pub(super) enum News {
+pub(super) enum WorkerEvent {
     /// The first refusal of a node that is read-only, as a sentence.
     ReadOnly(String),
-    Ended(Ended),
+    Ended(LineResult),
 }
 
 /// The outcome of a line.
-pub(super) struct Ended {
+pub(super) struct LineResult {
     pub number: u64,
-    pub place: u64,
-    pub how: How,
-    pub room: Place,
+    pub position: u64,
+    pub outcome: LineOutcome,
+    pub permit: Permit,
 }
 
-pub(super) enum How {
+pub(super) enum LineOutcome {
     Written,
     /// The key has all values of the line already.
     Unchanged,
     /// The key has other values, and was left alone.
     Skipped,
     /// The line names a key without a value.
-    Nothing,
+    NoValue,
     /// All values of the line had expired.
     Expired,
     Read(Box<(Key, GetResponse)>),
@@ -72,12 +72,12 @@ pub(super) enum How {
     /// The node refused the line for so long that the load stops.
     ReadOnly(ReadOnly),
     /// The load stopped before the line was sent.
-    Left,
+    NotSent,
 }
 
 /// The data that every worker needs.
 #[derive(Clone)]
-pub(super) struct Work {
+pub(super) struct Worker {
     pub client: Client,
     /// The bucket from the command line, if any.
     pub bucket: Option<String>,
@@ -100,28 +100,34 @@ pub(super) enum Request {
     Import { level: Level, strict: bool, skip_existing: bool },
 }
 
-impl Work {
+impl Worker {
     /// Handles one line after another, until there are no more or the command stops.
-    pub(super) async fn run(self, lines: Receiver<Line>, done: Sender<News>) {
-        while let Ok(Line { number, place, entry, turn, mut room }) = lines.recv().await {
-            let how = match entry {
-                _ if self.is_stopped() => How::Left,
+    pub(super) async fn run(self, lines: Receiver<Line>, done: Sender<WorkerEvent>) {
+        while let Ok(Line { number, position: place, entry, key_guard, mut permit }) =
+            lines.recv().await
+        {
+            let outcome = match entry {
+                _ if self.is_stopped() => LineOutcome::NotSent,
                 Ok(entry) => self.line(entry, &done).await,
-                Err(flaw) => How::Failed(flaw.what()),
+                Err(flaw) => LineOutcome::Failed(flaw.what()),
             };
-            drop(turn);
-            match &how {
-                How::Unreachable(_) | How::ReadOnly(_) => {
+            drop(key_guard);
+            match &outcome {
+                LineOutcome::Unreachable(_) | LineOutcome::ReadOnly(_) => {
                     self.stop.store(true, Ordering::Relaxed);
                     // The reader may wait for more input; the lines that it has read are still received.
                     lines.close();
                 }
-                How::Read(read) => {
-                    room.grow(read.1.values.iter().map(|(_, value)| value.bytes.len()).sum());
+                LineOutcome::Read(read) => {
+                    permit.grow(read.1.values.iter().map(|(_, value)| value.bytes.len()).sum());
                 }
                 _ => {}
             }
-            if done.send(News::Ended(Ended { number, place, how, room })).await.is_err() {
+            if done
+                .send(WorkerEvent::Ended(LineResult { number, position: place, outcome, permit }))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -131,13 +137,13 @@ impl Work {
         self.stop.load(Ordering::Relaxed)
     }
 
-    async fn line(&self, entry: Entry, done: &Sender<News>) -> How {
+    async fn line(&self, entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
         let bucket = self.bucket.as_deref().or(entry.bucket.as_deref());
         let key = match Key::new(bucket.unwrap_or(crate::key::DEFAULT_BUCKET), &entry.key) {
             Ok(key) => key,
-            Err(why) => return How::Failed(why.to_string()),
+            Err(why) => return LineOutcome::Failed(why.to_string()),
         };
-        let how = match self.request {
+        let outcome = match self.request {
             Request::Get { level } => {
                 self.send(&key, self.client.get(&key).level(level).into_message(), done).await
             }
@@ -156,14 +162,21 @@ impl Work {
                 self.put(&key, entry, (level, strict), blind, ttl, done).await
             }
         };
-        match how {
-            How::Failed(why) if self.named => How::Failed(format!("{key}: {why}")),
-            How::Unknown(why) if self.named => How::Unknown(format!("{key}: {why}")),
-            how => how,
+        match outcome {
+            LineOutcome::Failed(why) if self.named => LineOutcome::Failed(format!("{key}: {why}")),
+            LineOutcome::Unknown(why) if self.named => {
+                LineOutcome::Unknown(format!("{key}: {why}"))
+            }
+            outcome => outcome,
         }
     }
 
-    pub(super) async fn send(&self, key: &Key, message: Message, done: &Sender<News>) -> How {
+    pub(super) async fn send(
+        &self,
+        key: &Key,
+        message: Message,
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
         self.send_expiring(key, message, None, done).await
     }
 
@@ -173,13 +186,15 @@ impl Work {
         key: &Key,
         message: Message,
         expiry: Option<Expiry>,
-        done: &Sender<News>,
-    ) -> How {
-        let mut pause = PAUSE;
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
+        let mut pause = FIRST_BACKOFF;
         let mut refused: Option<Instant> = None;
         for attempt in 1.. {
             // The same message has the same operation ID, so a repeated write is never shown twice.
-            let Some(mut message) = expiry::attempt(&message, expiry) else { return How::Expired };
+            let Some(mut message) = expiry::attempt(&message, expiry) else {
+                return LineOutcome::Expired;
+            };
             if let Message::Put(put) = &mut message {
                 put.again = attempt > 1;
             }
@@ -187,36 +202,38 @@ impl Work {
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
                 if let Some(said) = self.refusals.first(why) {
                     // If nobody receives it, the command has ended.
-                    let _ = done.send(News::ReadOnly(said)).await;
+                    let _ = done.send(WorkerEvent::ReadOnly(said)).await;
                 }
                 let since = *refused.get_or_insert_with(Instant::now);
                 if self.is_stopped() {
-                    return How::Left;
+                    return LineOutcome::NotSent;
                 }
-                if !self.refusals.repeats(why, since) {
-                    return How::ReadOnly(why);
+                if !self.refusals.should_retry(why, since) {
+                    return LineOutcome::ReadOnly(why);
                 }
                 rt::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                pause = (pause * 2).min(BACKOFF_MAX);
                 continue;
             }
             match answer {
-                Ok(Message::PutReply(_)) => return How::Written,
+                Ok(Message::PutReply(_)) => return LineOutcome::Written,
                 Ok(Message::GetReply(reply)) => {
-                    return How::Read(Box::new((key.clone(), GetResponse::from(reply))));
+                    return LineOutcome::Read(Box::new((key.clone(), GetResponse::from(reply))));
                 }
                 Ok(other) => {
-                    return How::Failed(format!("the node answered with {}", other.kind()));
+                    return LineOutcome::Failed(format!("the node answered with {}", other.kind()));
                 }
-                Err(error) if error.retryable() && attempt < TRIES && !self.is_stopped() => {
+                Err(error) if error.retryable() && attempt < ATTEMPTS_MAX && !self.is_stopped() => {
                     rt::sleep(pause).await;
                     pause *= 2;
                 }
                 Err(error @ ClientError::Unreachable { .. }) => {
-                    return How::Unreachable(error.into());
+                    return LineOutcome::Unreachable(error.into());
                 }
-                Err(error) if error.may_have_applied() => return How::Unknown(error.what()),
-                Err(error) => return How::Failed(error.what()),
+                Err(error) if error.may_have_applied() => {
+                    return LineOutcome::Unknown(error.what());
+                }
+                Err(error) => return LineOutcome::Failed(error.what()),
             }
         }
         unreachable!("the last attempt returns")

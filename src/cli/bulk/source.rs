@@ -7,33 +7,33 @@ use std::sync::atomic::AtomicBool;
 
 use indicatif::ProgressBar;
 
-use super::{AS_SAID, LineSource, NOTHING};
+use super::{AS_SAID, LineSource, NOTHING_SENT};
 use crate::cli::args::{LinesArgs, LinesFormat};
 use crate::cli::error::CliError;
-use crate::cli::input::{self, Against, Flaw, Records, Survey, Wanted};
+use crate::cli::input::{self, Objection, Preflight, RecordError, Records, Wanted};
 use crate::cli::output::Output;
 use crate::text::Reader;
 
 /// The format of the lines, and the parts that are needed of them.
 #[derive(Clone, Copy)]
-pub(super) struct Form {
+pub(super) struct InputFormat {
     pub args: LinesArgs,
     pub wanted: Wanted,
 }
 
-impl Form {
-    fn records<R: BufRead>(self, source: R) -> io::Result<Result<Records<R>, Flaw>> {
+impl InputFormat {
+    fn records<R: BufRead>(self, source: R) -> io::Result<Result<Records<R>, RecordError>> {
         Records::new(source, self.args.format, self.args.skip_header, self.wanted)
     }
 }
 
 /// A text that is read piece by piece.
-pub(super) type Pieces = BufReader<Reader<Box<dyn Read + Send>>>;
+pub(super) type TextStream = BufReader<Reader<Box<dyn Read + Send>>>;
 
 /// A source of lines.
 pub(super) struct Source {
     /// Its buffer has the bytes that were already read from a pipe.
-    text: Pieces,
+    text: TextStream,
     /// The same file opened again, if it can be read twice.
     file: Option<File>,
     pub size: Option<u64>,
@@ -59,7 +59,7 @@ impl Source {
             }
             return Ok(Source { text: text(Box::new(io::stdin())), file: None, size: None });
         }
-        let failed = |error| CliError::io(path.display(), &error, NOTHING);
+        let failed = |error| CliError::io(path.display(), &error, NOTHING_SENT);
         let file = File::open(path).map_err(failed)?;
         let about = file.metadata().map_err(failed)?;
         let again = about.is_file().then(|| File::open(path)).transpose().map_err(failed)?;
@@ -68,25 +68,30 @@ impl Source {
     }
 
     /// Checks a file, or the first bytes of a pipe. Blocks.
-    pub(super) fn look(mut self, form: Form, stop: &AtomicBool) -> io::Result<(Source, Survey)> {
-        let of_form = |flaw: Flaw| Survey {
-            against: Some((flaw.what(), Against::Form(AS_SAID))),
+    pub(super) fn preflight(
+        mut self,
+        form: InputFormat,
+        stop: &AtomicBool,
+    ) -> io::Result<(Source, Preflight)> {
+        let of_form = |flaw: RecordError| Preflight {
+            objection: Some((flaw.what(), Objection::WrongFormat(AS_SAID))),
             notes: Vec::new(),
         };
         let survey = if self.file.is_some() {
             match form.records(&mut self.text)? {
-                Ok(mut records) => input::survey(&mut records, stop)?,
+                Ok(mut records) => input::preflight(&mut records, stop)?,
                 Err(flaw) => of_form(flaw),
             }
         } else {
             let front = self.text.fill_buf()?;
-            let returns = form.args.format.is_none() && input::ends_in_returns(front, form.wanted);
+            let returns =
+                form.args.format.is_none() && input::has_bare_cr_line_ends(front, form.wanted);
             let end = if returns { b'\r' } else { b'\n' };
             let whole = front.iter().rposition(|byte| *byte == end).map_or(0, |last| last + 1);
             // A cell may continue behind the bytes that are there.
             let cells = matches!(form.args.format, Some(LinesFormat::Tsv | LinesFormat::Csv));
             match form.records(&front[..if cells { 0 } else { whole }])? {
-                Ok(mut records) => input::survey(&mut records, stop)?,
+                Ok(mut records) => input::preflight(&mut records, stop)?,
                 Err(flaw) => of_form(flaw),
             }
         };
@@ -96,9 +101,9 @@ impl Source {
     /// The records from the first one.
     pub(super) fn records(
         self,
-        form: Form,
+        form: InputFormat,
         progress: &ProgressBar,
-    ) -> io::Result<Result<Records<Pieces>, Flaw>> {
+    ) -> io::Result<Result<Records<TextStream>, RecordError>> {
         form.records(match self.file {
             Some(file) => {
                 let file: Box<dyn Read + Send> = Box::new(progress.wrap_read(file));

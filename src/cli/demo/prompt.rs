@@ -13,7 +13,7 @@ use rustyline::{Config, Context, Editor, Helper};
 
 use super::super::args::Cli;
 use super::super::error::CliError;
-use super::super::input::{not_text, unread};
+use super::super::input::{not_text, read_error};
 use super::verb::VERBS;
 use crate::text::{LineEnds, Lines, NotText, Reader};
 
@@ -54,7 +54,7 @@ impl Prompt {
             Prompt::Lines(source, lines) => {
                 let (state, number) = ("the commands before it were run", lines.number());
                 let read = lines.read(source, usize::MAX);
-                let Some(line) = read.map_err(|error| unread(None, &error, state))? else {
+                let Some(line) = read.map_err(|error| read_error(None, &error, state))? else {
                     return Ok(Said::End);
                 };
                 String::from_utf8(line).map(Said::Line).map_err(|error| {

@@ -46,26 +46,28 @@ impl Entry {
 
 /// The reason why a record cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Flaw {
+pub(crate) enum RecordError {
     /// Only this record is invalid; others may be valid.
     Record(String),
     /// A field of this record is invalid, although the text has the expected format.
     Field(String),
     /// The text probably has another format.
-    Form(String),
+    WrongFormat(String),
     /// It is not text.
     NotText(NotText),
 }
 
-impl Flaw {
+impl RecordError {
     /// The reason in words.
     pub(crate) fn what(&self) -> String {
         match self {
-            Flaw::Record(why) | Flaw::Field(why) | Flaw::Form(why) => why.clone(),
-            Flaw::NotText(why) => why.to_string(),
+            RecordError::Record(why) | RecordError::Field(why) | RecordError::WrongFormat(why) => {
+                why.clone()
+            }
+            RecordError::NotText(why) => why.to_string(),
         }
     }
 }
 
 /// A parsed record; `None` if it is blank.
-pub(super) type Parsed = Result<Option<Entry>, Flaw>;
+pub(super) type Parsed = Result<Option<Entry>, RecordError>;

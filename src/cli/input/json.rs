@@ -4,8 +4,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::cells::first_line;
-use super::entry::{Entry, Flaw, Parsed};
+use super::csv::first_line;
+use super::entry::{Entry, Parsed, RecordError};
 use super::times::expiry;
 use crate::text::NotText;
 
@@ -18,7 +18,7 @@ struct Line<'a> {
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
     #[serde(borrow)]
-    values: Option<Vec<One<'a>>>,
+    values: Option<Vec<SiblingJson<'a>>>,
     /// For each value that has no expiry of its own.
     #[serde(borrow)]
     expires_at: Option<&'a RawValue>,
@@ -33,7 +33,7 @@ struct Line<'a> {
 }
 
 #[derive(Default, Deserialize)]
-struct One<'a> {
+struct SiblingJson<'a> {
     #[serde(borrow)]
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
@@ -61,7 +61,7 @@ pub(super) fn is_value(bytes: &[u8]) -> bool {
 /// Parses a line.
 pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
     let Ok(text) = std::str::from_utf8(line) else {
-        return Err(Flaw::NotText(NotText::of_invalid_utf8(line, number)));
+        return Err(RecordError::NotText(NotText::of_invalid_utf8(line, number)));
     };
     // Files that were joined with `cat` have a byte order mark where each of them began.
     let text = text.trim_start_matches('\u{feff}');
@@ -71,18 +71,22 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
     if text.trim_start().starts_with('[') {
         let why =
             "it begins a JSON array; each line needs one object, as `jq -c '.[]'` prints them";
-        return Err(Flaw::Form(why.to_owned()));
+        return Err(RecordError::WrongFormat(why.to_owned()));
     }
     let said: Line<'_> = serde_json::from_str(text).map_err(|error| {
         if error.is_eof() {
             let why = "the file is truncated, or has an object on several lines";
-            return Flaw::Form(format!("not a JSON object that ends in this line: {why}"));
+            return RecordError::WrongFormat(format!(
+                "not a JSON object that ends in this line: {why}"
+            ));
         }
         // The error's text may contain a part of the value; its column does not.
         let column = error.column();
-        Flaw::Form(format!("not a JSON object with a key and a value (column {column})"))
+        RecordError::WrongFormat(format!(
+            "not a JSON object with a key and a value (column {column})"
+        ))
     })?;
-    let wrong = |why: &str| Flaw::Record(why.to_owned());
+    let wrong = |why: &str| RecordError::Record(why.to_owned());
     let key = match (said.key, said.key_base64) {
         (Some(key), None) => key.into_bytes(),
         (None, Some(key)) => base64(&key)?,
@@ -93,7 +97,11 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
         return Err(wrong("some of its conflicting values are not in it (`omitted`)"));
     }
     let (mut values, mut writers, mut expiries) = (Vec::new(), Vec::new(), Vec::new());
-    let alone = One { value: said.value, value_base64: said.value_base64, ..One::default() };
+    let alone = SiblingJson {
+        value: said.value,
+        value_base64: said.value_base64,
+        ..SiblingJson::default()
+    };
     for one in std::iter::once(alone).chain(said.values.into_iter().flatten()) {
         match (one.value, one.value_base64) {
             (Some(value), None) => values.push(bytes(value)),
@@ -123,9 +131,9 @@ fn field(value: Option<&RawValue>) -> String {
     String::from_utf8_lossy(&value.map(bytes).unwrap_or_default()).into_owned()
 }
 
-fn base64(text: &str) -> Result<Vec<u8>, Flaw> {
+fn base64(text: &str) -> Result<Vec<u8>, RecordError> {
     let decoded = data_encoding::BASE64.decode(text.as_bytes());
-    decoded.map_err(|error| Flaw::Record(format!("its base64 is invalid: {error}")))
+    decoded.map_err(|error| RecordError::Record(format!("its base64 is invalid: {error}")))
 }
 
 #[cfg(test)]

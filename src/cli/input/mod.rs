@@ -3,11 +3,11 @@
 //! An error names the unreadable line and the next step. Not here: encodings and line ends (`crate::text`), and raw
 //! values, which stay byte for byte.
 
-mod cells;
+mod csv;
 mod entry;
 mod json;
+mod preflight;
 mod records;
-mod survey;
 mod table;
 mod times;
 
@@ -15,9 +15,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-pub(crate) use entry::{Entry, Flaw, Wanted};
-pub(crate) use records::{Record, Records, ends_in_returns};
-pub(crate) use survey::{Against, Survey, survey};
+pub(crate) use entry::{Entry, RecordError, Wanted};
+pub(crate) use preflight::{Objection, Preflight, preflight};
+pub(crate) use records::{Record, Records, has_bare_cr_line_ends};
 
 use super::error::CliError;
 use super::exit::Exit;
@@ -35,7 +35,7 @@ pub(crate) fn file_bytes(path: &Path, most: u64, state: &str) -> Result<Vec<u8>,
         File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    let bytes = read().map_err(|error| unread(Some(path), &error, state))?;
+    let bytes = read().map_err(|error| read_error(Some(path), &error, state))?;
     if bytes.len() as u64 > most {
         let what = format!("{} has more than {most} bytes", path.display());
         return Err(CliError::new(Exit::Usage, what, state, "name another file"));
@@ -44,7 +44,7 @@ pub(crate) fn file_bytes(path: &Path, most: u64, state: &str) -> Result<Vec<u8>,
 }
 
 /// The error for a file that cannot be read, or is not text. `None` is standard input.
-pub(crate) fn unread(file: Option<&Path>, error: &io::Error, state: &str) -> CliError {
+pub(crate) fn read_error(file: Option<&Path>, error: &io::Error, state: &str) -> CliError {
     match NotText::of(error) {
         Some(why) => not_text(file, why, state),
         None => CliError::io(name(file), error, state),
@@ -62,7 +62,7 @@ pub(crate) fn name(file: Option<&Path>) -> String {
 }
 
 /// A path whose `~` means the home directory. Shells do not expand it in files, in variables and after `=`.
-pub(crate) fn at_home(path: &Path) -> Result<PathBuf, CliError> {
+pub(crate) fn expand_tilde(path: &Path) -> Result<PathBuf, CliError> {
     let mut parts = path.components();
     let first = parts.next().map(|part| part.as_os_str().to_string_lossy().into_owned());
     let home = match first.as_deref() {
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn a_tilde_is_the_home_directory() {
         let home = std::env::home_dir().expect("tests run at home");
-        let path = |text: &str| at_home(Path::new(text));
+        let path = |text: &str| expand_tilde(Path::new(text));
         assert_eq!(path("~/rd/a"), Ok(home.join("rd/a")));
         assert_eq!(path("~"), Ok(home.join("")));
         assert_eq!(path("./~/rd"), Ok("./~/rd".into()));

@@ -11,8 +11,8 @@
 
 use std::io::{self, BufRead};
 
-use super::cells::{Cells, delimiter};
-use super::entry::{Entry, Flaw, Parsed, Wanted};
+use super::csv::{Cells, delimiter};
+use super::entry::{Entry, Parsed, RecordError, Wanted};
 use super::json;
 use super::table::{Columns, of_cells};
 use crate::cli::args::LinesFormat;
@@ -28,10 +28,10 @@ const JSON_BYTES_MAX: usize = 8 * LINE_BYTES_MAX;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
     pub line: u64,
-    pub entry: Result<Entry, Flaw>,
+    pub entry: Result<Entry, RecordError>,
 }
 
-enum Form {
+enum Syntax {
     /// Whether signs of another format are errors.
     Lines {
         checked: bool,
@@ -43,7 +43,7 @@ enum Form {
 /// Reads records from a text.
 pub(crate) struct Records<R> {
     source: R,
-    form: Form,
+    form: Syntax,
     wanted: Wanted,
     lines: Lines,
     has_header: bool,
@@ -61,29 +61,29 @@ impl<R: BufRead> Records<R> {
         format: Option<LinesFormat>,
         skip_header: bool,
         wanted: Wanted,
-    ) -> io::Result<Result<Self, Flaw>> {
+    ) -> io::Result<Result<Self, RecordError>> {
         let front = source.fill_buf()?;
         let mut used = 0;
         let form = match format {
-            None if json::is_record(front) => Form::Json,
-            None => Form::Lines { checked: true },
-            Some(LinesFormat::Lines) => Form::Lines { checked: false },
-            Some(LinesFormat::Tsv) => Form::Cells(Box::new(Cells::new(b'\t', LINE_BYTES_MAX))),
+            None if json::is_record(front) => Syntax::Json,
+            None => Syntax::Lines { checked: true },
+            Some(LinesFormat::Lines) => Syntax::Lines { checked: false },
+            Some(LinesFormat::Tsv) => Syntax::Cells(Box::new(Cells::new(b'\t', LINE_BYTES_MAX))),
             Some(LinesFormat::Csv) => match delimiter(front) {
                 Ok((delimiter, said)) => {
                     used = said;
-                    Form::Cells(Box::new(Cells::new(delimiter, LINE_BYTES_MAX)))
+                    Syntax::Cells(Box::new(Cells::new(delimiter, LINE_BYTES_MAX)))
                 }
                 Err(why) => {
                     let next = "write `sep=,` or `sep=;` as a line above it";
-                    return Ok(Err(Flaw::Form(format!("line 1: {why}; {next}"))));
+                    return Ok(Err(RecordError::WrongFormat(format!("line 1: {why}; {next}"))));
                 }
             },
-            Some(LinesFormat::Jsonl) => Form::Json,
+            Some(LinesFormat::Jsonl) => Syntax::Json,
         };
         let ends = match form {
-            Form::Lines { checked } if !(checked && ends_in_returns(front, wanted)) => {
-                LineEnds::Feeds
+            Syntax::Lines { checked } if !(checked && has_bare_cr_line_ends(front, wanted)) => {
+                LineEnds::LfOrCrLf
             }
             // In cells and in JSON, a CR that is data is quoted or escaped.
             _ => LineEnds::Any,
@@ -103,12 +103,12 @@ impl<R: BufRead> Records<R> {
 
     /// Whether signs of another format are errors.
     pub(super) fn is_checked(&self) -> bool {
-        matches!(self.form, Form::Lines { checked: true })
+        matches!(self.form, Syntax::Lines { checked: true })
     }
 
     /// Whether the text is a table of cells.
     pub(super) fn has_cells(&self) -> bool {
-        matches!(self.form, Form::Cells(_))
+        matches!(self.form, Syntax::Cells(_))
     }
 
     /// Whether the first line is skipped as a header.
@@ -132,7 +132,7 @@ impl<R: BufRead> Records<R> {
     fn entry(&mut self) -> io::Result<Option<Parsed>> {
         let (wanted, number) = (self.wanted, self.lines.number());
         let checked = match &mut self.form {
-            Form::Cells(cells) => {
+            Syntax::Cells(cells) => {
                 let Some(row) = cells.next(&mut self.source, &mut self.lines)? else {
                     return Ok(None);
                 };
@@ -141,11 +141,11 @@ impl<R: BufRead> Records<R> {
                     Ok(row) if row.iter().all(|cell| cell.trim_ascii().is_empty()) => Ok(None),
                     Ok(header) if self.skip => self.header(Columns::named(&header, wanted)),
                     Ok(row) => of_cells(row, self.columns, number, wanted),
-                    Err(why) => Err(Flaw::Form(why.to_owned())),
+                    Err(why) => Err(RecordError::WrongFormat(why.to_owned())),
                 }));
             }
-            Form::Json => None,
-            Form::Lines { checked } => Some(*checked),
+            Syntax::Json => None,
+            Syntax::Lines { checked } => Some(*checked),
         };
         let most = if checked.is_some() { LINE_BYTES_MAX } else { JSON_BYTES_MAX };
         let Some(bytes) = self.lines.read(&mut self.source, most)? else { return Ok(None) };
@@ -156,7 +156,7 @@ impl<R: BufRead> Records<R> {
                 self.header(plain_header(&bytes, number, checked == Some(true), wanted))
             }
             _ if bytes.len() > most => {
-                Err(Flaw::Record("it is longer than a key and a value can be".to_owned()))
+                Err(RecordError::Record("it is longer than a key and a value can be".to_owned()))
             }
             (None, _) => json::entry(&bytes, number),
             (Some(checked), Wanted::Keys) => of_key(bytes, number, checked),
@@ -166,7 +166,7 @@ impl<R: BufRead> Records<R> {
     }
 
     /// Skips the header. After an invalid one, no record could be read as it was meant.
-    fn header(&mut self, columns: Result<Option<Columns>, Flaw>) -> Parsed {
+    fn header(&mut self, columns: Result<Option<Columns>, RecordError>) -> Parsed {
         (self.skip, self.over) = (false, columns.is_err());
         self.columns = columns?;
         Ok(None)
@@ -179,22 +179,24 @@ fn plain_header(
     number: u64,
     checked: bool,
     wanted: Wanted,
-) -> Result<Option<Columns>, Flaw> {
+) -> Result<Option<Columns>, RecordError> {
     if line.trim_ascii().contains(&b'\r') {
         // All other lines would be skipped as a part of it.
-        return Err(returns(number));
+        return Err(bare_cr_error(number));
     }
     let names: Vec<&[u8]> = line.split(|byte| *byte == b'\t').collect();
     let fits =
         Columns::named(&names, wanted).is_ok_and(|it| it.is_none_or(Columns::fit_plain_lines));
     if checked && wanted == Wanted::Values && !fits {
-        return Err(Flaw::Form("the header names columns that only --format tsv reads".to_owned()));
+        return Err(RecordError::WrongFormat(
+            "the header names columns that only --format tsv reads".to_owned(),
+        ));
     }
     Ok(None)
 }
 
 /// Whether a text of plain lines with these first bytes has CR alone as its line end.
-pub(crate) fn ends_in_returns(front: &[u8], wanted: Wanted) -> bool {
+pub(crate) fn has_bare_cr_line_ends(front: &[u8], wanted: Wanted) -> bool {
     let mut pieces = front.split(|byte| *byte == b'\r').filter(|piece| !piece.is_empty());
     let first = pieces.next().unwrap_or_default();
     let (records, others): (Vec<_>, Vec<_>) = pieces.partition(|piece| piece.contains(&b'\t'));
@@ -205,20 +207,20 @@ pub(crate) fn ends_in_returns(front: &[u8], wanted: Wanted) -> bool {
     wanted != Wanted::Values || !first.contains(&b'\t') || records.len() >= others.len()
 }
 
-fn returns(line: u64) -> Flaw {
-    Flaw::NotText(NotText::Returns(line))
+fn bare_cr_error(line: u64) -> RecordError {
+    RecordError::NotText(NotText::BareCr(line))
 }
 
 fn of_key(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
     if checked && key.contains(&b'\r') {
-        return Err(returns(number));
+        return Err(bare_cr_error(number));
     }
     Ok(Some(Entry { key, ..Entry::default() }))
 }
 
 fn of_key_alone(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
     if checked && std::str::from_utf8(&key).is_err() {
-        return Err(Flaw::NotText(NotText::of_invalid_utf8(&key, number)));
+        return Err(RecordError::NotText(NotText::of_invalid_utf8(&key, number)));
     }
     let why = match key.as_slice() {
         _ if !checked => None,
@@ -228,7 +230,7 @@ fn of_key_alone(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
         _ => None,
     };
     match why {
-        Some(why) => Err(Flaw::Form(why.to_owned())),
+        Some(why) => Err(RecordError::WrongFormat(why.to_owned())),
         None => of_key(key, number, checked),
     }
 }
@@ -240,7 +242,7 @@ fn of_line(line: &[u8], number: u64, checked: bool) -> Parsed {
         return Ok(None);
     }
     if checked && std::str::from_utf8(line).is_err() {
-        return Err(Flaw::NotText(NotText::of_invalid_utf8(line, number)));
+        return Err(RecordError::NotText(NotText::of_invalid_utf8(line, number)));
     }
     let Some(tab) = line.iter().position(|byte| *byte == b'\t') else {
         let looks = match line {
@@ -248,18 +250,20 @@ fn of_line(line: &[u8], number: u64, checked: bool) -> Parsed {
             _ if line.contains(&b',') || line.contains(&b';') => "; it looks like CSV",
             _ => "",
         };
-        return Err(Flaw::Record(format!("there is no tab between a key and a value{looks}")));
+        return Err(RecordError::Record(format!(
+            "there is no tab between a key and a value{looks}"
+        )));
     };
     let (key, value) = (&line[..tab], &line[tab + 1..]);
     if checked {
         let pieces = value.split(|byte| *byte == b'\r').skip(1);
         let mut pieces = pieces.filter(|piece| !piece.is_empty()).peekable();
         if pieces.peek().is_some() && pieces.all(|piece| piece.contains(&b'\t')) {
-            return Err(returns(number));
+            return Err(bare_cr_error(number));
         }
         if is_cell(key) || (is_cell(value) && !json::is_value(value)) {
             let why = "it has a cell in quotes, as spreadsheets save them";
-            return Err(Flaw::Form(why.to_owned()));
+            return Err(RecordError::WrongFormat(why.to_owned()));
         }
     }
     Ok(Some(Entry { key: key.to_vec(), values: vec![value.to_vec()], ..Entry::default() }))

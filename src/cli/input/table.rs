@@ -1,6 +1,6 @@
 //! A record as a row of a table: two cells, or the columns that a header names.
 
-use super::entry::{Entry, Flaw, Parsed, Wanted};
+use super::entry::{Entry, Parsed, RecordError, Wanted};
 use super::times::expiry;
 use crate::text::NotText;
 
@@ -19,14 +19,14 @@ impl Columns {
     pub(super) fn named(
         header: &[impl AsRef<[u8]>],
         wanted: Wanted,
-    ) -> Result<Option<Columns>, Flaw> {
+    ) -> Result<Option<Columns>, RecordError> {
         let at = |name: &str| position(header, name);
         let (value, expires_at, ttl) = (at("value"), at("expiresat"), at("ttl"));
         match at("key") {
             Some(key) if value.is_some() || wanted != Wanted::Values => {
                 Ok(Some(Columns { key, value, expires_at, ttl }))
             }
-            _ if wanted == Wanted::Values && expires_at.or(ttl).is_some() => Err(Flaw::Form(
+            _ if wanted == Wanted::Values && expires_at.or(ttl).is_some() => Err(RecordError::WrongFormat(
                 "the header has a column for the expiry, so it must also name `key` and `value`"
                     .to_owned(),
             )),
@@ -75,7 +75,7 @@ pub(super) fn of_cells(
     let is_used = |index| columns.is_none_or(|it| index == it.key || Some(index) == it.value);
     for (_, cell) in row.iter().enumerate().filter(|(index, _)| is_used(*index)) {
         if std::str::from_utf8(cell).is_err() {
-            return Err(Flaw::NotText(NotText::of_invalid_utf8(cell, line)));
+            return Err(RecordError::NotText(NotText::of_invalid_utf8(cell, line)));
         }
     }
     if let Some(columns) = columns {
@@ -92,15 +92,17 @@ pub(super) fn of_cells(
         (..=2, Some(key), Some(value)) => {
             Ok(Some(Entry { key, values: vec![value], ..Entry::default() }))
         }
-        (1, ..) if has_separator => Err(Flaw::Form(
+        (1, ..) if has_separator => Err(RecordError::WrongFormat(
             "it has one cell, not a key and a value; it may have another separator than the format"
                 .to_owned(),
         )),
-        _ if is_header => Err(Flaw::Form(
+        _ if is_header => Err(RecordError::WrongFormat(
             "it looks like a header; remove any lines above it, and add --skip-header".to_owned(),
         )),
-        (1, ..) => Err(Flaw::Form("it has one cell, not a key and a value".to_owned())),
-        (some, ..) => Err(Flaw::Form(format!(
+        (1, ..) => {
+            Err(RecordError::WrongFormat("it has one cell, not a key and a value".to_owned()))
+        }
+        (some, ..) => Err(RecordError::WrongFormat(format!(
             "it has {some} cells, not a key and a value; with --skip-header, a header can name the columns \
              `key` and `value`"
         ))),

@@ -3,12 +3,12 @@
 //! Invariant: an expiry is read exactly or refused, never dropped. A bare number is refused, because programs mean
 //! seconds, milliseconds or a Unix time by it.
 
-use super::entry::Flaw;
+use super::entry::RecordError;
 use crate::cli::expiry::Expiry;
 use crate::cli::words::{parse_time, typed_lifetime};
 
 /// The expiry in the two fields of a record. A field that is missing is empty.
-pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, Flaw> {
+pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, RecordError> {
     let expiry = match (expires_at.trim(), ttl.trim()) {
         // Redis gives -1 as the TTL of a key that has none.
         ("", "" | "-1") => return Ok(None),
@@ -23,5 +23,5 @@ pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, Flaw
             format!("invalid `expires_at`: {time:?}; write it like 2030-01-31T12:00:00Z")
         }),
     };
-    expiry.map(Some).map_err(Flaw::Field)
+    expiry.map(Some).map_err(RecordError::Field)
 }

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufWriter, IsTerminal, Seek, Write};
 
 use super::no_space;
-use super::pages::{KeyPages, PAGE, progress};
+use super::pages::{KeyPages, PAGE_KEYS, progress};
 use crate::cli::args::{Common, DeleteArgs, Format};
 use crate::cli::bulk::{self, LineSource};
 use crate::cli::error::CliError;
@@ -48,7 +48,7 @@ pub(crate) async fn delete_prefix(
             count(found, "key", "keys"),
             shell::quote(prefix.as_encoded_bytes())
         );
-        agree(&found, output)?;
+        confirm(&found, output)?;
     }
     let exit = bulk::delete(common, args, LineSource::Listed(Box::new(keys)), output).await?;
     pages.check("all keys that were found are deleted, as counted above")?;
@@ -59,7 +59,7 @@ pub(crate) async fn delete_prefix(
 async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), CliError> {
     let file = tempfile::tempfile().map_err(|error| no_space(&error))?;
     let (mut file, mut found, bar) = (BufWriter::new(file), 0, progress(output));
-    while let Some(keys) = pages.next(PAGE).await? {
+    while let Some(keys) = pages.next(PAGE_KEYS).await? {
         bar.set_position(pages.done());
         for line in &keys {
             file.write_all(render::key_json(line).as_bytes()).map_err(|error| no_space(&error))?;
@@ -73,7 +73,7 @@ async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), C
 }
 
 /// Asks whether to go on.
-fn agree(found: &str, output: &mut Output) -> Result<(), CliError> {
+fn confirm(found: &str, output: &mut Output) -> Result<(), CliError> {
     let refused = |what: String, next: &str| {
         Err(CliError::new(Exit::Usage, what, "nothing was deleted", next))
     };

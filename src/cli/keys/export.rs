@@ -10,7 +10,7 @@
 use std::io::{BufWriter, PipeWriter, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::pages::{KeyPages, PAGE};
+use super::pages::{KeyPages, PAGE_KEYS};
 use crate::cli::args::{Common, ExportArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -21,7 +21,7 @@ use crate::key::Key;
 use crate::rt;
 
 /// The cursor of each page, and the line with which it begins.
-type Marks = Arc<Mutex<Vec<(u64, String)>>>;
+type PageCursors = Arc<Mutex<Vec<(u64, String)>>>;
 
 /// Prints all keys with their values.
 pub(crate) async fn export(
@@ -39,7 +39,7 @@ pub(crate) async fn export(
     let pages = KeyPages::new(&client, bucket, prefix, from)?;
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was exported");
     let (keys, pipe) = std::io::pipe().map_err(no_pipe)?;
-    let marks = Marks::default();
+    let marks = PageCursors::default();
     let listing = {
         let marks = Arc::clone(&marks);
         std::thread::spawn(move || rt::block_on(list(pages, pipe, &marks)))
@@ -69,14 +69,14 @@ pub(crate) async fn export(
 }
 
 /// Writes the keys of all pages into a pipe, until its other end is closed.
-async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &Marks) -> Result<(), CliError> {
+async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &PageCursors) -> Result<(), CliError> {
     let (mut pipe, mut next) = (BufWriter::new(pipe), 1);
     loop {
         if let Some(cursor) = pages.cursor().filter(|cursor| !cursor.is_empty()) {
             let mut marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
             marks.push((next, cursor.to_owned()));
         }
-        let Some(keys) = pages.next(PAGE).await? else { break };
+        let Some(keys) = pages.next(PAGE_KEYS).await? else { break };
         for line in &keys {
             if pipe.write_all(render::key_json(line).as_bytes()).is_err() {
                 return Ok(());

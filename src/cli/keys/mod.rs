@@ -21,7 +21,7 @@ use super::words::count;
 use crate::key::Key;
 use crate::shell;
 use crate::wire::KeyInfo;
-use pages::{KeyPages, PAGE};
+use pages::{KeyPages, PAGE_KEYS};
 use sorter::Sorter;
 
 pub(crate) use delete::delete_prefix;
@@ -65,7 +65,7 @@ async fn unsorted(
 ) -> Result<(), CliError> {
     let mut left = most.unwrap_or(u64::MAX);
     while left > 0 && !output.is_closed() {
-        let limit = left.min(PAGE.into()) as u32;
+        let limit = left.min(PAGE_KEYS.into()) as u32;
         let page = pages.next(limit).await.map_err(|mut error| {
             if let Some(cursor) = pages.cursor() {
                 error.next.push_str(&format!("\nto continue the list, add --from {cursor}"));
@@ -96,7 +96,7 @@ async fn sorted(
     let after = args.after.as_ref().map(|after| key_bytes(args.encoding, after.as_encoded_bytes()));
     let after = after.transpose()?;
     let bar = pages::progress(output);
-    while let Some(keys) = pages.next(PAGE).await? {
+    while let Some(keys) = pages.next(PAGE_KEYS).await? {
         bar.set_position(pages.done());
         let wanted = |line: &KeyInfo| after.as_ref().is_none_or(|after| line.key > *after);
         for line in keys.into_iter().filter(wanted) {

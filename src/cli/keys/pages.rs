@@ -17,10 +17,10 @@ use crate::rt;
 use crate::wire::{Answer, KeyInfo, KeyPage, PROTOCOL_KEYS, Question};
 
 /// The keys of a page.
-pub(super) const PAGE: u32 = 2_000;
+pub(super) const PAGE_KEYS: u32 = 2_000;
 /// The number of attempts at a page, and the first pause between them.
-const TRIES: u32 = 6;
-const PAUSE: Duration = Duration::from_millis(50);
+const ATTEMPTS_MAX: u32 = 6;
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// The length of a progress bar.
 const STEPS: u64 = 1_000;
 
@@ -66,12 +66,12 @@ impl KeyPages {
     }
 
     async fn ask(&self, question: Question) -> Result<KeyPage, CliError> {
-        let mut pause = PAUSE;
+        let mut pause = FIRST_BACKOFF;
         for attempt in 1.. {
             match self.client.ask(question.clone()).await {
                 Ok(Answer::Keys(page)) => return Ok(page),
                 Ok(_) => return Err(wrong_answer()),
-                Err(error) if error.retryable() && attempt < TRIES => rt::sleep(pause).await,
+                Err(error) if error.retryable() && attempt < ATTEMPTS_MAX => rt::sleep(pause).await,
                 Err(error) => return Err(error.into()),
             }
             pause *= 2;

@@ -11,11 +11,11 @@ use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use crate::wire::KeyInfo;
 
 /// The memory for keys, in bytes.
-const ROOM: usize = 32 << 20;
+const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// Bytes counted for a key besides its own.
 const OVERHEAD: usize = 48;
 /// So many files become one.
-const WAYS: usize = 32;
+const MERGE_FAN_IN: usize = 32;
 
 /// A key as it is sorted: its bucket, a zero byte, which no bucket has, and the key; and how many values it has.
 type Item = (Box<[u8]>, u16);
@@ -24,7 +24,7 @@ type Item = (Box<[u8]>, u16);
 pub(super) struct Sorter {
     /// Only the first ones are wanted.
     most: usize,
-    room: usize,
+    memory_limit: usize,
     items: Vec<Item>,
     bytes: usize,
     /// Files of sorted keys. Each of a level has about as many as a whole level below it.
@@ -34,7 +34,13 @@ pub(super) struct Sorter {
 impl Sorter {
     /// Sorts keys, and gives the first `most` of them.
     pub(super) fn new(most: usize) -> Self {
-        Sorter { most, room: ROOM, items: Vec::new(), bytes: 0, levels: Vec::new() }
+        Sorter {
+            most,
+            memory_limit: MEMORY_BYTES_MAX,
+            items: Vec::new(),
+            bytes: 0,
+            levels: Vec::new(),
+        }
     }
 
     /// Adds a key.
@@ -42,17 +48,17 @@ impl Sorter {
         let order = [line.bucket.as_bytes(), &[0], &line.key].concat();
         self.bytes += order.len() + OVERHEAD;
         self.items.push((order.into(), line.siblings));
-        if self.bytes <= self.room {
+        if self.bytes <= self.memory_limit {
             return Ok(());
         }
         self.sort();
         // A few wanted keys never need a file.
-        if self.bytes <= self.room / 2 {
+        if self.bytes <= self.memory_limit / 2 {
             return Ok(());
         }
         self.bytes = 0;
-        let run = written(self.items.drain(..).map(Ok))?;
-        self.keep(0, run)
+        let run = write_run(self.items.drain(..).map(Ok))?;
+        self.add_run(0, run)
     }
 
     fn sort(&mut self) {
@@ -61,17 +67,17 @@ impl Sorter {
         self.bytes = self.items.iter().map(|(order, _)| order.len() + OVERHEAD).sum();
     }
 
-    fn keep(&mut self, level: usize, run: File) -> io::Result<()> {
+    fn add_run(&mut self, level: usize, run: File) -> io::Result<()> {
         if self.levels.len() == level {
             self.levels.push(Vec::new());
         }
         self.levels[level].push(run);
-        if self.levels[level].len() < WAYS {
+        if self.levels[level].len() < MERGE_FAN_IN {
             return Ok(());
         }
         let runs = std::mem::take(&mut self.levels[level]);
-        let merged = written(Merged::of(Vec::new(), runs)?.take(self.most))?;
-        self.keep(level + 1, merged)
+        let merged = write_run(Merged::of(Vec::new(), runs)?.take(self.most))?;
+        self.add_run(level + 1, merged)
     }
 
     /// All keys, by bucket and key.
@@ -90,7 +96,7 @@ fn line((order, siblings): Item) -> io::Result<KeyInfo> {
 }
 
 /// Writes sorted keys into a file, and goes back to its beginning.
-fn written(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
+fn write_run(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
     let mut file = BufWriter::new(tempfile::tempfile()?);
     for item in items {
         let (order, siblings) = item?;
@@ -164,8 +170,8 @@ mod tests {
         KeyInfo { bucket, key, siblings: 1 }
     }
 
-    fn sorted(lines: &[KeyInfo], most: usize, room: usize) -> (Vec<KeyInfo>, usize) {
-        let mut sorter = Sorter { room, ..Sorter::new(most) };
+    fn sorted(lines: &[KeyInfo], most: usize, memory_limit: usize) -> (Vec<KeyInfo>, usize) {
+        let mut sorter = Sorter { memory_limit, ..Sorter::new(most) };
         lines.iter().for_each(|line| sorter.add(line.clone()).expect("space"));
         let files = sorter.levels.iter().map(Vec::len).sum();
         (sorter.sorted().expect("space").collect::<io::Result<_>>().expect("whole"), files)
@@ -178,8 +184,8 @@ mod tests {
         expected.sort();
         // 5,000 keys in runs of about 20 are 250 files, or 7 of the second level and some others.
         let (all, files) = sorted(&lines, usize::MAX, 1_000);
-        assert!(all == expected && (8..=2 * WAYS).contains(&files), "{files} files");
-        assert_eq!(sorted(&lines, usize::MAX, ROOM), (expected.clone(), 0));
+        assert!(all == expected && (8..=2 * MERGE_FAN_IN).contains(&files), "{files} files");
+        assert_eq!(sorted(&lines, usize::MAX, MEMORY_BYTES_MAX), (expected.clone(), 0));
         let (some, files) = sorted(&lines, 7, 1_000);
         assert_eq!((some.as_slice(), files), (&expected[..7], 0), "few wanted keys need no file");
         assert_eq!(sorted(&lines, 300, 1_000).0, expected[..300]);

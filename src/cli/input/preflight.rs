@@ -3,26 +3,26 @@
 use std::io::{self, BufRead};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::entry::{Entry, Flaw};
+use super::entry::{Entry, RecordError};
 use super::records::{Record, Records};
 use crate::text::NotText;
 
 /// The result of the check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Survey {
+pub(crate) struct Preflight {
     /// The reason not to use the text, with its line, and the kind of problem.
-    pub against: Option<(String, Against)>,
+    pub objection: Option<(String, Objection)>,
     /// Parts that may be meant otherwise, but are used as they are.
     pub notes: Vec<String>,
 }
 
 /// The kind of problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Against {
+pub(crate) enum Objection {
     /// Another encoding.
     NotText(NotText),
     /// Another format; the text is the next step for the user.
-    Form(&'static str),
+    WrongFormat(&'static str),
     /// The expected format, with an invalid field in every record.
     Fields,
 }
@@ -33,11 +33,11 @@ const AS_IT_IS: &str =
     "name its format with --format tsv, csv or jsonl; --format lines takes each byte as it is";
 
 /// Reads to the end, or until a problem is found.
-pub(crate) fn survey<R: BufRead>(
+pub(crate) fn preflight<R: BufRead>(
     records: &mut Records<R>,
     stop: &AtomicBool,
-) -> io::Result<Survey> {
-    let mut survey = Survey::default();
+) -> io::Result<Preflight> {
+    let mut survey = Preflight::default();
     let (mut good, mut first_bad, mut quotes, mut doubt) = (0_u64, None, None, None);
     let (mut with_tab, mut with_space) = (0, 0);
     while !stop.load(Ordering::Relaxed) {
@@ -69,20 +69,24 @@ pub(crate) fn survey<R: BufRead>(
                     quotes = Some(line);
                 }
                 if doubt.is_none() && records.is_checked() && entry.values.is_empty() {
-                    doubt = doubt_of(&entry.key).map(|doubt| format!("line {line}: {doubt}"));
+                    doubt =
+                        suspicious_part(&entry.key).map(|doubt| format!("line {line}: {doubt}"));
                 }
                 good += 1;
             }
-            Err(Flaw::Record(why)) => {
-                first_bad.get_or_insert((line, why, Against::Form(AS_IT_IS)));
+            Err(RecordError::Record(why)) => {
+                first_bad.get_or_insert((line, why, Objection::WrongFormat(AS_IT_IS)));
             }
-            Err(Flaw::Field(why)) => drop(first_bad.get_or_insert((line, why, Against::Fields))),
-            Err(Flaw::Form(why)) => {
-                survey.against = Some((format!("line {line}: {why}"), Against::Form(AS_IT_IS)));
+            Err(RecordError::Field(why)) => {
+                drop(first_bad.get_or_insert((line, why, Objection::Fields)))
+            }
+            Err(RecordError::WrongFormat(why)) => {
+                survey.objection =
+                    Some((format!("line {line}: {why}"), Objection::WrongFormat(AS_IT_IS)));
                 return Ok(survey);
             }
-            Err(Flaw::NotText(why)) => {
-                survey.against = Some((why.to_string(), Against::NotText(why)));
+            Err(RecordError::NotText(why)) => {
+                survey.objection = Some((why.to_string(), Objection::NotText(why)));
                 return Ok(survey);
             }
         }
@@ -103,8 +107,8 @@ pub(crate) fn survey<R: BufRead>(
     ] {
         survey.notes.extend((good > 1 && count == good).then(|| note.to_owned()));
     }
-    if let (0, Some((line, why, against))) = (good, first_bad) {
-        survey.against = Some((format!("line {line}: {why}"), against));
+    if let (0, Some((line, why, objection))) = (good, first_bad) {
+        survey.objection = Some((format!("line {line}: {why}"), objection));
     }
     Ok(survey)
 }
@@ -115,7 +119,7 @@ fn is_header(entry: &Entry) -> bool {
 }
 
 /// What may not be meant as a part of a key that stands alone.
-fn doubt_of(key: &[u8]) -> Option<&'static str> {
+fn suspicious_part(key: &[u8]) -> Option<&'static str> {
     if key.contains(&b',') {
         Some("the comma is a part of the key; --format csv takes the first cell alone")
     } else if key.trim_ascii().len() < key.len() {
@@ -138,10 +142,10 @@ mod tests {
     use crate::text::Reader;
     use std::io::BufReader;
 
-    fn look(format: Option<LinesFormat>, text: &[u8]) -> Survey {
+    fn look(format: Option<LinesFormat>, text: &[u8]) -> Preflight {
         let source = BufReader::new(Reader::new(text));
         let records = Records::new(source, format, false, Wanted::Values).expect("memory");
-        survey(&mut records.expect("a form"), &AtomicBool::new(false)).expect("memory")
+        preflight(&mut records.expect("a form"), &AtomicBool::new(false)).expect("memory")
     }
 
     #[test]
@@ -158,11 +162,11 @@ mod tests {
                 "line 1: there is no tab between a key and a value; it looks like JSON",
             ),
         ] {
-            let against = look(None, text).against.expect(said);
-            assert!(against.0.starts_with(said), "{said}: {against:?}");
+            let objection = look(None, text).objection.expect(said);
+            assert!(objection.0.starts_with(said), "{said}: {objection:?}");
         }
-        assert_eq!(look(None, b"a\t1\nno tab\n"), Survey::default(), "one line may be wrong");
-        assert_eq!(look(Some(LinesFormat::Lines), b"a\t\"\xe9\n"), Survey::default());
+        assert_eq!(look(None, b"a\t1\nno tab\n"), Preflight::default(), "one line may be wrong");
+        assert_eq!(look(Some(LinesFormat::Lines), b"a\t\"\xe9\n"), Preflight::default());
     }
 
     #[test]
@@ -181,7 +185,7 @@ mod tests {
         ] {
             assert!(look(format, text).notes.concat().contains(note), "{note}");
         }
-        assert!(doubt_of(b"a ").is_some() && doubt_of(b"a,1").is_some());
-        assert_eq!(doubt_of(b"a b"), None);
+        assert!(suspicious_part(b"a ").is_some() && suspicious_part(b"a,1").is_some());
+        assert_eq!(suspicious_part(b"a b"), None);
     }
 }

@@ -4,31 +4,31 @@
 
 use super::read_only::ReadOnly;
 use super::report::Summary;
-use super::request::How;
+use super::request::LineOutcome;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::count;
 
 /// The lines that a load leaves when it stops because the node is read-only.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct Remainder {
     refused: bool,
     why: Option<ReadOnly>,
     first: Option<u64>,
 }
 
-impl Rest {
+impl Remainder {
     /// Notes that a node refused a line for the first time.
     pub(super) fn begin(&mut self) {
         self.refused = true;
     }
 
     /// Notes the outcome of a line. One that waited for space has an unknown outcome, and may be missing.
-    pub(super) fn note(&mut self, line: u64, how: &How) {
+    pub(super) fn note(&mut self, line: u64, how: &LineOutcome) {
         match how {
-            How::ReadOnly(why) => self.why = Some(*why),
-            How::Left => {}
-            How::Unknown(_) if self.refused => {}
+            LineOutcome::ReadOnly(why) => self.why = Some(*why),
+            LineOutcome::NotSent => {}
+            LineOutcome::Unknown(_) if self.refused => {}
             _ => return,
         }
         self.first = Some(self.first.map_or(line, |first| first.min(line)));

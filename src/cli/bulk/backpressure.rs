@@ -10,7 +10,7 @@ const LINES_MAX: usize = 4096;
 /// The most bytes that they have together.
 const BYTES_MAX: usize = 64 << 20;
 
-const UNBROKEN: &str = "nobody panics while holding this lock";
+const NOT_POISONED: &str = "nobody panics while holding this lock";
 
 #[derive(Debug, Default)]
 struct Used {
@@ -20,35 +20,35 @@ struct Used {
 
 /// The room that lines under way share.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Room(Arc<(Mutex<Used>, Condvar)>);
+pub(super) struct InFlightBudget(Arc<(Mutex<Used>, Condvar)>);
 
 /// A line's part of it, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Place {
-    room: Room,
+pub(super) struct Permit {
+    room: InFlightBudget,
     bytes: usize,
 }
 
-impl Room {
+impl InFlightBudget {
     /// Waits until there is room for a line of this size. Blocks.
-    pub(super) fn take(&self, bytes: usize) -> Place {
+    pub(super) fn acquire(&self, bytes: usize) -> Permit {
         let (_, freed) = &*self.0;
         let full = |used: &mut Used| {
             used.lines > 0 && (used.lines >= LINES_MAX || used.bytes + bytes > BYTES_MAX)
         };
-        let mut used = freed.wait_while(self.used(), full).expect(UNBROKEN);
+        let mut used = freed.wait_while(self.used(), full).expect(NOT_POISONED);
         used.lines += 1;
         used.bytes += bytes;
         drop(used);
-        Place { room: self.clone(), bytes }
+        Permit { room: self.clone(), bytes }
     }
 
     fn used(&self) -> MutexGuard<'_, Used> {
-        self.0.0.lock().expect(UNBROKEN)
+        self.0.0.lock().expect(NOT_POISONED)
     }
 }
 
-impl Place {
+impl Permit {
     /// Counts an answer that is held with the line.
     pub(super) fn grow(&mut self, bytes: usize) {
         self.room.used().bytes += bytes;
@@ -56,7 +56,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut used = self.room.used();
         used.lines -= 1;
@@ -72,12 +72,12 @@ mod tests {
 
     #[test]
     fn a_line_waits_for_room_and_a_huge_one_for_all_of_it() {
-        let room = Room::default();
-        let mut first = room.take(BYTES_MAX * 2);
+        let room = InFlightBudget::default();
+        let mut first = room.acquire(BYTES_MAX * 2);
         first.grow(5);
         let waits = {
             let room = room.clone();
-            std::thread::spawn(move || drop(room.take(1)))
+            std::thread::spawn(move || drop(room.acquire(1)))
         };
         let used = || {
             let used = room.used();

@@ -31,7 +31,7 @@ pub(crate) enum NotText {
     Binary(u64),
     /// Lines that end in CR alone, in a format in which a CR may also be data.
     #[error("line {0} has carriage returns (CR) that seem to end lines, as on old Macs")]
-    Returns(u64),
+    BareCr(u64),
     /// A gzip file that ends early or fails its checksum.
     #[error("it is compressed with gzip, and is truncated or corrupt")]
     CorruptGzip,
@@ -61,7 +61,7 @@ impl NotText {
             }
             NotText::FormatInGzip(_) => ("unpack it", Some("gzip -dc <")),
             NotText::Binary(_) => ("name a text file; decrypt or unpack this one first", None),
-            NotText::Returns(_) => ("convert its line ends", Some(r"tr '\r' '\n' <")),
+            NotText::BareCr(_) => ("convert its line ends", Some(r"tr '\r' '\n' <")),
             NotText::CorruptGzip => ("copy it again, or make it again", None),
         };
         let Some(command) = command else { return advice.to_owned() };

@@ -9,7 +9,7 @@ use crate::key::Key;
 
 impl Summary {
     /// Prints a key and its value as a line that `put --lines` accepts; otherwise reports why that is impossible.
-    pub(super) fn found(
+    pub(super) fn print_found(
         &mut self,
         key: &Key,
         got: &GetResponse,
@@ -23,7 +23,7 @@ impl Summary {
         };
         let why = match output.format {
             Format::Json => None,
-            Format::Table => no_line(key.key(), value),
+            Format::Table => why_unprintable(key.key(), value),
         };
         let Some(what) = why else {
             add_one(&mut self.found);
@@ -42,7 +42,7 @@ impl Summary {
 }
 
 /// The reason why `put --lines` would not read this key and value back.
-fn no_line(key: &[u8], value: &[u8]) -> Option<&'static str> {
+fn why_unprintable(key: &[u8], value: &[u8]) -> Option<&'static str> {
     if key.contains(&b'\t') {
         Some("its key has a tab")
     } else if key.contains(&b'\n') {

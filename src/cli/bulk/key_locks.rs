@@ -6,33 +6,33 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Condvar, Mutex};
 
-const UNBROKEN: &str = "nobody panics while holding this lock";
+const NOT_POISONED: &str = "nobody panics while holding this lock";
 
 /// The keys of lines under way. Another line for one of them has to wait.
 #[derive(Clone, Default)]
-pub(crate) struct Turns(Arc<(Mutex<HashSet<Vec<u8>>>, Condvar)>);
+pub(crate) struct KeyLocks(Arc<(Mutex<HashSet<Vec<u8>>>, Condvar)>);
 
 /// One key's turn; it ends when this is dropped.
-pub(crate) struct Turn {
-    turns: Turns,
+pub(crate) struct KeyGuard {
+    turns: KeyLocks,
     key: Vec<u8>,
 }
 
-impl Turns {
+impl KeyLocks {
     /// Waits until no earlier line with this key is under way. Blocks.
-    pub(crate) fn take(&self, key: &[u8]) -> Turn {
+    pub(crate) fn lock(&self, key: &[u8]) -> KeyGuard {
         let (busy, freed) = &*self.0;
-        let busy = busy.lock().expect(UNBROKEN);
-        let mut busy = freed.wait_while(busy, |busy| busy.contains(key)).expect(UNBROKEN);
+        let busy = busy.lock().expect(NOT_POISONED);
+        let mut busy = freed.wait_while(busy, |busy| busy.contains(key)).expect(NOT_POISONED);
         busy.insert(key.to_vec());
-        Turn { turns: self.clone(), key: key.to_vec() }
+        KeyGuard { turns: self.clone(), key: key.to_vec() }
     }
 }
 
-impl Drop for Turn {
+impl Drop for KeyGuard {
     fn drop(&mut self) {
         let (busy, freed) = &*self.turns.0;
-        busy.lock().expect(UNBROKEN).remove(&self.key);
+        busy.lock().expect(NOT_POISONED).remove(&self.key);
         freed.notify_one();
     }
 }
