@@ -6,15 +6,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::connection::with_port;
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::with_port;
 use crate::rt;
 
 /// How often an advertised name is looked up again before the start fails, and the pause before each attempt.
 /// Container platforms publish a name only after its container has started, and name servers cache that it was missing.
 const RETRIES: u32 = 60;
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The `host:port` of a setting, if its host is a name.
 pub(super) fn name_in(setting: &str) -> Option<String> {
@@ -29,24 +29,24 @@ pub(super) fn listen(text: &str) -> Result<SocketAddr, CliError> {
 /// The first address of `--advertise`. Blocks while its name is unknown, and says so once through `tell`.
 pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, CliError> {
     let mut tell = Some(tell);
-    let found = patiently(text, look_up, |why| {
+    let found = resolve_with_retries(text, look_up, |why| {
         if let Some(tell) = tell.take() {
-            let seconds = (PAUSE * RETRIES).as_secs();
+            let seconds = (RETRY_INTERVAL * RETRIES).as_secs();
             tell(&format!(
                 "waiting up to {seconds} s for the advertised name {text} to resolve: {why}"
             ));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     });
     found.map_err(|why| unusable("advertise", text, &why))
 }
 
 /// Waits until the node is reached at `addr`, or at the address that its advertised name has by then, and returns that.
-pub(super) async fn reached(mut addr: SocketAddr, name: Option<String>) -> SocketAddr {
+pub(super) async fn wait_until_reachable(mut addr: SocketAddr, name: Option<String>) -> SocketAddr {
     let Some(name) = name else { return addr };
     // The name may have had the node's previous address at the start.
-    while rt::connect(addr, PAUSE).await.is_err() {
-        rt::sleep(PAUSE).await;
+    while rt::connect(addr, RETRY_INTERVAL).await.is_err() {
+        rt::sleep(RETRY_INTERVAL).await;
         addr =
             rt::resolve(&name).await.ok().and_then(|found| found.first().copied()).unwrap_or(addr);
     }
@@ -59,7 +59,7 @@ fn look_up(text: &str) -> io::Result<SocketAddr> {
 }
 
 /// Looks a name up until it resolves, with a call of `wait` before each further attempt.
-fn patiently(
+fn resolve_with_retries(
     text: &str,
     mut look_up: impl FnMut(&str) -> io::Result<SocketAddr>,
     mut wait: impl FnMut(&io::Error),
@@ -110,7 +110,7 @@ mod tests {
             if fails { Err(io::Error::other("unknown")) } else { Ok(addr) }
         };
         let mut waits = 0;
-        let found = patiently(text, look_up, |_| waits += 1);
+        let found = resolve_with_retries(text, look_up, |_| waits += 1);
         (found.is_ok(), waits)
     }
 

@@ -13,10 +13,10 @@ use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that are advised for a key in the default bucket without naming that bucket.
-const ABOUT_KEYS: [&str; 7] =
+const KEY_COMMANDS: [&str; 7] =
     ["get", "put", "delete", "keys", "explain", "siblings show", "siblings resolve"];
 /// Commands that ask no node.
-const LOCAL: [&str; 9] =
+const OFFLINE_COMMANDS: [&str; 9] =
     ["start", "demo", "secret", "token new", "backup", "verify", "restore", "manual", "inspect"];
 
 /// The flags that a further command needs, because its environment would give it other values.
@@ -78,11 +78,11 @@ impl Advice {
                 after.is_some_and(|after| after.is_empty() || after.starts_with([' ', '=']))
             })
         };
-        if arguments.starts_with('-') || LOCAL.iter().any(is) || has("--help") {
+        if arguments.starts_with('-') || OFFLINE_COMMANDS.iter().any(is) || has("--help") {
             return String::new();
         }
         let mut flags = String::new();
-        if self.other_bucket && ABOUT_KEYS.iter().any(is) && !has("-b") {
+        if self.other_bucket && KEY_COMMANDS.iter().any(is) && !has("-b") {
             flags = format!(" -b {DEFAULT_BUCKET}");
         }
         for (_, flag) in self.connection.iter().filter(|(name, _)| !has(name)) {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use super::args::{ApplyArgs, ApplyChange, Common, ForceArgs, Format, Joins, ResumeArgs};
 use super::changes::{basis_of, leaves, weights, zones};
+use super::connection::connect;
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::connect;
 use super::output::Output;
 use super::render::{self, Ahead};
 use crate::client::{Client, ClientError};
@@ -17,7 +17,7 @@ use crate::rt;
 use crate::wire::{Answer, ChangeOutcome, ProposedChange, Question, RingInfo};
 
 /// The interval at which progress is polled.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Changes the ring.
 pub(crate) async fn apply(
@@ -25,7 +25,7 @@ pub(crate) async fn apply(
     args: &ApplyArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let changes = proposed(&args.change)?;
+    let changes = requested_changes(&args.change)?;
     let basis = basis_of(&args.plan, &changes)?.to_owned();
     change(common, basis, changes, args.wait, output).await
 }
@@ -81,7 +81,8 @@ pub(crate) async fn change(
     match wait {
         Some(wait) => {
             let all = connect(&with_members(common, &client).await).await?;
-            let exit = follow(&all, &client, changed.epoch, Instant::now() + wait, output).await;
+            let exit =
+                follow_progress(&all, &client, changed.epoch, Instant::now() + wait, output).await;
             if let Some(left) = has_left(&client).await {
                 output.say(&left);
             }
@@ -117,7 +118,7 @@ async fn with_members(common: &Common, client: &Client) -> Common {
 }
 
 /// Shows progress until no data moves and no member is leaving.
-async fn follow(
+async fn follow_progress(
     client: &Client,
     asked: &Client,
     epoch: u32,
@@ -140,7 +141,7 @@ async fn follow(
             all.widen(&ahead);
             drawn = draw(&all, &ahead, &ring, drawn, output);
             moved = ahead.is_over();
-            if moved && nobody_leaves(client).await {
+            if moved && no_member_is_leaving(client).await {
                 output.say("done: rebalancing is complete\n");
                 return Exit::Ok;
             }
@@ -161,12 +162,12 @@ async fn follow(
             }));
             return Exit::Degraded;
         }
-        rt::sleep(LOOK).await;
+        rt::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Whether no member is leaving any more.
-async fn nobody_leaves(client: &Client) -> bool {
+async fn no_member_is_leaving(client: &Client) -> bool {
     match client.ask(Question::Members).await {
         Ok(Answer::Members(members)) => members.iter().all(|member| !member.state.ends_with('L')),
         Ok(_) | Err(_) => false,
@@ -195,7 +196,7 @@ fn draw(all: &Ahead, ahead: &Ahead, ring: &RingInfo, drawn: usize, output: &mut 
     bars.len()
 }
 
-fn proposed(change: &ApplyChange) -> Result<Vec<ProposedChange>, CliError> {
+fn requested_changes(change: &ApplyChange) -> Result<Vec<ProposedChange>, CliError> {
     Ok(match change {
         ApplyChange::Leave(args) => leaves(args),
         ApplyChange::Replace { member, with, lost } => vec![ProposedChange::Replace {

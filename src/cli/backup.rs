@@ -25,21 +25,21 @@ const COPY_AGAIN: &str = "copy the backup again from its source, or use another 
 
 /// The command that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Doing {
+pub(super) enum BackupOperation {
     BackUp,
     Verify,
     Restore,
     Import,
 }
 
-impl Doing {
+impl BackupOperation {
     /// The state that it leaves then.
     fn state(self) -> &'static str {
         match self {
-            Doing::BackUp => "no backup was made",
-            Doing::Verify => "nothing was changed",
-            Doing::Restore => "nothing was restored",
-            Doing::Import => "nothing was imported",
+            BackupOperation::BackUp => "no backup was made",
+            BackupOperation::Verify => "nothing was changed",
+            BackupOperation::Restore => "nothing was restored",
+            BackupOperation::Import => "nothing was imported",
         }
     }
 }
@@ -47,7 +47,7 @@ impl Doing {
 /// Copies the data directory of a node.
 pub(crate) fn back_up(args: &BackupArgs, output: &mut Output) -> Result<Exit, CliError> {
     let (data, dir) = (data_of(&args.data)?, expand_tilde(&args.dir)?);
-    let done = server::back_up(&data, &dir).map_err(|why| failed(&why, Doing::BackUp))?;
+    let done = server::back_up(&data, &dir).map_err(|why| failed(&why, BackupOperation::BackUp))?;
     match output.format {
         Format::Table => output.print(backed_up_text(&done, &data)),
         Format::Json => output.print(backed_up_json(&done, &data)),
@@ -58,8 +58,8 @@ pub(crate) fn back_up(args: &BackupArgs, output: &mut Output) -> Result<Exit, Cl
 /// Checks a data directory or a backup.
 pub(crate) fn verify(args: &VerifyArgs, output: &mut Output) -> Result<Exit, CliError> {
     let dir = expand_tilde(&args.dir)?;
-    let checked = server::verify(&dir).map_err(|why| failed(&why, Doing::Verify))?;
-    tell(&checked, &dir, output);
+    let checked = server::verify(&dir).map_err(|why| failed(&why, BackupOperation::Verify))?;
+    print_check(&checked, &dir, output);
     if checked.damage.is_empty() {
         return Ok(Exit::Ok);
     }
@@ -73,9 +73,9 @@ pub(crate) fn restore(args: &RestoreArgs, output: &mut Output) -> Result<Exit, C
         return detach(&backup, &data, output);
     }
     let restored = server::restore(&backup, &data);
-    let (checked, written) = restored.map_err(|why| failed(&why, Doing::Restore))?;
+    let (checked, written) = restored.map_err(|why| failed(&why, BackupOperation::Restore))?;
     let Some(written) = written else {
-        tell(&checked, &backup, output);
+        print_check(&checked, &backup, output);
         return Err(damaged(&checked, &backup, Some(&data)));
     };
     let revoked = still_revoked(&data)?;
@@ -99,9 +99,9 @@ fn still_revoked(data: &Path) -> Result<Vec<String>, CliError> {
 /// Puts a backup into a new data directory, as a separate cluster.
 fn detach(backup: &Path, data: &Path, output: &mut Output) -> Result<Exit, CliError> {
     let restored = server::restore_detached(backup, data);
-    let (checked, restored) = restored.map_err(|why| failed(&why, Doing::Restore))?;
+    let (checked, restored) = restored.map_err(|why| failed(&why, BackupOperation::Restore))?;
     let Some((written, Coverage { share, catching_up, .. })) = restored else {
-        return Err(unusable(&checked, backup, Doing::Restore, output));
+        return Err(unusable(&checked, backup, BackupOperation::Restore, output));
     };
     let revoked = &still_revoked(data)?;
     let detached = Detached { checked: &checked, data, written, revoked, share, catching_up };
@@ -116,10 +116,10 @@ fn detach(backup: &Path, data: &Path, output: &mut Output) -> Result<Exit, CliEr
 pub(super) fn unusable(
     checked: &CheckReport,
     backup: &Path,
-    doing: Doing,
+    doing: BackupOperation,
     output: &mut Output,
 ) -> CliError {
-    tell(checked, backup, output);
+    print_check(checked, backup, output);
     // The way through --salvage is not advised here, because it leads into the backup's own cluster.
     let next = "use another backup, or copy this one again from its source";
     CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
@@ -130,7 +130,7 @@ fn has_damage(checked: &CheckReport, dir: &Path) -> String {
     format!("{} has {places}", dir.display())
 }
 
-fn tell(checked: &CheckReport, dir: &Path, output: &mut Output) {
+fn print_check(checked: &CheckReport, dir: &Path, output: &mut Output) {
     match output.format {
         Format::Table => output.print(checked_text(checked, dir)),
         Format::Json => output.print(checked_json(checked, dir)),
@@ -146,7 +146,11 @@ fn damaged(checked: &CheckReport, dir: &Path, data: Option<&Path>) -> CliError {
     } else if has_manifest {
         let others = "use another backup; or start the node with an empty directory: it gets its data from the other \
                       replicas";
-        if only_logs { format!("{others}\n{}", rescue(dir, data)) } else { others.to_owned() }
+        if only_logs {
+            format!("{others}\n{}", salvage_advice(dir, data))
+        } else {
+            others.to_owned()
+        }
     } else if only_logs {
         "restart the node: it keeps all readable data, and gets the rest from the other replicas; if there are \
          none, start it with --salvage"
@@ -156,12 +160,12 @@ fn damaged(checked: &CheckReport, dir: &Path, data: Option<&Path>) -> CliError {
          replicas"
             .to_owned()
     };
-    let doing = if data.is_some() { Doing::Restore } else { Doing::Verify };
+    let doing = if data.is_some() { BackupOperation::Restore } else { BackupOperation::Verify };
     CliError::new(Exit::Error, has_damage(checked, dir), doing.state(), next)
 }
 
 /// How to get what is readable out of a damaged backup.
-fn rescue(backup: &Path, data: Option<&Path>) -> String {
+fn salvage_advice(backup: &Path, data: Option<&Path>) -> String {
     let Some(data) = data else {
         return "or keep all readable data: copy this backup to an empty data directory, and start the node with \
                 --restored --salvage"
@@ -175,7 +179,7 @@ fn rescue(backup: &Path, data: Option<&Path>) -> String {
     )
 }
 
-pub(super) fn failed(error: &BackupError, doing: Doing) -> CliError {
+pub(super) fn failed(error: &BackupError, doing: BackupOperation) -> CliError {
     let (exit, next) = match error {
         BackupError::NotEmpty(dir) => {
             let next = format!("name another directory, or move {} away", dir.display());
@@ -189,7 +193,7 @@ pub(super) fn failed(error: &BackupError, doing: Doing) -> CliError {
             let inside = shell::path(dir.join("monday"));
             (Exit::Usage, format!("name a directory inside it, like {inside}"))
         }
-        BackupError::NotData(_) if doing == Doing::BackUp => {
+        BackupError::NotData(_) if doing == BackupOperation::BackUp => {
             (Exit::Usage, "name the data directory of the node with --data".to_owned())
         }
         BackupError::NotData(_) => {

@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use super::args::{Common, DoctorArgs, Format, RingArgs, StatusArgs};
+use super::connection::{connect, wrong_answer};
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::{connect, wrong_answer};
 use super::output::Output;
 use super::render;
 use crate::rt;
 use crate::wire::{Answer, Question, Status};
 
 /// The interval at which endpoints are asked while `status` waits.
-const ASK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Shows the health of the cluster.
 pub(crate) async fn status(
@@ -45,12 +45,12 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliE
             && !status.cluster_id.is_empty()
             && status.cluster_id != *cluster
         {
-            separate(status, other, asked);
+            mark_split_clusters(status, other, asked);
         }
         match &answer {
             Ok(status)
                 if status.health == "healthy"
-                    && (!is_settling(status) || Instant::now() >= until) =>
+                    && (!is_catching_up(status) || Instant::now() >= until) =>
             {
                 let cluster = status.cluster_id.clone();
                 first = first.or_else(|| next.map(|asked| (asked, cluster)));
@@ -68,18 +68,18 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliE
             }
             Ok(_) | Err(_) => {}
         }
-        rt::sleep(ASK).await;
+        rt::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Whether a replica that was added or restored has yet to catch up, so that the cluster cannot do without another one.
-fn is_settling(status: &Status) -> bool {
+fn is_catching_up(status: &Status) -> bool {
     let could_do_without = status.members >= 3 && status.copies >= 3;
     could_do_without && status.survives == 0 && !status.moves.is_empty()
 }
 
 /// Reports endpoints of different clusters as degraded, however healthy each cluster is.
-fn separate(status: &mut Status, other: &str, asked: &str) {
+fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
     "degraded".clone_into(&mut status.health);
     let sentence = format!("Degraded: {other} and {asked} belong to different clusters.");
     status.sentences.insert(0, sentence);
@@ -150,9 +150,9 @@ mod tests {
     fn a_healthy_cluster_is_awaited_until_it_can_do_without_another_member() {
         let moves = vec!["n4 is catching up".to_owned()];
         let status = Status { members: 3, copies: 3, survives: 0, moves, ..Status::default() };
-        assert!(is_settling(&status));
-        assert!(!is_settling(&Status { survives: 1, ..status.clone() }));
-        assert!(!is_settling(&Status { members: 2, ..status.clone() }), "it never could");
-        assert!(!is_settling(&Status { moves: Vec::new(), ..status }), "nothing will change");
+        assert!(is_catching_up(&status));
+        assert!(!is_catching_up(&Status { survives: 1, ..status.clone() }));
+        assert!(!is_catching_up(&Status { members: 2, ..status.clone() }), "it never could");
+        assert!(!is_catching_up(&Status { moves: Vec::new(), ..status }), "nothing will change");
     }
 }

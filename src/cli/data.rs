@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use super::args::{Common, DeleteArgs, Format, GetArgs, PutArgs};
 use super::bulk;
+use super::connection::{connect, context_of, member_names, named_key};
 use super::error::{CliError, explained};
 use super::exit::Exit;
 use super::keys::delete_prefix;
-use super::link::{connect, context_of, member_names, named_key};
 use super::output::Output;
 use super::render::{self, Shown, key_command};
 use super::words::{self, count};
@@ -191,7 +191,7 @@ pub(crate) async fn write(
                 match &error {
                     ClientError::Unknown(unknown) => output.print(match &unknown.reply {
                         Some(reply) => render::put_json(reply, None),
-                        None => render::put_json(&nothing_known(unknown.operation), None),
+                        None => render::put_json(&unknown_outcome(unknown.operation), None),
                     }),
                     ClientError::NotStable(unstable) => {
                         output.print(render::put_json(&unstable.done, Some(false)));
@@ -274,7 +274,7 @@ fn acks(done: &PutResponse) -> String {
 }
 
 /// A write without an answer.
-fn nothing_known(operation: u128) -> PutResponse {
+fn unknown_outcome(operation: u128) -> PutResponse {
     PutResponse {
         outcome: Outcome::Unknown,
         dot: None,

@@ -79,12 +79,12 @@ impl CliError {
 
     /// The text for standard error; with a width, wrapped for a terminal.
     pub(crate) fn text(&self, paint: Paint, width: Option<usize>) -> String {
-        let mut text = said("error:", &paint.bad("error:"), &self.what, width);
+        let mut text = labelled("error:", &paint.bad("error:"), &self.what, width);
         for line in &self.lines {
             let _ = writeln!(text, "  {line}");
         }
-        text.push_str(&said("state:", &paint.bold("state:"), &self.state, width));
-        text + &said("next: ", &paint.bold("next: "), &self.next, width)
+        text.push_str(&labelled("state:", &paint.bold("state:"), &self.state, width));
+        text + &labelled("next: ", &paint.bold("next: "), &self.next, width)
     }
 
     /// The object for standard error under `-o json`.
@@ -125,7 +125,7 @@ pub(crate) fn explained(commands: &[(String, &str)]) -> String {
 }
 
 /// The text under a label. Commands stay on their lines, so that they can be copied.
-fn said(label: &str, painted: &str, text: &str, width: Option<usize>) -> String {
+fn labelled(label: &str, painted: &str, text: &str, width: Option<usize>) -> String {
     let indent = " ".repeat(label.len() + 1);
     let mut all = String::new();
     // A line that ends in a colon announces commands, also those of other programs.

@@ -14,11 +14,11 @@ use serde::Serialize;
 
 use super::args::{Common, Format, ImportArgs, WriteArgs};
 use super::bulk;
+use super::connection::connect;
 use super::error::CliError;
 use super::exit::Exit;
 use super::expiry::{self, Expiry};
 use super::import_backup::import_backup;
-use super::link::connect;
 use super::output::Output;
 use super::render::json_line;
 use super::words::{count, grouped};

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::args::{Common, ImportArgs};
-use super::backup::{Doing, failed, unusable};
+use super::backup::{BackupOperation, failed, unusable};
 use super::bulk::{self, LineSource};
 use super::error::CliError;
 use super::exit::Exit;
@@ -34,9 +34,9 @@ pub(super) async fn import_backup(
 ) -> Result<Exit, CliError> {
     let backup = args.source.clone();
     let verified = rt::blocking(move || verify_backup(&backup)).await;
-    let (checked, coverage) = verified.map_err(|why| failed(&why, Doing::Import))?;
+    let (checked, coverage) = verified.map_err(|why| failed(&why, BackupOperation::Import))?;
     let Some(coverage) = coverage else {
-        return Err(unusable(&checked, &args.source, Doing::Import, output));
+        return Err(unusable(&checked, &args.source, BackupOperation::Import, output));
     };
     for line in render::coverage_text(coverage.share, coverage.catching_up).lines() {
         output.note(line);
@@ -48,7 +48,7 @@ pub(super) async fn import_backup(
     let exit = bulk::import(common, args, LineSource::Listed(Box::new(text)), output).await?;
     if exit != Exit::Interrupted {
         reader.await.map_err(|why| {
-            let mut trouble = failed(&why, Doing::Import);
+            let mut trouble = failed(&why, BackupOperation::Import);
             trouble.state = "only the keys that are counted above were imported".to_owned();
             trouble
         })?;

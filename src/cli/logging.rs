@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::args::Command;
 use super::paint::Paint;
-use super::redacted::redacted;
+use super::redact::redacted;
 use crate::server::AUDIT_TARGET;
 
 /// A line of the log as JSON.
@@ -24,9 +24,9 @@ struct Line<'a> {
 }
 
 /// Standard error without secrets and tokens. The log gives it whole lines.
-struct Discreet;
+struct RedactingStderr;
 
-impl Write for Discreet {
+impl Write for RedactingStderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(bytes);
         io::stderr().write_all(redacted(&text).as_bytes()).map(|()| bytes.len())
@@ -70,7 +70,7 @@ fn levels_and_pattern(filter: &str) -> (&str, Option<Regex>) {
 }
 
 /// Logs warnings, or the levels in `RINGDOVE_LOG`. With `RINGDOVE_LOG_FORMAT=json` each line is a JSON document.
-pub(super) fn begin(command: &Command) {
+pub(super) fn init(command: &Command) {
     // The demo cuts and kills on purpose, so the nodes' warnings about it are not useful.
     let standard = format!("warn,{AUDIT_TARGET}=info");
     let unless_said = if matches!(command, Command::Demo(_)) { "off" } else { &standard };
@@ -81,7 +81,10 @@ pub(super) fn begin(command: &Command) {
         Paint::Plain => WriteStyle::Never,
     };
     let mut builder = env_logger::Builder::new();
-    builder.target(Target::Pipe(Box::new(Discreet))).write_style(style).parse_filters(levels);
+    builder
+        .target(Target::Pipe(Box::new(RedactingStderr)))
+        .write_style(style)
+        .parse_filters(levels);
     if let Ok(style) = std::env::var(env_logger::DEFAULT_WRITE_STYLE_ENV) {
         builder.parse_write_style(&style);
     }

@@ -16,6 +16,7 @@ mod bench;
 mod bulk;
 mod changes;
 mod cluster;
+mod connection;
 mod credentials;
 mod data;
 mod demo;
@@ -27,12 +28,11 @@ mod import_backup;
 mod input;
 mod inspect;
 mod keys;
-mod link;
 mod logging;
 mod manual;
 mod output;
 mod plan;
-mod redacted;
+mod redact;
 mod resolve;
 mod secrets;
 mod settings;
@@ -49,7 +49,7 @@ use self::advice::Advice;
 use self::args::{Command, Common, Format};
 use self::error::CliError;
 use self::output::Output;
-use self::redacted::redacted;
+use self::redact::redacted;
 use crate::render::{self, columns, paint, words};
 use crate::rt;
 
@@ -62,7 +62,7 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return usage(&error).into(),
     };
-    logging::begin(&cli.command);
+    logging::init(&cli.command);
     let mut output = Output::standard(cli.common.output);
     output.advice = Advice::of(&cli.common);
     let ended = run(&cli.common, &cli.command, &mut output);
@@ -73,11 +73,11 @@ pub fn main() -> ExitCode {
             trouble.exit
         }
     };
-    output.end(exit, without_output(&cli.command)).into()
+    output.end(exit, state_if_output_fails(&cli.command)).into()
 }
 
 /// The state that a command leaves when its output cannot be written.
-fn without_output(command: &Command) -> &'static str {
+fn state_if_output_fails(command: &Command) -> &'static str {
     match command {
         Command::Export(_) => {
             "the export is incomplete, so do not rely on its file; the cluster is unchanged"
@@ -91,12 +91,16 @@ fn run(common: &Common, command: &Command, output: &mut Output) -> Result<Exit, 
     match command {
         Command::Start(args) => start::start(common, args, output),
         Command::Demo(args) => demo::demo(common, args, output),
-        asking => rt::block_on(ask(common, asking, output)),
+        asking => rt::block_on(dispatch(common, asking, output)),
     }
 }
 
 /// The commands that ask a node, shared by the demo's prompt and the command line.
-async fn ask(common: &Common, command: &Command, output: &mut Output) -> Result<Exit, CliError> {
+async fn dispatch(
+    common: &Common,
+    command: &Command,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     match command {
         Command::Get(args) => data::get(common, args, output).await,
         Command::Put(args) => data::put(common, args, output).await,

@@ -12,7 +12,7 @@ use super::args::Format;
 use super::error::CliError;
 use super::exit::Exit;
 use super::paint::Paint;
-use super::redacted::redacted;
+use super::redact::redacted;
 use super::render::json_line;
 use super::terminal::width;
 use super::words::wrapped;

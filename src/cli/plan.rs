@@ -2,9 +2,9 @@
 
 use super::args::{Common, Format, PlanArgs, PlanChange};
 use super::changes::{leaves, weights, zones};
+use super::connection::{connect, wrong_answer};
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::{connect, wrong_answer};
 use super::output::Output;
 use super::render;
 use crate::client::Client;
@@ -17,19 +17,19 @@ pub(crate) async fn plan(
     args: &PlanArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let changes = proposed(&args.change)?;
+    let changes = requested_changes(&args.change)?;
     let client = connect(common).await?;
     let question = Question::Plan { changes: changes.clone() };
     let Answer::Plan(plan) = client.ask(question).await? else { return Err(wrong_answer()) };
     let id = render::plan_id(&plan.basis, &changes);
     let bytes = match args.data {
         Some(bytes) => Some(bytes),
-        None => counted(&client).await?,
+        None => data_bytes(&client).await?,
     };
     let volume = render::Volume { bytes, per_second: args.rate };
     output.advise(&match output.format {
         Format::Table => {
-            let does = does(&id, &plan, &args.change);
+            let does = how_to_apply(&id, &plan, &args.change);
             render::plan_text(&plan, &id, volume, &does, output.width, output.paint)
         }
         Format::Json => render::plan_json(&plan, &id, volume),
@@ -39,14 +39,14 @@ pub(crate) async fn plan(
 
 /// The size of one copy of all data in bytes, as the members count it; `None` while there is none. If a member is down,
 /// another replica is counted.
-async fn counted(client: &Client) -> Result<Option<u64>, CliError> {
+async fn data_bytes(client: &Client) -> Result<Option<u64>, CliError> {
     match client.ask(Question::Status).await? {
         Answer::Status(status) => Ok((status.bytes > 0).then_some(status.bytes)),
         _ => Err(wrong_answer()),
     }
 }
 
-fn proposed(change: &PlanChange) -> Result<Vec<ProposedChange>, CliError> {
+fn requested_changes(change: &PlanChange) -> Result<Vec<ProposedChange>, CliError> {
     Ok(match change {
         PlanChange::Join { nodes, zone, weight } => {
             let join = || ProposedChange::Join { zone: zone.clone(), weight: *weight };
@@ -67,19 +67,19 @@ fn proposed(change: &PlanChange) -> Result<Vec<ProposedChange>, CliError> {
 }
 
 /// The command, or the steps, that carry out a plan.
-fn does(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
+fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
     let apply = |change: &str, lost: bool, words: &[String]| {
         let words = arguments(words);
         let lost = if lost { " --lost" } else { "" };
         format!("To apply: ringdove apply --plan {id} {change}{lost}{words}")
     };
     match change {
-        PlanChange::Join { weight, .. } => joins(plan, *weight),
+        PlanChange::Join { weight, .. } => join_steps(plan, *weight),
         PlanChange::Leave(args) => apply("leave", args.lost, &args.members),
         PlanChange::Replace { member, with: Some(with), lost, .. } => {
             apply("replace", *lost, &[member.clone(), with.clone()])
         }
-        PlanChange::Replace { member, with: None, lost, .. } => replaces(plan, member, *lost),
+        PlanChange::Replace { member, with: None, lost, .. } => replace_steps(plan, member, *lost),
         PlanChange::Weight(args) => apply("weight", false, &args.weights),
         PlanChange::Zone(args) => apply("zone", false, &args.zones),
         PlanChange::Rebalance => apply("rebalance", false, &[]),
@@ -93,7 +93,7 @@ fn arguments(words: &[String]) -> String {
 }
 
 /// How to start a new node, so that it is in the zone of the plan.
-fn start(plan: &PlanInfo) -> String {
+fn start_command(plan: &PlanInfo) -> String {
     let new = plan.members.iter().find(|member| member.fate == "joins");
     let zone = new.map_or("", |new| &new.zone);
     let zone = if zone.is_empty() {
@@ -104,8 +104,9 @@ fn start(plan: &PlanInfo) -> String {
     format!("with {zone}a member's address as its seed")
 }
 
-fn joins(plan: &PlanInfo, weight: u32) -> String {
-    let mut text = format!("To apply, start each node {}. It joins by itself.", start(plan));
+fn join_steps(plan: &PlanInfo, weight: u32) -> String {
+    let mut text =
+        format!("To apply, start each node {}. It joins by itself.", start_command(plan));
     if weight > 1 {
         text.push_str(&format!(
             "\nIt joins with a weight of 1. Then: ringdove apply weight NODE {weight}"
@@ -118,10 +119,10 @@ fn joins(plan: &PlanInfo, weight: u32) -> String {
 }
 
 /// Joins must be manual meanwhile: otherwise the new node gets a share of its own first, and data move twice.
-fn replaces(plan: &PlanInfo, member: &str, lost: bool) -> String {
+fn replace_steps(plan: &PlanInfo, member: &str, lost: bool) -> String {
     let lost = if lost { " --lost" } else { "" };
     let replace = format!("ringdove apply replace{lost}{} NEW", arguments(&[member.to_owned()]));
-    let start = format!("start the new node {}", start(plan));
+    let start = format!("start the new node {}", start_command(plan));
     if plan.manual {
         return format!("To apply:\n  {start}\n  {replace}");
     }

@@ -170,7 +170,7 @@ fn read(path: &Path) -> Result<(File, bool), CliError> {
     let text = text_file(path, FILE_BYTES_MAX, "the node did not start")?;
     let says_nothing = |line: &str| line.trim().is_empty() || line.trim().starts_with('#');
     let is_empty = text.lines().all(says_nothing);
-    let file = toml::from_str(&text).map_err(|error| wrong(path, &text, &error))?;
+    let file = toml::from_str(&text).map_err(|error| invalid_line(path, &text, &error))?;
     Ok((file, is_empty))
 }
 
@@ -188,7 +188,7 @@ fn look_alike(line: &str) -> Option<String> {
 }
 
 /// The error for an invalid line, which it shows.
-fn wrong(path: &Path, text: &str, error: &toml::de::Error) -> CliError {
+fn invalid_line(path: &Path, text: &str, error: &toml::de::Error) -> CliError {
     let at = error.span().map_or(0, |span| span.start).min(text.len());
     let before = &text.as_bytes()[..at];
     let line = before.iter().filter(|byte| **byte == b'\n').count();

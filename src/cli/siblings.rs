@@ -1,10 +1,10 @@
 //! `siblings list` and `show`, and `explain`.
 
 use super::args::{Common, ExplainArgs, Format, KeyArgs, ReadArgs, SiblingsArgs, SiblingsCommand};
+use super::connection::{connect, key_of, member_names, wrong_answer};
 use super::data::{not_found, note_omitted};
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::{connect, key_of, member_names, wrong_answer};
 use super::output::Output;
 use super::render::{self, Shown};
 use super::resolve::resolve;

@@ -10,11 +10,11 @@ use serde::Serialize;
 
 use super::addresses;
 use super::args::{Common, Format, StartArgs};
+use super::connection::{connect_with, with_port};
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::{connect_with, with_port};
 use super::output::Output;
-use super::redacted::redacted;
+use super::redact::redacted;
 use super::render::json_line;
 use super::settings::Settings;
 use super::words::{count, list};
@@ -26,7 +26,7 @@ use crate::storage::StoreError;
 use crate::wire::{Answer, Question};
 
 /// The interval at which the node is polled until it serves.
-const ASK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node with a damaged log waits for the other replicas, which may be starting after the same power cut.
 const REPLICA_WAIT: Duration = Duration::from_secs(60);
 
@@ -42,11 +42,11 @@ pub(crate) fn start(
     let config = config_of(&settings, output)?;
     // Printed first: reading a long log takes a while, and if it fails, this tells where the settings are.
     if let Some(file) = &args.config {
-        tell(output, "config", None, &format!("settings from {}", file.display()));
+        report_event(output, "config", None, &format!("settings from {}", file.display()));
         if settings.empty_file {
             let sentence =
                 format!("warning: {} sets nothing, so the defaults apply", file.display());
-            tell(output, "warning", None, &sentence);
+            report_event(output, "warning", None, &sentence);
         }
     }
     let data = settings.data.display();
@@ -54,13 +54,13 @@ pub(crate) fn start(
         true => "a new directory",
         false => "existing data, loading now",
     };
-    let how = synced(settings.sync);
-    tell(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
+    let how = describe_fsync(settings.sync);
+    report_event(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
     let node = Node::start_with(config, options_of(&settings))
-        .map_err(|error| refused(&error, &settings))?;
+        .map_err(|error| start_error(&error, &settings))?;
     let addr = Some(node.addr());
     let sentence = format!("ringdove {} as {}", env!("CARGO_PKG_VERSION"), node.name());
-    tell(output, "node", addr, &sentence);
+    report_event(output, "node", addr, &sentence);
     let at = node.addr();
     let listening = match &settings.advertise {
         None => format!("listening on {at}, for clients and peers"),
@@ -68,33 +68,34 @@ pub(crate) fn start(
             format!("listening on {}; clients and peers use {at}", settings.listen)
         }
     };
-    tell(output, "listening", addr, &listening);
+    report_event(output, "listening", addr, &listening);
     if settings.secret_file.is_none() && !at.ip().is_loopback() {
         let sentence = format!(
             "warning: anyone who reaches {at} can read and change everything; to end that: {}",
             SECURE
         );
-        tell(output, "warning", addr, &sentence);
+        report_event(output, "warning", addr, &sentence);
     }
     if settings.seeds.is_empty() {
         let sentence = "no seeds: a new directory becomes a cluster of its own";
-        tell(output, "seeds", addr, sentence);
+        report_event(output, "seeds", addr, sentence);
     } else {
-        tell(output, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
+        report_event(output, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
     }
     let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
     let (name, format) = (options_of(&settings).advertised_name, output.format);
     let credentials = node.own_credentials();
     let watch = rt::spawn(async move {
-        watch(asking, credentials, addresses::reached(at, name).await, format).await
+        report_startup(asking, credentials, addresses::wait_until_reachable(at, name).await, format)
+            .await
     });
-    let impatience = rt::spawn(end_at_once());
+    let impatience = rt::spawn(exit_on_second_interrupt());
     let ended = node.run_until_signal();
     rt::block_on(impatience.cancel());
     rt::block_on(watch.cancel());
     match ended {
         Ok(()) => {
-            tell(output, "stopped", addr, "stopped; all acknowledged writes are on disk");
+            report_event(output, "stopped", addr, "stopped; all acknowledged writes are on disk");
             Ok(Exit::Ok)
         }
         Err(error) => Err(CliError::new(
@@ -107,7 +108,7 @@ pub(crate) fn start(
 }
 
 /// A node that was asked to stop finishes its requests under way; a Ctrl-C during that ends the process.
-async fn end_at_once() {
+async fn exit_on_second_interrupt() {
     let Ok(mut signals) = rt::StopSignals::listen() else { return };
     let mut asked = false;
     while let Ok(signal) = signals.next().await {
@@ -127,7 +128,7 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
         ));
     }
     let listen = addresses::listen(&settings.listen)?;
-    let waiting = |sentence: &str| tell(output, "waiting", None, sentence);
+    let waiting = |sentence: &str| report_event(output, "waiting", None, sentence);
     let advertise = settings.advertise.as_deref().map(|text| addresses::advertise(text, waiting));
     Ok(NodeConfig {
         listen,
@@ -181,7 +182,7 @@ fn is_empty(data: &Path) -> bool {
     std::fs::read_dir(data).map_or(true, |mut entries| entries.next().is_none())
 }
 
-fn synced(sync: SyncMode) -> String {
+fn describe_fsync(sync: SyncMode) -> String {
     match sync {
         SyncMode::Always => "before each write is acknowledged".to_owned(),
         SyncMode::Interval(pace) => format!("every {} ms", pace.as_millis()),
@@ -189,7 +190,7 @@ fn synced(sync: SyncMode) -> String {
     }
 }
 
-fn refused(error: &StartError, settings: &Settings) -> CliError {
+fn start_error(error: &StartError, settings: &Settings) -> CliError {
     let (exit, next) = match error {
         _ if is_disk_full(error) && !matches!(error, StartError::Page { .. }) => (
             Exit::Error,
@@ -255,7 +256,7 @@ fn is_disk_full(error: &StartError) -> bool {
 /// Reports which members the node waits for, and when it serves.
 ///
 /// It uses the secrets that the node has read, because a pipe cannot be read a second time.
-async fn watch(
+async fn report_startup(
     mut common: Common,
     credentials: impl Fn() -> Option<Credentials>,
     addr: SocketAddr,
@@ -281,30 +282,30 @@ async fn watch(
                         status.cluster_id,
                         count(status.members.into(), "member", "members"),
                     );
-                    return tell(&mut output, "serving", Some(addr), &sentence);
+                    return report_event(&mut output, "serving", Some(addr), &sentence);
                 }
                 if said != status.waiting {
                     said.clone_from(&status.waiting);
-                    tell(&mut output, "waiting", Some(addr), &said);
+                    report_event(&mut output, "waiting", Some(addr), &said);
                 }
-                rt::sleep(ASK).await;
+                rt::sleep(POLL_INTERVAL).await;
             }
         }
-        rt::sleep(ASK).await;
+        rt::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Reports an event, with the node's address once it has one.
-fn tell(output: &mut Output, event: &str, addr: Option<SocketAddr>, sentence: &str) {
+fn report_event(output: &mut Output, event: &str, addr: Option<SocketAddr>, sentence: &str) {
     #[derive(Serialize)]
-    struct Told<'a> {
+    struct EventJson<'a> {
         event: &'a str,
         #[serde(skip_serializing_if = "Option::is_none")]
         addr: Option<String>,
         sentence: &'a str,
     }
     let sentence = &*redacted(sentence);
-    let told = Told { event, addr: addr.map(|addr| addr.to_string()), sentence };
+    let told = EventJson { event, addr: addr.map(|addr| addr.to_string()), sentence };
     match output.format {
         Format::Table => output.print(format!("{sentence}\n")),
         Format::Json => output.print(json_line(&told)),

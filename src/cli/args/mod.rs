@@ -11,9 +11,9 @@ mod cluster;
 mod data;
 mod keys;
 mod manual;
+mod parse;
 mod plan;
 mod secret;
-mod typed;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,8 +39,8 @@ pub(crate) use plan::{
     PlanArgs, PlanChange, ResumeArgs, WeightArgs, ZoneArgs,
 };
 
+pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
-pub(crate) use typed::parse;
 
 /// The node that commands ask unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";

@@ -93,8 +93,8 @@ pub(crate) struct NewTokenArgs {
     #[arg(long = "bucket", value_name = "BUCKET", default_value = "*")]
     pub buckets: Buckets,
     /// How long it lasts, or `never` for one that does not end
-    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = lasting)]
-    pub expires: Lasting,
+    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = parse_validity)]
+    pub expires: Validity,
 }
 
 const REVOKE_EXAMPLES: &str = "\
@@ -119,14 +119,14 @@ pub(crate) struct RevokeArgs {
 
 /// How long a token lasts; without end if `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Lasting(pub Option<Duration>);
+pub(crate) struct Validity(pub Option<Duration>);
 
-fn lasting(text: &str) -> Result<Lasting, String> {
+fn parse_validity(text: &str) -> Result<Validity, String> {
     if text == "never" {
-        return Ok(Lasting(None));
+        return Ok(Validity(None));
     }
     match crate::render::words::parse_duration(text) {
-        Ok(time) if time >= Duration::from_secs(60) => Ok(Lasting(Some(time))),
+        Ok(time) if time >= Duration::from_secs(60) => Ok(Validity(Some(time))),
         Ok(_) => Err("a token lasts at least 1m".to_owned()),
         Err(error) => Err(format!("{error}; write it like 12h, 90d or never")),
     }

@@ -4,8 +4,8 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
+use crate::cli::connection::with_port;
 use crate::cli::error::CliError;
-use crate::cli::link::with_port;
 use crate::ring::Slot;
 use crate::wire::{MemberInfo, RingInfo};
 

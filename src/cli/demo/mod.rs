@@ -14,15 +14,15 @@ mod verb;
 use std::io::IsTerminal;
 
 use self::nodes::Nodes;
-use self::prompt::{Prompt, Said};
+use self::prompt::{Prompt, PromptInput};
 use self::verb::Verb;
 use super::args::{Common, DemoArgs, Format, parse};
-use super::ask;
+use super::dispatch;
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
 use super::paint::Paint;
-use super::redacted::redacted;
+use super::redact::redacted;
 use super::words::list;
 use crate::rt;
 
@@ -92,7 +92,7 @@ fn writer(common: &Common) -> String {
 impl Session {
     fn welcome(&mut self) {
         let names = list(&self.nodes.names());
-        let place = self.nodes.place().display().to_string();
+        let place = self.nodes.index_of().display().to_string();
         let is = if self.nodes.names().len() == 1 { "is" } else { "are" };
         self.output.print(format!("{names} {is} up, with data in {place}\n"));
     }
@@ -102,12 +102,12 @@ impl Session {
             let text = format!("{}> ", self.nodes.name(self.current));
             self.output.flush();
             let line = match prompt.read(&text)? {
-                Said::Line(line) => line,
-                Said::Interrupted => {
+                PromptInput::Line(line) => line,
+                PromptInput::Interrupted => {
                     self.output.print("`quit` ends the demo\n");
                     continue;
                 }
-                Said::End => return Ok(()),
+                PromptInput::End => return Ok(()),
             };
             if self.output.is_closed() || self.line(&line).is_break() {
                 return Ok(());
@@ -187,7 +187,7 @@ impl Session {
             common.writer.clone_from(&self.common.writer);
         }
         self.output.format = common.output;
-        let ended = rt::block_on(ask(&common, &cli.command, &mut self.output));
+        let ended = rt::block_on(dispatch(&common, &cli.command, &mut self.output));
         self.output.format = Format::Table;
         ended
     }

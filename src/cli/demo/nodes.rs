@@ -21,13 +21,13 @@ use crate::server::{Links, Node, NodeConfig, StartError};
 use crate::wire::{Answer, MemberInfo, Question};
 
 /// The time that the nodes have to notice a change.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Small, so that many nodes start at once on any disk.
 const SEGMENT_BYTES: u32 = 8 << 20;
 /// Tries to remove a directory to which running nodes still write.
-const REMOVALS: usize = 5;
+const REMOVE_ATTEMPTS: usize = 5;
 /// The interval at which nodes are polled.
-const ASK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Tries to find a set of free ports, because another process may take one in between.
 const PORT_TRIES: usize = 5;
 
@@ -35,13 +35,13 @@ const PORT_TRIES: usize = 5;
 pub(super) struct Nodes {
     directory: Directory,
     links: Links,
-    seats: Vec<Seat>,
+    instances: Vec<DemoNode>,
     /// Groups of nodes that cannot reach each other; a single one when the network is whole.
     groups: Vec<Vec<usize>>,
 }
 
 /// One node, whether it runs or not.
-struct Seat {
+struct DemoNode {
     name: String,
     addr: SocketAddr,
     node: Option<Node>,
@@ -69,7 +69,7 @@ impl Directory {
                 let left = format!("{} could not be removed", doomed.display());
                 // The nodes still run, and may create a file while their directories are removed.
                 let remove = rt::blocking(move || {
-                    (0..REMOVALS).any(|_| std::fs::remove_dir_all(&doomed).is_ok())
+                    (0..REMOVE_ATTEMPTS).any(|_| std::fs::remove_dir_all(&doomed).is_ok())
                 });
                 // A second signal ends the process without waiting for that.
                 let again = async { signals.next().await.is_err() };
@@ -95,7 +95,7 @@ impl Drop for Directory {
 impl Drop for Nodes {
     fn drop(&mut self) {
         // The nodes are killed first; their data are thrown away, so nothing has to be saved.
-        self.seats.iter_mut().filter_map(|seat| seat.node.take()).for_each(Node::kill);
+        self.instances.iter_mut().filter_map(|seat| seat.node.take()).for_each(Node::kill);
     }
 }
 
@@ -107,10 +107,10 @@ impl Nodes {
         for attempt in 1.. {
             match Nodes::try_start(&names) {
                 // Another process took a port between its choice and its use.
-                Err(Failed::Start(StartError::Listen { .. })) if attempt < PORT_TRIES => {}
+                Err(StartFailure::Start(StartError::Listen { .. })) if attempt < PORT_TRIES => {}
                 Err(failed) => return Err(failed.into()),
                 Ok(nodes) => {
-                    nodes.wait("all nodes reached each other", || nodes.noticed())?;
+                    nodes.wait("all nodes reached each other", || nodes.has_converged())?;
                     return Ok(nodes);
                 }
             }
@@ -118,15 +118,15 @@ impl Nodes {
         unreachable!("the last attempt returns")
     }
 
-    fn try_start(names: &[String]) -> Result<Nodes, Failed> {
+    fn try_start(names: &[String]) -> Result<Nodes, StartFailure> {
         let directory = Directory::make()?;
         let addrs = free_addrs(names.len())?;
         let seat =
-            |(name, addr): (&String, SocketAddr)| Seat { name: name.clone(), addr, node: None };
+            |(name, addr): (&String, SocketAddr)| DemoNode { name: name.clone(), addr, node: None };
         let mut nodes = Nodes {
             directory,
             links: Links::new(),
-            seats: names.iter().zip(addrs).map(seat).collect(),
+            instances: names.iter().zip(addrs).map(seat).collect(),
             groups: vec![(0..names.len()).collect()],
         };
         for at in 0..names.len() {
@@ -136,12 +136,12 @@ impl Nodes {
     }
 
     fn run(&mut self, at: usize) -> Result<(), StartError> {
-        let seeds = if self.seats.len() == 1 {
+        let seeds = if self.instances.len() == 1 {
             Vec::new()
         } else {
-            self.seats.iter().map(|seat| seat.addr.to_string()).collect()
+            self.instances.iter().map(|seat| seat.addr.to_string()).collect()
         };
-        let seat = &mut self.seats[at];
+        let seat = &mut self.instances[at];
         seat.node = Some(Node::start(NodeConfig {
             listen: seat.addr,
             seeds,
@@ -156,23 +156,23 @@ impl Nodes {
     }
 
     pub(super) fn names(&self) -> Vec<String> {
-        self.seats.iter().map(|seat| seat.name.clone()).collect()
+        self.instances.iter().map(|seat| seat.name.clone()).collect()
     }
 
     pub(super) fn name(&self, at: usize) -> &str {
-        &self.seats[at].name
+        &self.instances[at].name
     }
 
     pub(super) fn addr(&self, at: usize) -> SocketAddr {
-        self.seats[at].addr
+        self.instances[at].addr
     }
 
-    pub(super) fn place(&self) -> &Path {
+    pub(super) fn index_of(&self) -> &Path {
         &self.directory.0
     }
 
     pub(super) fn find(&self, name: &str) -> Result<usize, CliError> {
-        self.seats.iter().position(|seat| seat.name == name).ok_or_else(|| {
+        self.instances.iter().position(|seat| seat.name == name).ok_or_else(|| {
             let what = format!("there is no node {name:?}");
             CliError::usage(what, format!("the nodes are {}", list(&self.names())))
         })
@@ -181,10 +181,10 @@ impl Nodes {
     /// Fails if the node does not run.
     pub(super) fn check_runs(&self, at: usize) -> Result<(), CliError> {
         let name = self.name(at);
-        if self.seats[at].node.is_some() {
+        if self.instances[at].node.is_some() {
             return Ok(());
         }
-        let running = self.seats.iter().find(|seat| seat.node.is_some());
+        let running = self.instances.iter().find(|seat| seat.node.is_some());
         let other = running.map_or_else(String::new, |seat| format!("\nuse {}", seat.name));
         Err(CliError::new(
             Exit::Unreachable,
@@ -201,7 +201,7 @@ impl Nodes {
     /// The nodes' states, and which of them can reach each other.
     pub(super) fn shown(&self, current: usize) -> String {
         let mut text = String::new();
-        for (at, seat) in self.seats.iter().enumerate() {
+        for (at, seat) in self.instances.iter().enumerate() {
             let runs = if seat.node.is_some() { "running" } else { "killed" };
             let mark = if at == current { "  <- commands go here" } else { "" };
             text.push_str(&format!("{}  {}  {runs}{mark}\n", seat.name, seat.addr));
@@ -218,7 +218,7 @@ impl Nodes {
     /// Splits the nodes into groups. Nodes that are not named form one more.
     pub(super) fn split(&mut self, names: &[Vec<String>]) -> Result<String, CliError> {
         let mut groups: Vec<Vec<usize>> = Vec::new();
-        let mut left: BTreeSet<usize> = (0..self.seats.len()).collect();
+        let mut left: BTreeSet<usize> = (0..self.instances.len()).collect();
         for names in names {
             let mut group = Vec::new();
             for name in names {
@@ -246,7 +246,7 @@ impl Nodes {
         let addrs: Vec<&[SocketAddr]> = addrs.iter().map(Vec::as_slice).collect();
         self.links.split(&addrs);
         self.groups = groups;
-        self.wait("each side noticed the split", || self.noticed())?;
+        self.wait("each side noticed the split", || self.has_converged())?;
         let groups: Vec<String> = self.groups.iter().map(|group| self.named(group)).collect();
         Ok(format!("split: {}. Each side has noticed, and goes on alone.\n", groups.join(" | ")))
     }
@@ -254,10 +254,10 @@ impl Nodes {
     /// Joins all groups, and waits until the hints for unreachable replicas are delivered.
     pub(super) fn heal(&mut self) -> Result<String, CliError> {
         self.links.heal();
-        self.groups = vec![(0..self.seats.len()).collect()];
-        self.wait("all nodes reached each other", || self.noticed())?;
+        self.groups = vec![(0..self.instances.len()).collect()];
+        self.wait("all nodes reached each other", || self.has_converged())?;
         let members = self.members();
-        if !members.iter().all(|at| self.seats[*at].node.is_some()) {
+        if !members.iter().all(|at| self.instances[*at].node.is_some()) {
             return Ok("healed: all running nodes reach each other.\n".to_owned());
         }
         let one = members.first().copied().unwrap_or_default();
@@ -268,55 +268,56 @@ impl Nodes {
     /// Ends a node as if its process were killed.
     pub(super) fn kill(&mut self, name: &str) -> Result<String, CliError> {
         let at = self.find(name)?;
-        let Some(node) = self.seats[at].node.take() else {
+        let Some(node) = self.instances[at].node.take() else {
             return Err(CliError::usage(
                 format!("{name} is not running"),
                 format!("restart {name}"),
             ));
         };
         node.kill();
-        self.wait("the other nodes noticed", || self.noticed())?;
+        self.wait("the other nodes noticed", || self.has_converged())?;
         Ok(format!("{name} is killed, and the other nodes have noticed. Its disk is unchanged.\n"))
     }
 
     /// Starts a killed node again, on its own disk and address.
     pub(super) fn restart(&mut self, name: &str) -> Result<String, CliError> {
         let at = self.find(name)?;
-        if self.seats[at].node.is_some() {
+        if self.instances[at].node.is_some() {
             return Err(CliError::usage(
                 format!("{name} is already running"),
                 format!("kill {name}"),
             ));
         }
-        self.run(at).map_err(Failed::Start)?;
-        self.wait("all nodes reached each other", || self.noticed())?;
+        self.run(at).map_err(StartFailure::Start)?;
+        self.wait("all nodes reached each other", || self.has_converged())?;
         Ok(format!("{name} is back, with the data on its disk.\n"))
     }
 
     /// Whether every running member has noticed exactly the running members of its group.
-    fn noticed(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let members = self.members();
         self.groups.iter().all(|group| {
-            let runs = |at: &&usize| members.contains(at) && self.seats[**at].node.is_some();
+            let runs = |at: &&usize| members.contains(at) && self.instances[**at].node.is_some();
             let running: Vec<usize> = group.iter().filter(runs).copied().collect();
             let names: BTreeSet<String> =
                 running.iter().map(|at| self.name(*at).to_owned()).collect();
-            running.iter().all(|at| self.hears(*at, &names, members.len()))
+            running.iter().all(|at| self.reaches_exactly(*at, &names, members.len()))
         })
     }
 
     /// The nodes in the newest ring: the demo does not wait for nodes that left. All while there is no ring.
     fn members(&self) -> BTreeSet<usize> {
-        let all = 0..self.seats.len();
+        let all = 0..self.instances.len();
         let epoch = |at: &usize| match self.ask(*at, Question::Status) {
             Some(Answer::Status(status)) if !status.cluster_id.is_empty() => Some(status.epoch),
             _ => None,
         };
-        let running = all.clone().filter(|at| self.seats[*at].node.is_some());
+        let running = all.clone().filter(|at| self.instances[*at].node.is_some());
         let newest = running.filter_map(|at| Some((epoch(&at)?, at))).max();
         match newest.and_then(|(_, at)| self.ask(at, Question::Members)) {
             Some(Answer::Members(members)) => {
-                let named = |at: &usize| members.iter().any(|one| one.name == self.seats[*at].name);
+                let named =
+                    |at: &usize| members.iter().any(|one| one.name == self.instances[*at].name);
                 all.filter(named).collect()
             }
             _ => all.collect(),
@@ -325,7 +326,7 @@ impl Nodes {
 
     /// Whether a node counts exactly these members as up, and has their answers to a question: heartbeats resume sooner
     /// than the data connections.
-    fn hears(&self, at: usize, names: &BTreeSet<String>, all: usize) -> bool {
+    fn reaches_exactly(&self, at: usize, names: &BTreeSet<String>, all: usize) -> bool {
         let Some(Answer::Members(members)) = self.ask(at, Question::Members) else { return false };
         let up = |member: &&MemberInfo| member.state.starts_with('U');
         let seen: BTreeSet<&str> =
@@ -356,17 +357,20 @@ impl Nodes {
     }
 
     fn wait(&self, what: &str, mut done: impl FnMut() -> bool) -> Result<(), CliError> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + CONVERGENCE_TIMEOUT;
         while !done() {
             if Instant::now() > until {
                 return Err(CliError::new(
                     Exit::Error,
-                    format!("after {} s it was not yet true that {what}", PATIENCE.as_secs()),
+                    format!(
+                        "after {} s it was not yet true that {what}",
+                        CONVERGENCE_TIMEOUT.as_secs()
+                    ),
                     "the network is as you asked, but the nodes have not caught up",
                     "look at `members @a` and `status @a`; RINGDOVE_LOG=debug shows more",
                 ));
             }
-            rt::block_on(rt::sleep(ASK));
+            rt::block_on(rt::sleep(POLL_INTERVAL));
         }
         Ok(())
     }
@@ -396,28 +400,28 @@ fn free_addrs(count: usize) -> Result<Vec<SocketAddr>, CliError> {
 }
 
 /// The reason why the nodes did not start.
-enum Failed {
+enum StartFailure {
     Start(StartError),
     Other(CliError),
 }
 
-impl From<StartError> for Failed {
+impl From<StartError> for StartFailure {
     fn from(error: StartError) -> Self {
-        Failed::Start(error)
+        StartFailure::Start(error)
     }
 }
 
-impl From<CliError> for Failed {
+impl From<CliError> for StartFailure {
     fn from(error: CliError) -> Self {
-        Failed::Other(error)
+        StartFailure::Other(error)
     }
 }
 
-impl From<Failed> for CliError {
-    fn from(failed: Failed) -> Self {
+impl From<StartFailure> for CliError {
+    fn from(failed: StartFailure) -> Self {
         match failed {
-            Failed::Other(trouble) => trouble,
-            Failed::Start(error) => CliError::new(
+            StartFailure::Other(trouble) => trouble,
+            StartFailure::Start(error) => CliError::new(
                 Exit::Error,
                 format!("a node did not start: {error}"),
                 "the other nodes are stopped, and their directories removed",

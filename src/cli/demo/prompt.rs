@@ -18,7 +18,7 @@ use super::verb::VERBS;
 use crate::text::{LineEnds, Lines, NotText, Reader};
 
 /// The input from the prompt.
-pub(super) enum Said {
+pub(super) enum PromptInput {
     /// A line.
     Line(String),
     /// Ctrl-C at the prompt.
@@ -49,15 +49,15 @@ impl Prompt {
         Ok(Prompt::Editor(Box::new(editor)))
     }
 
-    pub(super) fn read(&mut self, prompt: &str) -> Result<Said, CliError> {
+    pub(super) fn read(&mut self, prompt: &str) -> Result<PromptInput, CliError> {
         match self {
             Prompt::Lines(source, lines) => {
                 let (state, number) = ("the commands before it were run", lines.number());
                 let read = lines.read(source, usize::MAX);
                 let Some(line) = read.map_err(|error| read_error(None, &error, state))? else {
-                    return Ok(Said::End);
+                    return Ok(PromptInput::End);
                 };
-                String::from_utf8(line).map(Said::Line).map_err(|error| {
+                String::from_utf8(line).map(PromptInput::Line).map_err(|error| {
                     not_text(None, &NotText::of_invalid_utf8(error.as_bytes(), number), state)
                 })
             }
@@ -65,10 +65,10 @@ impl Prompt {
                 Ok(line) => {
                     // If the line cannot be added to the history, it still runs.
                     let _ = editor.add_history_entry(&line);
-                    Ok(Said::Line(line))
+                    Ok(PromptInput::Line(line))
                 }
-                Err(ReadlineError::Interrupted) => Ok(Said::Interrupted),
-                Err(ReadlineError::Eof) => Ok(Said::End),
+                Err(ReadlineError::Interrupted) => Ok(PromptInput::Interrupted),
+                Err(ReadlineError::Eof) => Ok(PromptInput::End),
                 Err(error) => Err(failed(&error)),
             },
         }

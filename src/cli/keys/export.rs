@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::pages::{KeyPages, PAGE_KEYS};
 use crate::cli::args::{Common, ExportArgs};
+use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::link::connect;
 use crate::cli::output::Output;
 use crate::cli::{bulk, render};
 use crate::key::Key;

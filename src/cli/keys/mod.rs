@@ -12,9 +12,9 @@ mod sorter;
 use std::io;
 
 use super::args::{Common, Format, KeysArgs};
+use super::connection::{connect, key_bytes};
 use super::error::CliError;
 use super::exit::Exit;
-use super::link::{connect, key_bytes};
 use super::output::Output;
 use super::render;
 use super::words::count;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::cli::connection::wrong_answer;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::link::wrong_answer;
 use crate::cli::output::Output;
 use crate::cli::words::list;
 use crate::client::Client;

@@ -53,7 +53,7 @@ impl Draft {
     }
 
     /// One that an earlier command left.
-    pub(super) fn left(path: PathBuf) -> Draft {
+    pub(super) fn existing(path: PathBuf) -> Draft {
         Draft { path, made: false }
     }
 

@@ -23,12 +23,12 @@ use self::editor::{Draft, editor};
 use self::json::Json;
 use self::union::{Conflict, union};
 use super::args::{Common, MergeKind, ResolveArgs};
+use super::connection::{connect, key_of, member_names};
 use super::data::{check_value, not_found, note_omitted, value_of, write};
 use super::error::{self, CliError};
 use super::exit::Exit;
 use super::expiry::Expiry;
 use super::input::{file_bytes, not_text};
-use super::link::{connect, key_of, member_names};
 use super::output::Output;
 use super::render::{self, Shown, ShownValue, key_command};
 use super::words::{self, count};
@@ -39,7 +39,7 @@ use crate::text::{self, NotText};
 use crate::wire::{Answer, Explanation, Question};
 
 /// The most conflicts that are reported one by one.
-const CONFLICTS_TOLD: usize = 20;
+const CONFLICTS_REPORTED_MAX: usize = 20;
 
 /// Replaces exactly the values that were read by one new value.
 pub(super) async fn resolve(
@@ -129,7 +129,7 @@ pub(super) async fn resolve(
             if inherits && let Some(note) = ttl::note(&shown.values, picked.is_some(), deadline) {
                 output.note(&note);
             }
-            if done.siblings > 1 { Err(left(&key, &done)) } else { Ok(Exit::Ok) }
+            if done.siblings > 1 { Err(siblings_remain(&key, &done)) } else { Ok(Exit::Ok) }
         }
     }
 }
@@ -154,7 +154,7 @@ fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> CliError {
 }
 
 /// The error when the values that were read are resolved, but the key has others.
-fn left(key: &Key, done: &PutResponse) -> CliError {
+fn siblings_remain(key: &Key, done: &PutResponse) -> CliError {
     CliError::new(
         Exit::Conflict,
         format!("{key} still has {} conflicting values", done.siblings),
@@ -295,12 +295,12 @@ fn conflicts(key: &Key, found: &[Conflict]) -> CliError {
         }
         None => format!("#{} removed it", index + 1),
     };
-    for conflict in found.iter().take(CONFLICTS_TOLD) {
+    for conflict in found.iter().take(CONFLICTS_REPORTED_MAX) {
         let sides: Vec<String> = conflict.sides.iter().map(side).collect();
         error.lines.push(format!("{}: {}", conflict.path, sides.join(", ")));
     }
-    if found.len() > CONFLICTS_TOLD {
-        error.lines.push(format!("and {} more", found.len() - CONFLICTS_TOLD));
+    if found.len() > CONFLICTS_REPORTED_MAX {
+        error.lines.push(format!("and {} more", found.len() - CONFLICTS_REPORTED_MAX));
     }
     error
 }
@@ -376,7 +376,7 @@ async fn edited(
             };
             (draft, failed)
         }
-        Edits::In(path) => (Draft::left(path), None),
+        Edits::In(path) => (Draft::existing(path), None),
     };
     let name = draft.path().display().to_string();
     let saved = draft.read().map_err(|error| CliError::io(&name, &error, "nothing was written"))?;

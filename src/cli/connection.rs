@@ -15,7 +15,7 @@ use crate::server::DEFAULT_PORT;
 use crate::wire::{Answer, FailureCode, Question};
 
 /// The longest wait for one endpoint to accept this client.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connects to the first endpoint that answers.
 pub(crate) async fn connect(common: &Common) -> Result<Client, CliError> {
@@ -30,7 +30,7 @@ pub(crate) async fn connect_with(
     let options = ClientOptions {
         name: common.writer.clone(),
         timeout: common.timeout,
-        connect_timeout: common.timeout.min(CONNECT),
+        connect_timeout: common.timeout.min(CONNECT_TIMEOUT),
     };
     if common.endpoint.iter().any(|endpoint| endpoint.trim().is_empty()) {
         return Err(CliError::usage(

@@ -18,10 +18,10 @@ use crate::cli::words::fitted;
 use crate::wire::Level;
 
 /// Commands that are proposed only for words that are nearly their names.
-const CAREFUL: [&str; 8] =
+const RISKY_COMMANDS: [&str; 8] =
     ["abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// What other stores call a command.
-const ALSO_CALLED: [(&str, &str); 12] = [
+const SYNONYMS: [(&str, &str); 12] = [
     ("set", "put"),
     ("write", "put"),
     ("read", "get"),
@@ -38,7 +38,7 @@ const ALSO_CALLED: [(&str, &str); 12] = [
 
 /// Flags that do nothing without one of these others, in commands that have the first of them. Clap's own `requires` holds
 /// neither for flags with a variable nor beside a KEY, which excludes the other flag.
-const NEEDED: [(&str, &[&str]); 7] = [
+const DEPENDENT_FLAGS: [(&str, &[&str]); 7] = [
     ("format", &["lines"]),
     ("skip_header", &["lines"]),
     ("from_line", &["lines"]),
@@ -48,28 +48,28 @@ const NEEDED: [(&str, &[&str]); 7] = [
     ("key_base64", &["after"]),
 ];
 /// Flags that do nothing beside another argument. Clap's own `conflicts_with` would also count their variables.
-const EXCLUDED: [(&str, &str); 3] =
+const CONFLICTING_FLAGS: [(&str, &str); 3] =
     [("bucket", "all_buckets"), ("zone", "with"), ("key_base64", "lines")];
 
 /// Understands a command line, the program's name first.
 pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Error> {
-    let mut table = prepared(Cli::command(), terminal::width());
-    let typed = values_apart(&table, typed.into_iter().collect());
+    let mut table = command_table(Cli::command(), terminal::width());
+    let typed = escape_put_value(&table, typed.into_iter().collect());
     let matches = table.try_get_matches_from_mut(&typed);
-    let matches = matches.map_err(|error| told(error, &mut table, &typed))?;
-    if let Some((command, what)) = without_effect(&mut table, &matches) {
+    let matches = matches.map_err(|error| sanitize_error(error, &mut table, &typed))?;
+    if let Some((command, what)) = first_ignored_flag(&mut table, &matches) {
         return Err(command.error(ErrorKind::ArgumentConflict, what));
     }
     Cli::from_arg_matches(&matches)
 }
 
 /// The first flag that was typed and would be ignored: its command, and the reason.
-fn without_effect<'a>(
+fn first_ignored_flag<'a>(
     command: &'a mut Command,
     matches: &ArgMatches,
 ) -> Option<(&'a mut Command, String)> {
     if let Some((name, matches)) = matches.subcommand() {
-        return without_effect(command.find_subcommand_mut(name)?, matches);
+        return first_ignored_flag(command.find_subcommand_mut(name)?, matches);
     }
     let arg = |id: &str| command.get_arguments().find(|arg| arg.get_id() == id);
     let source = |id: &str| arg(id).and_then(|_| matches.value_source(id));
@@ -83,10 +83,10 @@ fn without_effect<'a>(
             }
         }
     };
-    let needed = NEEDED.iter().find(|(flag, others)| {
+    let needed = DEPENDENT_FLAGS.iter().find(|(flag, others)| {
         is_typed(flag) && arg(others[0]).is_some() && !others.iter().any(|other| is_typed(other))
     });
-    let excluded = EXCLUDED.iter().find(|(flag, other)| is_typed(flag) && is_typed(other));
+    let excluded = CONFLICTING_FLAGS.iter().find(|(flag, other)| is_typed(flag) && is_typed(other));
     let what = match (needed, excluded) {
         (Some((flag, others)), _) => {
             let others = others.iter().filter(|other| arg(other).is_some());
@@ -102,7 +102,7 @@ fn without_effect<'a>(
 }
 
 /// The table for this environment and this terminal.
-fn prepared(command: Command, width: usize) -> Command {
+fn command_table(command: Command, width: usize) -> Command {
     let unset = |arg: Arg| match arg.get_env().map(std::env::var_os) {
         Some(Some(value)) if value.is_empty() => arg.env(None::<&'static str>),
         _ => arg,
@@ -112,11 +112,14 @@ fn prepared(command: Command, width: usize) -> Command {
         Some(help) => command.after_help(help),
         None => command,
     };
-    command.mut_args(unset).term_width(width.min(100)).mut_subcommands(|sub| prepared(sub, width))
+    command
+        .mut_args(unset)
+        .term_width(width.min(100))
+        .mut_subcommands(|sub| command_table(sub, width))
 }
 
 /// Puts what stands in the place of a value of `put` behind `--`, where nothing is a flag.
-fn values_apart(table: &Command, typed: Vec<OsString>) -> Vec<OsString> {
+fn escape_put_value(table: &Command, typed: Vec<OsString>) -> Vec<OsString> {
     let Some(at) = command_at(table, &typed) else { return typed };
     let Some(put) = table.find_subcommand(&typed[at]).filter(|sub| sub.get_name() == "put") else {
         return typed;
@@ -211,7 +214,7 @@ fn flag(tables: &[&Command], text: &str) -> Option<bool> {
 }
 
 /// The error as it is told: without values, and without advice that does harm.
-fn told(mut error: Error, table: &mut Command, typed: &[OsString]) -> Error {
+fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> Error {
     if error.get(ContextKind::Usage).is_some() {
         // Clap's line has all flags that are set, also those that a variable sets.
         let usage = leaf(table, typed).render_usage();
@@ -219,7 +222,7 @@ fn told(mut error: Error, table: &mut Command, typed: &[OsString]) -> Error {
     }
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            propose(&mut error);
+            suggest_command(&mut error);
             error
         }
         ErrorKind::UnknownArgument => {
@@ -261,7 +264,7 @@ fn leaf<'a>(table: &'a mut Command, typed: &[OsString]) -> &'a mut Command {
 }
 
 /// Proposes what was probably meant, and nothing that changes much for a word that only looks like it.
-fn propose(error: &mut Error) {
+fn suggest_command(error: &mut Error) {
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand).cloned()
     else {
         return;
@@ -271,11 +274,11 @@ fn propose(error: &mut Error) {
         Some(ContextValue::String(name)) => vec![name],
         _ => Vec::new(),
     };
-    similar.retain(|name| !CAREFUL.contains(&name.as_str()) || is_nearly(&typed, name));
-    if similar.iter().any(|name| is_nearly(&typed, name)) {
-        similar.retain(|name| is_nearly(&typed, name));
+    similar.retain(|name| !RISKY_COMMANDS.contains(&name.as_str()) || is_near_miss(&typed, name));
+    if similar.iter().any(|name| is_near_miss(&typed, name)) {
+        similar.retain(|name| is_near_miss(&typed, name));
     }
-    if let Some((_, name)) = ALSO_CALLED.iter().find(|(other, _)| *other == typed) {
+    if let Some((_, name)) = SYNONYMS.iter().find(|(other, _)| *other == typed) {
         similar = vec![(*name).to_owned()];
     }
     if !similar.is_empty() {
@@ -284,7 +287,7 @@ fn propose(error: &mut Error) {
 }
 
 /// Whether a word is the front of a name, or the name with a letter too many or too few, or with letters out of order.
-fn is_nearly(typed: &str, name: &str) -> bool {
+fn is_near_miss(typed: &str, name: &str) -> bool {
     let sorted = |word: &str| {
         let mut letters: Vec<char> = word.chars().collect();
         letters.sort_unstable();
@@ -428,7 +431,7 @@ mod tests {
     #[test]
     fn help_fits_the_terminal() {
         for width in [80, 100] {
-            let mut table = prepared(Cli::command(), width);
+            let mut table = command_table(Cli::command(), width);
             let mut check = |command: &mut Command| {
                 let help = command.render_long_help().to_string();
                 assert!(
