@@ -71,7 +71,7 @@ pub fn read_headers(headers: &[(&str, &[u8])], media: &str) -> (bool, Option<f32
 
 /// The TTL that a text such as `1h 30m` stands for. `None` if it is refused.
 pub fn ttl(text: &str) -> Option<std::time::Duration> {
-    crate::render::words::typed_lifetime(text).ok()
+    crate::render::words::parse_ttl(text).ok()
 }
 
 /// The memory limit of a process, where `read` gives the text of the kernel's files.

@@ -11,7 +11,7 @@ use super::connection::connect;
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
-use super::render::{self, Ahead};
+use super::render::{self, RemainingWork};
 use crate::client::{Client, ClientError};
 use crate::rt;
 use crate::wire::{Answer, ChangeOutcome, ProposedChange, Question, RingInfo};
@@ -125,7 +125,7 @@ async fn follow_progress(
     until: Instant,
     output: &mut Output,
 ) -> Exit {
-    let (mut all, mut drawn, mut moved) = (Ahead::default(), 0, false);
+    let (mut all, mut drawn, mut moved) = (RemainingWork::default(), 0, false);
     loop {
         // The node may be restarting.
         let ring = match client.ask(Question::Ring).await {
@@ -137,10 +137,10 @@ async fn follow_progress(
             return Exit::Degraded;
         }
         if let Some(ring) = ring.filter(|ring| ring.epoch >= epoch) {
-            let ahead = Ahead::of(&ring);
+            let ahead = RemainingWork::of(&ring);
             all.widen(&ahead);
             drawn = draw(&all, &ahead, &ring, drawn, output);
-            moved = ahead.is_over();
+            moved = ahead.is_finished();
             if moved && no_member_is_leaving(client).await {
                 output.say("done: rebalancing is complete\n");
                 return Exit::Ok;
@@ -185,7 +185,13 @@ async fn has_left(asked: &Client) -> Option<String> {
 }
 
 /// Draws the bars over the earlier ones. Returns the number of lines.
-fn draw(all: &Ahead, ahead: &Ahead, ring: &RingInfo, drawn: usize, output: &mut Output) -> usize {
+fn draw(
+    all: &RemainingWork,
+    ahead: &RemainingWork,
+    ring: &RingInfo,
+    drawn: usize,
+    output: &mut Output,
+) -> usize {
     if !output.progress {
         return 0;
     }

@@ -117,7 +117,7 @@ pub(crate) async fn ring(
         return Err(wrong_answer());
     };
     output.advise(&match output.format {
-        Format::Table if args.all => render::ring_rows(&ring),
+        Format::Table if args.all => render::partitions_text(&ring),
         Format::Table => render::ring_text(&ring, output.width, output.paint),
         Format::Json => render::json_line(&ring),
     });

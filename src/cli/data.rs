@@ -13,7 +13,7 @@ use super::error::{CliError, explained};
 use super::exit::Exit;
 use super::keys::delete_prefix;
 use super::output::Output;
-use super::render::{self, Shown, key_command};
+use super::render::{self, NumberedValues, key_command};
 use super::words::{self, count};
 use crate::client::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
@@ -51,7 +51,7 @@ pub(crate) async fn get(
     if got.is_conflict() && !args.all {
         return Err(conflict(&client, &key, &got, output).await);
     }
-    let shown = Shown::of(&got);
+    let shown = NumberedValues::of(&got);
     for value in &shown.values {
         output.print(&value.bytes);
         if output.newline || shown.values.len() > 1 {
@@ -95,7 +95,7 @@ async fn conflict(client: &Client, key: &Key, got: &GetResponse, output: &Output
     );
     let names = member_names(client).await;
     let width = output.width.saturating_sub(10);
-    error.lines = render::siblings_lines(&Shown::of(got), &names, width, output.paint_err);
+    error.lines = render::siblings_lines(&NumberedValues::of(got), &names, width, output.paint_err);
     error
 }
 

@@ -6,7 +6,7 @@ use super::data::{not_found, note_omitted};
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
-use super::render::{self, Shown};
+use super::render::{self, NumberedValues};
 use super::resolve::resolve;
 use super::words;
 use crate::key::Key;
@@ -77,7 +77,7 @@ async fn show_one(
     };
     output.print(heading);
     let width = output.width.saturating_sub(10);
-    for line in render::siblings_lines(&Shown::of(&got), &names, width, output.paint) {
+    for line in render::siblings_lines(&NumberedValues::of(&got), &names, width, output.paint) {
         output.print(format!("  {line}\n"));
     }
     if all > 1 {

@@ -241,7 +241,7 @@ fn golden_ring_on_the_move() {
     golden("ring-moving.txt", &ring_text(&ring, WIDTH, Paint::Plain));
     golden(
         "ring-moving-all.txt",
-        &ring_rows(&RingInfo { partitions: ring.partitions[..8].to_vec(), ..ring }),
+        &partitions_text(&RingInfo { partitions: ring.partitions[..8].to_vec(), ..ring }),
     );
 }
 
@@ -260,13 +260,13 @@ fn moving() -> RingInfo {
 
 #[test]
 fn golden_progress() {
-    let (mut all, now) = (Ahead::default(), Ahead::of(&moving()));
+    let (mut all, now) = (RemainingWork::default(), RemainingWork::of(&moving()));
     let mut before = moving();
     for partition in &mut before.partitions[..12] {
         partition.goal = partition.owners.iter().rev().skip(1).cloned().collect();
     }
-    all.widen(&Ahead::of(&before));
-    assert!(!now.is_over() && Ahead::of(&ring(5)).is_over());
+    all.widen(&RemainingWork::of(&before));
+    assert!(!now.is_finished() && RemainingWork::of(&ring(5)).is_finished());
     let lines = bars(&all, &now, 31, WIDTH, Paint::Plain).join("\n") + "\n";
     golden("progress.txt", &lines);
 }
@@ -388,7 +388,7 @@ fn golden_ring_fits_one_output() {
         assert!(narrow.lines().skip(1).all(|line| line.chars().count() <= width), "{narrow}");
     }
     golden("ring-5.txt", &ring_text(&ring(5), WIDTH, Paint::Plain));
-    golden("ring-5-all.txt", &ring_rows(&ring(5)));
+    golden("ring-5-all.txt", &partitions_text(&ring(5)));
     let large = ring_text(&ring(300), WIDTH, Paint::Plain);
     assert!(large.lines().count() <= 25, "{large}");
     golden("ring-300.txt", &large);

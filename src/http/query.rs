@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::percent;
 use super::problem::Problem;
-use crate::render::words::typed_time;
+use crate::render::words::parse_time_span;
 use crate::wire::Level;
 
 /// The time that a node may take if the client names none.
@@ -66,7 +66,7 @@ impl Query {
 
     /// Takes the time that the node may take, in milliseconds.
     pub(crate) fn timeout(&mut self) -> Result<u32, Problem> {
-        let time = self.take("timeout").map(|text| typed_time(&text));
+        let time = self.take("timeout").map(|text| parse_time_span(&text));
         let time =
             time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or(DEFAULT_TIMEOUT);
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))

@@ -17,7 +17,7 @@ use super::{FullResponse, json};
 use crate::client::PutResponse;
 use crate::key::Key;
 use crate::render;
-use crate::render::words::{self, typed_lifetime};
+use crate::render::words::{self, parse_ttl};
 use crate::wire::{
     Basis, Message, NAME_BYTES_MAX, Outcome, Put, PutReply, check_writer, ttl_of, with_ttl,
 };
@@ -109,7 +109,7 @@ fn with_ttl_ms(put: Put, ttl_ms: u64) -> Result<Put, Problem> {
 }
 
 fn ttl_ms(text: &str) -> Result<u64, Problem> {
-    let ttl = typed_lifetime(text).map_err(invalid_ttl)?;
+    let ttl = parse_ttl(text).map_err(invalid_ttl)?;
     Ok(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
 }
 

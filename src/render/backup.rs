@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::words::{count, size, time};
-use super::{Shape, json_line};
+use super::{JsonBytes, json_line};
 use crate::key::Key;
 use crate::shell;
 use crate::storage::{BackupSummary, CheckReport, Damage, Origin};
@@ -30,7 +30,7 @@ impl<'a> Source<'a> {
 }
 
 /// The name of the node, or its ID.
-fn called(origin: &Origin) -> &str {
+fn node_label(origin: &Origin) -> &str {
     if origin.name.is_empty() { &origin.node } else { &origin.name }
 }
 
@@ -40,17 +40,17 @@ fn restore_command(dir: &Path, data: &Path) -> String {
 }
 
 /// What it means that files are linked.
-const SHARES: &str = "\
+const HARD_LINK_NOTE: &str = "\
 Linked files are shared with the node. They keep what it deletes, and its space, until the backup is removed.
 ";
 
 /// A finished backup of the directory `data`.
 pub(crate) fn backed_up_text(done: &BackupSummary, data: &Path) -> String {
     let BackupSummary { dir, manifest, linked, copied } = done;
-    let shares = if *linked > 0 { SHARES } else { "" };
+    let shares = if *linked > 0 { HARD_LINK_NOTE } else { "" };
     format!(
         "backup of {} in {}: {} linked, {} copied\n{shares}next:  {}\n",
-        called(&manifest.origin),
+        node_label(&manifest.origin),
         dir.display(),
         size(*linked),
         size(*copied),
@@ -102,7 +102,7 @@ pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
         text.push_str(&match checked.manifest.as_ref().map(|manifest| &manifest.origin) {
             Some(origin) => format!(
                 "{dir} is whole: {keys}, backup of {} from {}\n",
-                called(origin),
+                node_label(origin),
                 time(origin.time)
             ),
             None => format!("{dir} has no damage: {keys}\n{NO_MANIFEST}"),
@@ -113,7 +113,7 @@ pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
 
 /// A damaged place, for programs.
 #[derive(Serialize)]
-struct Place<'a> {
+struct DamageJson<'a> {
     file: &'a str,
     offset: u64,
     why: &'a str,
@@ -132,18 +132,18 @@ struct Name<'a> {
     key_base64: Option<String>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> DamageJson<'a> {
     fn of(damage: &'a Damage) -> Self {
         let Damage { file, offset, why, keys } = damage;
         let name = |whole: &'a Key| {
-            let (key, key_base64) = match Shape::of(whole.key()) {
-                Shape::Text(text) => (Some(text), None),
-                Shape::Base64(text) => (None, Some(text)),
+            let (key, key_base64) = match JsonBytes::of(whole.key()) {
+                JsonBytes::Text(text) => (Some(text), None),
+                JsonBytes::Base64(text) => (None, Some(text)),
             };
             Name { bucket: whole.bucket(), key, key_base64 }
         };
         let names = keys.iter().take(KEYS_SHOWN).map(name).collect();
-        Place { file, offset: *offset, why, key_count: keys.len(), keys: names }
+        DamageJson { file, offset: *offset, why, key_count: keys.len(), keys: names }
     }
 }
 
@@ -155,14 +155,14 @@ pub(crate) fn checked_json(checked: &CheckReport, dir: &Path) -> String {
         whole: bool,
         keys: u64,
         backup_of: Option<Source<'a>>,
-        damage: Vec<Place<'a>>,
+        damage: Vec<DamageJson<'a>>,
     }
     json_line(&Found {
         directory: dir.display().to_string(),
         whole: checked.damage.is_empty(),
         keys: checked.keys,
         backup_of: checked.manifest.as_ref().map(|manifest| Source::of(&manifest.origin)),
-        damage: checked.damage.iter().map(Place::of).collect(),
+        damage: checked.damage.iter().map(DamageJson::of).collect(),
     })
 }
 
@@ -188,7 +188,7 @@ pub(crate) fn restored_text(
     revoked: &[String],
 ) -> String {
     let origin = checked.manifest.as_ref().map(|manifest| &manifest.origin);
-    let node = origin.map_or("the node", called);
+    let node = origin.map_or("the node", node_label);
     format!(
         "{node} restored in {}: {}, {}\nStart the node as usual: it rejoins its cluster with a new node ID.\n\
          It stays out while the member that it was still runs. To try a backup, restore it with --detach.\n{}",
@@ -272,7 +272,7 @@ impl Detached<'_> {
     /// For people.
     pub(crate) fn text(&self) -> String {
         let origin = self.checked.manifest.as_ref().map(|manifest| &manifest.origin);
-        let node = origin.map_or("the node", called);
+        let node = origin.map_or("the node", node_label);
         format!(
             "backup of {node} restored in {}: {}, {}\nIt is a separate cluster of one, and never joins the cluster of \
              {node}.\n{}{}next:  {}\n",

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Shape, json_line};
+use super::{JsonBytes, json_line};
 use crate::wire::{KeyInfo, KeyPage};
 
 /// `{bucket, key, siblings}`; a key that is not text is `key_base64`.
@@ -18,9 +18,9 @@ pub(super) struct KeyJson<'a> {
 
 impl<'a> KeyJson<'a> {
     pub(super) fn new(bucket: &'a str, key: &[u8], siblings: u16) -> Self {
-        let (key, key_base64) = match Shape::of(key) {
-            Shape::Text(text) => (Some(text), None),
-            Shape::Base64(text) => (None, Some(text)),
+        let (key, key_base64) = match JsonBytes::of(key) {
+            JsonBytes::Text(text) => (Some(text), None),
+            JsonBytes::Base64(text) => (None, Some(text)),
         };
         KeyJson { bucket, key, key_base64, siblings }
     }

@@ -11,10 +11,10 @@ mod doctor;
 mod explain;
 mod keys;
 mod members;
-mod moves;
 pub(crate) mod paint;
 mod plan;
 mod plan_id;
+mod rebalancing;
 mod ring;
 mod siblings;
 mod status;
@@ -29,15 +29,15 @@ pub(crate) use doctor::doctor_text;
 pub(crate) use explain::{explain_json, explain_text};
 pub(crate) use keys::{key_json, key_page_json};
 pub(crate) use members::members_text;
-pub(crate) use moves::{Ahead, bars, changed_text};
 pub(crate) use plan::{COPY_RATE, Volume, plan_json, plan_text};
 pub(crate) use plan_id::{basis_of, plan_id};
-pub(crate) use ring::{ring_rows, ring_text};
+pub(crate) use rebalancing::{RemainingWork, bars, changed_text};
+pub(crate) use ring::{partitions_text, ring_text};
 pub(crate) use siblings::{siblings_json, siblings_text};
 pub(crate) use status::status_text;
 pub(crate) use values::{
-    Shown, ShownValue, get_form, get_json, key_argument, key_command, put_command, put_json,
-    siblings_lines,
+    LiveValue, NumberedValues, get_form, get_json, key_argument, key_command, put_command,
+    put_json, siblings_lines,
 };
 
 /// Compact JSON of an answer on one line.
@@ -49,30 +49,30 @@ pub(crate) fn json_line(answer: &impl serde::Serialize) -> String {
 
 /// Bytes in JSON: text as a string, everything else as base64 under another name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum JsonBytes {
     Text(String),
     Base64(String),
 }
 
-impl Shape {
+impl JsonBytes {
     pub(crate) fn of(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
-            Ok(text) => Shape::Text(text.to_owned()),
-            Err(_) => Shape::Base64(data_encoding::BASE64.encode(bytes)),
+            Ok(text) => JsonBytes::Text(text.to_owned()),
+            Err(_) => JsonBytes::Base64(data_encoding::BASE64.encode(bytes)),
         }
     }
 
     pub(crate) fn text(&self) -> Option<&str> {
         match self {
-            Shape::Text(text) => Some(text),
-            Shape::Base64(_) => None,
+            JsonBytes::Text(text) => Some(text),
+            JsonBytes::Base64(_) => None,
         }
     }
 
     pub(crate) fn base64(&self) -> Option<&str> {
         match self {
-            Shape::Text(_) => None,
-            Shape::Base64(text) => Some(text),
+            JsonBytes::Text(_) => None,
+            JsonBytes::Base64(text) => Some(text),
         }
     }
 }

@@ -180,14 +180,23 @@ fn sentences(plan: &PlanInfo, volume: Volume) -> Vec<String> {
             count(plan.under_way.into(), "partition is", "partitions are")
         )
     });
-    [Some(copies), cut, time, risk(plan), fewer(plan), awaited(plan), zones, under_way]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        Some(copies),
+        cut,
+        time,
+        risk(plan),
+        too_few_members_warning(plan),
+        down_members_warning(plan),
+        zones,
+        under_way,
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// A warning if too few members would be left for all replicas.
-fn fewer(plan: &PlanInfo) -> Option<String> {
+fn too_few_members_warning(plan: &PlanInfo) -> Option<String> {
     let left = plan.members.iter().filter(|member| member.fate != "leaves").count();
     if left == plan.members.len() || left >= usize::from(plan.copies) {
         return None;
@@ -201,7 +210,7 @@ fn fewer(plan: &PlanInfo) -> Option<String> {
 }
 
 /// A warning that a leaving member does not wait for members that are down.
-fn awaited(plan: &PlanInfo) -> Option<String> {
+fn down_members_warning(plan: &PlanInfo) -> Option<String> {
     let leaves = plan.members.iter().any(|member| member.fate == "leaves");
     let down = plan.members.iter().filter(|member| member.down && member.copies > 0);
     let down: Vec<&str> = down.map(|member| member.name.as_str()).collect();

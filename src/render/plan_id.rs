@@ -11,19 +11,19 @@ use crate::wire::ProposedChange;
 
 /// The ID of a plan: the ring's part, which tells the ring that it was made from, and a mark of its changes.
 pub(crate) fn plan_id(basis: &str, changes: &[ProposedChange]) -> String {
-    format!("{basis}-{}", mark(changes))
+    format!("{basis}-{}", changes_hash(changes))
 }
 
 /// The ring's part of a plan's ID; `None` if the plan is for other changes.
 pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Option<&'a str> {
     match id.split_once('-') {
-        Some((basis, planned)) => (planned == mark(changes)).then_some(basis),
+        Some((basis, planned)) => (planned == changes_hash(changes)).then_some(basis),
         None => Some(id),
     }
 }
 
 /// A short hash of the changes, whatever their order.
-fn mark(changes: &[ProposedChange]) -> String {
+fn changes_hash(changes: &[ProposedChange]) -> String {
     let mut changes: Vec<Vec<u8>> = changes.iter().map(pack).collect();
     changes.sort_unstable();
     let mut hasher = SipHasher24::new();

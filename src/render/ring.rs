@@ -29,7 +29,7 @@ struct Holding<'a> {
 
 impl Holding<'_> {
     /// The deviation from its fair share, as a part of that share.
-    fn off(&self) -> Option<f64> {
+    fn deviation(&self) -> Option<f64> {
         let (slots, fair) = (f64::from(self.slots), f64::from(self.fair));
         (self.fair > 0).then(|| (slots - fair) / fair)
     }
@@ -58,7 +58,7 @@ pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
         _ => cell.to_owned(),
     });
     let mut text = summary(ring, members);
-    text.push_str(&under_way(ring));
+    text.push_str(&rebalancing_line(ring));
     text.push_str(&joins(ring));
     text.push('\n');
     text.push_str(&table);
@@ -86,7 +86,7 @@ fn summary(ring: &RingInfo, members: usize) -> String {
 }
 
 /// The number of partitions that are rebalancing, on a line of its own.
-fn under_way(ring: &RingInfo) -> String {
+fn rebalancing_line(ring: &RingInfo) -> String {
     let changing = ring.partitions.iter().filter(|at| !at.change.is_empty()).count();
     let waiting = ring.partitions.iter().filter(|at| at.change.is_empty() && !at.goal.is_empty());
     let waiting = waiting.count();
@@ -142,7 +142,7 @@ fn holdings(ring: &RingInfo) -> Vec<Holding<'_>> {
 fn choose<'h, 'a>(holdings: &'h [Holding<'a>]) -> Vec<&'h Holding<'a>> {
     let mut chosen: Vec<&Holding<'_>> = holdings.iter().collect();
     if chosen.len() > MEMBERS {
-        let off = |holding: &Holding<'_>| holding.off().unwrap_or(0.0);
+        let off = |holding: &Holding<'_>| holding.deviation().unwrap_or(0.0);
         chosen.sort_by(|a, b| off(b).total_cmp(&off(a)).then(a.name.cmp(b.name)));
         chosen.drain(MEMBERS / 2..holdings.len() - MEMBERS / 2);
     } else {
@@ -167,7 +167,8 @@ fn row(holding: &Holding<'_>, drawn: usize) -> Vec<String> {
         FULLNESS[eighths.min(8)]
     };
     let of_all = f64::from(holding.slots) * 100.0 / f64::from(SLOTS);
-    let off = holding.off().map(|off| format!("{:+.1} %", off * 100.0).replace("-0.0", "+0.0"));
+    let off =
+        holding.deviation().map(|off| format!("{:+.1} %", off * 100.0).replace("-0.0", "+0.0"));
     // The drawing has a frame, so that a member without slots at its start does not look like an empty cell.
     let drawing: String = holding.drawn.chunks(WIDTH / drawn).map(column).collect();
     vec![
@@ -180,7 +181,7 @@ fn row(holding: &Holding<'_>, drawn: usize) -> Vec<String> {
 }
 
 /// The change that a partition is going through.
-fn becomes(partition: &PartitionInfo) -> String {
+fn transition_text(partition: &PartitionInfo) -> String {
     let list = |names: &[String]| names.join(" ");
     let goal =
         (!partition.goal.is_empty()).then(|| format!("replicas will be {}", list(&partition.goal)));
@@ -191,7 +192,7 @@ fn becomes(partition: &PartitionInfo) -> String {
 }
 
 /// Every partition with its replicas.
-pub(crate) fn ring_rows(ring: &RingInfo) -> String {
+pub(crate) fn partitions_text(ring: &RingInfo) -> String {
     let mut rows = vec![["SLOTS", "COUNT", "REPLICAS", ""].map(str::to_owned).to_vec()];
     for partition in &ring.partitions {
         let last = u32::from(partition.first) + u32::from(partition.slots) - 1;
@@ -199,7 +200,7 @@ pub(crate) fn ring_rows(ring: &RingInfo) -> String {
             format!("{}-{last}", partition.first),
             partition.slots.to_string(),
             partition.owners.join(" "),
-            becomes(partition),
+            transition_text(partition),
         ]);
     }
     plain_columns(&rows, &[1])

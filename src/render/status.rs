@@ -23,7 +23,7 @@ pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String
             say("disk", disk(status));
         }
         if status.node_log.written > 0 {
-            say("written", written(status.node_log));
+            say("written", write_amplification(status.node_log));
         }
     }
     say("asked", asked(status));
@@ -87,24 +87,24 @@ fn data(status: &Status) -> String {
 fn disk(status: &Status) -> String {
     let LogStats { bytes, live, free, .. } = status.node_log;
     let free = format!(" · {} free", size(free));
-    let lasts = status
-        .node_disk_full_in_s
-        .map(|seconds| format!(", which lasts about {} at the present rate", lasting(seconds)));
+    let lasts = status.node_disk_full_in_s.map(|seconds| {
+        format!(", which lasts about {} at the present rate", duration_text(seconds))
+    });
     let lasts = lasts.unwrap_or_default();
     format!("a log of {}, {} of it live{free}{lasts}", size(bytes), size(live))
 }
 
 /// The write amplification of that log.
-fn written(LogStats { written, moved, .. }: LogStats) -> String {
-    let times = (written + moved) as f64 / written as f64;
+fn write_amplification(LogStats { written: write_amplification, moved, .. }: LogStats) -> String {
+    let times = (write_amplification + moved) as f64 / write_amplification as f64;
     format!(
         "{} of new records since the start · {times:.1} times as much with compaction",
-        size(written)
+        size(write_amplification)
     )
 }
 
 /// `5 minutes`, `12 hours`, `30 days`.
-fn lasting(seconds: u64) -> String {
+fn duration_text(seconds: u64) -> String {
     match seconds / 60 {
         minutes @ 0..120 => count(minutes, "minute", "minutes"),
         minutes @ 120..2_880 => count(minutes / 60, "hour", "hours"),

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::paint::Paint;
 use super::words;
-use super::{Shape, json_line};
+use super::{JsonBytes, json_line};
 use crate::client::{GetResponse, PutResponse};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::shell;
@@ -15,13 +15,13 @@ use crate::wire::{Outcome, Source};
 
 /// A key's live values in the order of their displayed numbers: by timestamp, then by dot.
 #[derive(Debug, Clone)]
-pub(crate) struct Shown {
-    pub values: Vec<ShownValue>,
+pub(crate) struct NumberedValues {
+    pub values: Vec<LiveValue>,
 }
 
 /// One live value.
 #[derive(Debug, Clone)]
-pub(crate) struct ShownValue {
+pub(crate) struct LiveValue {
     pub dot: String,
     pub member: u16,
     pub written_by: String,
@@ -30,9 +30,9 @@ pub(crate) struct ShownValue {
     pub bytes: Bytes,
 }
 
-impl Shown {
+impl NumberedValues {
     pub(crate) fn of(reply: &GetResponse) -> Self {
-        let value = |(dot, value): &(crate::causality::Dot, crate::causality::Value)| ShownValue {
+        let value = |(dot, value): &(crate::causality::Dot, crate::causality::Value)| LiveValue {
             dot: dot.to_string(),
             member: dot.actor.member(),
             written_by: value.meta.writer.clone(),
@@ -42,7 +42,7 @@ impl Shown {
         };
         let mut sorted: Vec<_> = reply.values.iter().collect();
         sorted.sort_by_key(|(dot, value)| (value.meta.stamp, *dot));
-        Shown { values: sorted.into_iter().map(value).collect() }
+        NumberedValues { values: sorted.into_iter().map(value).collect() }
     }
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn key_argument(key: &[u8]) -> (&'static str, String) {
 
 /// For each value, a line with its first bytes, and one with its writer and dot. `names` has members' names by number.
 pub(crate) fn siblings_lines(
-    shown: &Shown,
+    shown: &NumberedValues,
     names: &BTreeMap<u16, String>,
     width: usize,
     paint: Paint,
@@ -148,8 +148,8 @@ pub(crate) fn get_json(key: &Key, reply: &GetResponse) -> String {
 
 /// The same, to be put into a larger document.
 pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize + use<'a> {
-    let values = Shown::of(reply).values.into_iter().map(|shown| {
-        let shape = Shape::of(&shown.bytes);
+    let values = NumberedValues::of(reply).values.into_iter().map(|shown| {
+        let shape = JsonBytes::of(&shown.bytes);
         ValueJson {
             value: shape.text().map(str::to_owned),
             value_base64: shape.base64().map(str::to_owned),
@@ -159,7 +159,7 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
             expires_at: shown.expires_at_ms.map(words::time),
         }
     });
-    let shape = Shape::of(key.key());
+    let shape = JsonBytes::of(key.key());
     GetJson {
         bucket: key.bucket(),
         key: shape.text().map(str::to_owned),

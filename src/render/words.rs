@@ -54,7 +54,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::Duration
 }
 
 /// A time as it is typed: `500ms`, `5s`, `1m`.
-pub(crate) fn typed_time(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_time_span(text: &str) -> Result<Duration, String> {
     let duration =
         parse_duration(text).map_err(|error| format!("{error}; write it like 500ms, 5s or 1m"))?;
     // A client's wait travels as 32 bits of milliseconds.
@@ -65,7 +65,7 @@ pub(crate) fn typed_time(text: &str) -> Result<Duration, String> {
 }
 
 /// Reads how long a value lives.
-pub(crate) fn typed_lifetime(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         // The expiry is 64 bits of milliseconds since 1970, which last 584 million years.
         Ok(time) if time > Duration::from_secs(580_000_000 * 31_557_600) => {
@@ -90,7 +90,7 @@ pub(crate) fn ago(elapsed: Duration) -> String {
 }
 
 /// `12 ms`, `2.4 s`, `3 min`: the time between two moments.
-pub(crate) fn apart(milliseconds: u64) -> String {
+pub(crate) fn time_between(milliseconds: u64) -> String {
     if milliseconds < 1_000 {
         format!("{milliseconds} ms")
     } else {
@@ -328,7 +328,7 @@ mod tests {
         assert_eq!(size(9 << 20), "9.0 MiB");
         assert_eq!(ago(Duration::from_millis(420)), "0.4 s");
         assert_eq!(ago(Duration::from_secs(44)), "44 s");
-        assert_eq!(apart(12), "12 ms");
+        assert_eq!(time_between(12), "12 ms");
         assert_eq!(list(&["a", "b", "c"]), "a, b and c");
     }
 
@@ -341,15 +341,15 @@ mod tests {
 
     #[test]
     fn a_duration_that_overflows_is_an_error() {
-        assert_eq!(typed_lifetime("1h 30 m5s"), Ok(Duration::from_secs(5_405)));
-        assert!(typed_lifetime("580000000years").is_ok());
+        assert_eq!(parse_ttl("1h 30 m5s"), Ok(Duration::from_secs(5_405)));
+        assert!(parse_ttl("580000000years").is_ok());
         for text in [
             "600000000years",
             "18446744073709551615s 1000000000ns",
             "500ms 500ms18446744073709551614.5s 500ms",
             "1000ms 18446744073709551615s",
         ] {
-            assert!(typed_lifetime(text).is_err() && typed_time(text).is_err(), "{text}");
+            assert!(parse_ttl(text).is_err() && parse_time_span(text).is_err(), "{text}");
         }
     }
 

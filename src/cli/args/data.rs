@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, switch};
 use crate::key::DEFAULT_BUCKET;
-use crate::render::words::typed_lifetime;
+use crate::render::words::parse_ttl;
 use crate::wire::Level;
 
 /// Names one key.
@@ -268,7 +268,7 @@ pub(crate) struct PutArgs {
     #[arg(long)]
     pub blind: bool,
     /// Delete the value after this time, by the clocks of the nodes. With --lines it replaces the expiries in the file
-    #[arg(long, value_name = "TIME", value_parser = typed_lifetime)]
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: Option<Duration>,
     #[command(flatten)]
     pub retry: RetryArgs,
@@ -466,7 +466,7 @@ pub(crate) struct ResolveArgs {
     )]
     pub base: Option<PathBuf>,
     /// Delete the new value after this time, whatever TTLs the replaced values have
-    #[arg(long, value_name = "TIME", value_parser = typed_lifetime)]
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: Option<Duration>,
     /// Never expire the new value, whatever TTLs the replaced values have
     #[arg(long, conflicts_with = "ttl")]

@@ -248,7 +248,7 @@ fn switch() -> FalseyValueParser {
 }
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
-    crate::render::words::typed_time(text)
+    crate::render::words::parse_time_span(text)
 }
 
 fn writer_name(text: &str) -> Result<String, String> {

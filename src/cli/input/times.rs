@@ -5,7 +5,7 @@
 
 use super::entry::RecordError;
 use crate::cli::expiry::Expiry;
-use crate::cli::words::{parse_time, typed_lifetime};
+use crate::cli::words::{parse_time, parse_ttl};
 
 /// The expiry in the two fields of a record. A field that is missing is empty.
 pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, RecordError> {
@@ -16,7 +16,7 @@ pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, Reco
             Err(format!("`ttl` is {ttl}, without a unit; write it like 90s, 500ms or 30days"))
         }
         ("", ttl) => {
-            typed_lifetime(ttl).map(Expiry::After).map_err(|why| format!("invalid `ttl`: {why}"))
+            parse_ttl(ttl).map(Expiry::After).map_err(|why| format!("invalid `ttl`: {why}"))
         }
         // Unlike a TTL, a deadline is still right when the file is old.
         (time, _) => parse_time(time).map(Expiry::At).ok_or_else(|| {

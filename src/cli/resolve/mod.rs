@@ -30,7 +30,7 @@ use super::exit::Exit;
 use super::expiry::Expiry;
 use super::input::{file_bytes, not_text};
 use super::output::Output;
-use super::render::{self, Shown, ShownValue, key_command};
+use super::render::{self, LiveValue, NumberedValues, key_command};
 use super::words::{self, count};
 use crate::client::{Client, GetResponse, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
@@ -61,7 +61,7 @@ pub(super) async fn resolve(
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
-    let shown = Shown::of(&got);
+    let shown = NumberedValues::of(&got);
     let picked = args.pick.as_deref().map(|pick| picked(&key, &got, &shown, pick)).transpose()?;
     if written.is_none() && !got.is_conflict() {
         output.note(&format!("{key} has one value already; nothing was written"));
@@ -164,7 +164,12 @@ fn siblings_remain(key: &Key, done: &PutResponse) -> CliError {
 }
 
 /// The index of the picked value, which is given by its displayed number or by its dot.
-fn picked(key: &Key, got: &GetResponse, shown: &Shown, pick: &str) -> Result<usize, CliError> {
+fn picked(
+    key: &Key,
+    got: &GetResponse,
+    shown: &NumberedValues,
+    pick: &str,
+) -> Result<usize, CliError> {
     let by_dot = shown.values.iter().position(|value| value.dot == pick);
     let number = pick.trim_start_matches('#').parse::<usize>().ok();
     let by_number = number.filter(|number| (1..=shown.values.len()).contains(number));
@@ -197,7 +202,7 @@ async fn explained(client: &Client, key: &Key) -> Option<Explanation> {
 /// The common ancestor, if a node still has it; otherwise notes that the merge works without it.
 fn known_base(
     explanation: Option<&Explanation>,
-    shown: &Shown,
+    shown: &NumberedValues,
     output: &mut Output,
 ) -> Option<Base> {
     let dots: Vec<String> = shown.values.iter().map(|value| value.dot.clone()).collect();
@@ -234,23 +239,23 @@ fn base_of(path: &Path) -> Result<String, CliError> {
 }
 
 /// The text that an editor saved.
-fn saved_text(saved: &[u8], shown: &Shown) -> Result<String, NotText> {
+fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
     text::decode_keeping_line_ends(saved).or_else(|why| {
         // The siblings themselves may be in a format such as RTF, which an editor shows as text.
-        let is_alike = |value: &ShownValue| text::decode(&value.bytes).as_ref() == Err(&why);
+        let is_alike = |value: &LiveValue| text::decode(&value.bytes).as_ref() == Err(&why);
         let text = std::str::from_utf8(saved).ok().filter(|_| shown.values.iter().any(is_alike));
         text.map(str::to_owned).ok_or(why)
     })
 }
 
 /// The text of a file with LF for its line ends, which editors change. If a sibling has a CR, they are data and stay.
-fn with_line_ends_of(shown: &Shown, text: String) -> String {
+fn with_line_ends_of(shown: &NumberedValues, text: String) -> String {
     let are_data = shown.values.iter().any(|value| value.bytes.contains(&b'\r'));
     if are_data { text } else { text::with_line_feeds(&text) }
 }
 
 /// The union of all siblings as JSON.
-fn merged(key: &Key, shown: &Shown, base: Option<&Base>) -> Result<Bytes, CliError> {
+fn merged(key: &Key, shown: &NumberedValues, base: Option<&Base>) -> Result<Bytes, CliError> {
     let read = |what: &str, bytes: &[u8]| {
         Json::read(bytes).map_err(|why| {
             CliError::new(
@@ -348,13 +353,13 @@ fn editor_for(output: &Output) -> Result<String, CliError> {
 async fn edited(
     client: &Client,
     key: &Key,
-    shown: &Shown,
+    shown: &NumberedValues,
     base: Option<&Base>,
     edits: Edits,
     ttl_flags: &str,
 ) -> Result<(Bytes, Draft), CliError> {
     let names = member_names(client).await;
-    let label = |(index, value): (usize, &ShownValue)| {
+    let label = |(index, value): (usize, &LiveValue)| {
         let via = names.get(&value.member).cloned();
         let via = via.unwrap_or_else(|| format!("member {}", value.member));
         let at = words::time(value.written_at_ms);

@@ -6,17 +6,17 @@
 use std::time::Duration;
 
 use crate::cli::args::ResolveArgs;
-use crate::cli::render::ShownValue;
+use crate::cli::render::LiveValue;
 use crate::cli::words::time;
 
 /// The deadline that the new value inherits from `sources`, in milliseconds since 1970.
-pub(super) fn inherited(sources: &[ShownValue]) -> Option<u64> {
+pub(super) fn inherited(sources: &[LiveValue]) -> Option<u64> {
     let deadlines: Option<Vec<u64>> = sources.iter().map(|value| value.expires_at_ms).collect();
     deadlines?.into_iter().max()
 }
 
 /// The note about the inherited deadline, unless no sibling has a TTL.
-pub(super) fn note(siblings: &[ShownValue], picked: bool, deadline: Option<u64>) -> Option<String> {
+pub(super) fn note(siblings: &[LiveValue], picked: bool, deadline: Option<u64>) -> Option<String> {
     siblings.iter().find(|value| value.expires_at_ms.is_some())?;
     let source = match (picked, deadline) {
         (true, _) => "like the picked value",

@@ -223,7 +223,8 @@ fn golden_values() {
     reply.values[0].1.bytes = vec![0xff, 0xfe].into();
     reply.values[0].1.meta.ttl_ms = Some(90_000);
     let names = [(3, "c".to_owned())].into();
-    let text = siblings_lines(&Shown::of(&reply), &names, 60, Paint::Plain).join("\n") + "\n";
+    let text =
+        siblings_lines(&NumberedValues::of(&reply), &names, 60, Paint::Plain).join("\n") + "\n";
     golden("siblings-show.txt", &text);
     golden("get.json", &get_json(&key(), &reply));
 }

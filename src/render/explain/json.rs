@@ -2,25 +2,25 @@
 
 use serde::Serialize;
 
+use super::history::History;
 use super::reasons::reasons;
-use super::story::Story;
 use super::{outlook, verdict};
 use crate::key::Key;
 use crate::render::words::time;
-use crate::render::{Shape, json_line};
+use crate::render::{JsonBytes, json_line};
 use crate::wire::{Explanation, ReplicaInfo};
 
 /// The explanation as JSON: the story's conclusions, then every replica as it answered.
 pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
-    let story = Story::of(explanation);
-    let shape = Shape::of(key.key());
+    let story = History::of(explanation);
+    let shape = JsonBytes::of(key.key());
     let nodes = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
         let replicas = explanation.replicas.iter().filter(|replica| inside(replica));
         replicas.map(|replica| replica.name.clone()).collect()
     };
     let values = story.values.iter().map(|told| {
         let dot = &told.shown.dot;
-        let head = Shape::of(&told.shown.head);
+        let head = JsonBytes::of(&told.shown.head);
         ValueJson {
             label: told.label.clone(),
             dot: dot.clone(),

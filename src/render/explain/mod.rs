@@ -3,17 +3,17 @@
 //! Invariant: causes come from `story`, which uses only dots and contexts; clock times are additional information.
 
 mod graph;
+mod history;
 mod json;
 mod reasons;
-mod story;
 mod timeline;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use self::history::History;
 pub(crate) use self::json::explain_json;
 use self::reasons::reasons;
-use self::story::Story;
 use self::timeline::timeline;
 use super::key_command;
 use crate::causality::DotSet;
@@ -31,9 +31,9 @@ pub(crate) fn explain_text(
     paint: Paint,
     complete: impl Fn(&str) -> String,
 ) -> String {
-    let story = Story::of(explanation);
+    let story = History::of(explanation);
     let mut text = format!("{}\n", paint.bold(&verdict(key, &story)));
-    let _ = writeln!(text, "{}", paint.dim(&place(&story)));
+    let _ = writeln!(text, "{}", paint.dim(&placement(&story)));
     if !story.values.is_empty() {
         let days: BTreeSet<String> =
             story.values.iter().map(|told| day(told.shown.written_at_ms)).collect();
@@ -68,7 +68,7 @@ pub(crate) fn explain_text(
 }
 
 /// The state of the key in one sentence.
-fn verdict(key: &Key, story: &Story<'_>) -> String {
+fn verdict(key: &Key, story: &History<'_>) -> String {
     let missing = !story.explanation.missing.is_empty();
     match story.live_writes() {
         0 if story.explanation.replicas.is_empty() => {
@@ -77,7 +77,7 @@ fn verdict(key: &Key, story: &Story<'_>) -> String {
         0 if missing => format!("{key} has no value on the members that answered."),
         0 => format!("{key} has no value."),
         1 if missing => format!("{key} has one value on the members that answered."),
-        1 => match behind(story).as_slice() {
+        1 => match lagging_replicas(story).as_slice() {
             [] => format!("{key} has one value, on every replica."),
             lacking => {
                 let names: Vec<&str> = lacking.iter().map(|r| r.name.as_str()).collect();
@@ -92,7 +92,7 @@ fn verdict(key: &Key, story: &Story<'_>) -> String {
     }
 }
 
-fn place(story: &Story<'_>) -> String {
+fn placement(story: &History<'_>) -> String {
     let explanation = story.explanation;
     let answered = explanation.replicas.len();
     let asked = answered + explanation.missing.len();
@@ -104,7 +104,7 @@ fn place(story: &Story<'_>) -> String {
     )
 }
 
-fn holders(story: &Story<'_>, width: usize, paint: Paint) -> String {
+fn holders(story: &History<'_>, width: usize, paint: Paint) -> String {
     let clock = format!("CLOCK OF SLOT {}", story.explanation.slot);
     let mut rows = vec![
         ["NODE", "ROLE", "HAS", "LACKS", "REPLACED", "HINTS", &clock].map(str::to_owned).to_vec(),
@@ -140,7 +140,7 @@ fn holders(story: &Story<'_>, width: usize, paint: Paint) -> String {
     table.lines().map(|line| format!("  {line}\n")).collect()
 }
 
-fn holder(story: &Story<'_>, replica: &ReplicaInfo) -> Vec<String> {
+fn holder(story: &History<'_>, replica: &ReplicaInfo) -> Vec<String> {
     let labels = |values: Vec<usize>| match story.labels(&values) {
         labels if labels.is_empty() => "-".to_owned(),
         labels => labels.join(" "),
@@ -163,7 +163,7 @@ fn holder(story: &Story<'_>, replica: &ReplicaInfo) -> Vec<String> {
 }
 
 /// The hints that a node keeps for others: `#1 for d and e`.
-fn hints(story: &Story<'_>, replica: &ReplicaInfo) -> String {
+fn hints(story: &History<'_>, replica: &ReplicaInfo) -> String {
     let mut owed: Vec<(String, Vec<&str>)> = Vec::new();
     for hint in &replica.hints {
         let label = |dot: DotSet| match story.values.iter().find(|it| it.shown.own_dot() == dot) {
@@ -182,16 +182,16 @@ fn hints(story: &Story<'_>, replica: &ReplicaInfo) -> String {
 }
 
 /// The replicas that answered and lack a live value.
-fn behind<'s>(story: &'s Story<'_>) -> Vec<&'s ReplicaInfo> {
+fn lagging_replicas<'s>(story: &'s History<'_>) -> Vec<&'s ReplicaInfo> {
     let replicas = story.explanation.replicas.iter().filter(|replica| replica.owner);
     replicas.filter(|replica| !story.lacked_by(replica).is_empty()).collect()
 }
 
 /// The pending changes: repair, hints, members without an answer.
-fn outlook(story: &Story<'_>) -> Vec<String> {
+fn outlook(story: &History<'_>) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut lacking: Vec<(Vec<usize>, Vec<&str>)> = Vec::new();
-    for replica in behind(story) {
+    for replica in lagging_replicas(story) {
         let lacked = story.lacked_by(replica);
         match lacking.iter_mut().find(|(other, _)| *other == lacked) {
             Some((_, names)) => names.push(&replica.name),

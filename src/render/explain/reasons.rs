@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::story::{Story, Told};
-use crate::render::words::{apart, list};
+use super::history::{History, HistoryValue};
+use crate::render::words::{list, time_between};
 use crate::wire::ReplicaInfo;
 
 /// The reasons for the key's state, in sentences.
-pub(super) fn reasons(story: &Story<'_>) -> Vec<String> {
+pub(super) fn reasons(story: &History<'_>) -> Vec<String> {
     let mut sentences = Vec::new();
     let live = story.live();
     if story.live_writes() > 1 {
@@ -20,18 +20,18 @@ pub(super) fn reasons(story: &Story<'_>) -> Vec<String> {
             )),
         }
         sentences.extend(common_past(story, &live));
-        sentences.extend(blind(story));
+        sentences.extend(blind_writes(story));
         sentences.push(
             "None replaces another, so all are kept until one write replaces them.".to_owned(),
         );
         sentences.extend(stamps(&live));
     }
-    sentences.extend(gone(story));
-    sentences.extend(clocks_apart(story));
+    sentences.extend(replaced_values(story));
+    sentences.extend(clock_skew(story));
     sentences
 }
 
-fn two(one: &Told<'_>, other: &Told<'_>) -> String {
+fn two(one: &HistoryValue<'_>, other: &HistoryValue<'_>) -> String {
     format!(
         "{} (written via {}) and {} (written via {}) are concurrent: neither writer had read the other value.",
         one.label, one.shown.via, other.label, other.shown.via
@@ -39,7 +39,7 @@ fn two(one: &Told<'_>, other: &Told<'_>) -> String {
 }
 
 /// The values that all writers of the live values had read.
-fn common_past(story: &Story<'_>, live: &[&Told<'_>]) -> Option<String> {
+fn common_past(story: &History<'_>, live: &[&HistoryValue<'_>]) -> Option<String> {
     let (first, others) = live.split_first()?;
     let mut earlier = first.earlier.clone();
     let mut saw: BTreeSet<usize> = first.saw.iter().copied().collect();
@@ -56,10 +56,11 @@ fn common_past(story: &Story<'_>, live: &[&Told<'_>]) -> Option<String> {
 }
 
 /// Values whose writers had read nothing at all.
-fn blind(story: &Story<'_>) -> Option<String> {
-    let saw_nothing =
-        |told: &Told<'_>| told.saw.is_empty() && told.earlier.is_empty() && !told.saw_past_lives();
-    let blind = |told: &&Told<'_>| told.live && saw_nothing(told);
+fn blind_writes(story: &History<'_>) -> Option<String> {
+    let saw_nothing = |told: &HistoryValue<'_>| {
+        told.saw.is_empty() && told.earlier.is_empty() && !told.saw_retired_actors()
+    };
+    let blind = |told: &&HistoryValue<'_>| told.live && saw_nothing(told);
     let values: Vec<usize> =
         story.numbered().into_iter().filter(|at| blind(&&story.values[*at])).collect();
     let (verb, it) = match values.len() {
@@ -75,7 +76,7 @@ fn blind(story: &Story<'_>) -> Option<String> {
 }
 
 /// The order by clock time, which has no effect.
-fn stamps(live: &[&Told<'_>]) -> Option<String> {
+fn stamps(live: &[&HistoryValue<'_>]) -> Option<String> {
     let (first, last) = (live.first()?, live.last()?);
     let gap = last.shown.written_at_ms - first.shown.written_at_ms;
     Some(match gap {
@@ -83,14 +84,14 @@ fn stamps(live: &[&Told<'_>]) -> Option<String> {
         gap => format!(
             "By clock time {} is {} older than {}, but clocks do not decide which value stays.",
             first.label,
-            apart(gap),
+            time_between(gap),
             last.label
         ),
     })
 }
 
 /// Values that some node still has although they are replaced, grouped by cause.
-fn gone(story: &Story<'_>) -> Vec<String> {
+fn replaced_values(story: &History<'_>) -> Vec<String> {
     type Cause = (Vec<usize>, Vec<String>);
     let mut causes: Vec<(Cause, Vec<usize>)> = Vec::new();
     for (at, told) in story.values.iter().enumerate().filter(|(_, told)| !told.live) {
@@ -136,8 +137,9 @@ fn gone(story: &Story<'_>) -> Vec<String> {
 
 /// A value with an earlier time than one that its writer had read shows that clocks differ. For each pair of nodes: the
 /// least difference that this proves.
-fn clocks_apart(story: &Story<'_>) -> Vec<String> {
-    let mut worst: BTreeMap<(&str, &str), (u64, &Told<'_>, &Told<'_>)> = BTreeMap::new();
+fn clock_skew(story: &History<'_>) -> Vec<String> {
+    let mut worst: BTreeMap<(&str, &str), (u64, &HistoryValue<'_>, &HistoryValue<'_>)> =
+        BTreeMap::new();
     for told in &story.values {
         for seen in told.saw.iter().map(|at| &story.values[*at]) {
             let behind = seen.shown.written_at_ms.saturating_sub(told.shown.written_at_ms);
@@ -147,11 +149,17 @@ fn clocks_apart(story: &Story<'_>) -> Vec<String> {
             }
         }
     }
-    let sentence = |((via, other), (behind, told, seen)): (_, (u64, &Told<'_>, &Told<'_>))| {
+    let sentence = |((via, other), (behind, told, seen)): (
+        _,
+        (u64, &HistoryValue<'_>, &HistoryValue<'_>),
+    )| {
         let clocks = if via == other {
-            format!("The clock of {via} was set back by at least {}", apart(behind))
+            format!("The clock of {via} was set back by at least {}", time_between(behind))
         } else {
-            format!("The clock of {via} is at least {} behind that of {other}", apart(behind))
+            format!(
+                "The clock of {via} is at least {} behind that of {other}",
+                time_between(behind)
+            )
         };
         format!(
             "{clocks}: {} has an earlier time than {}, which its writer had read. The order above is \

@@ -1,12 +1,12 @@
 //! The values of a key in the order of their writes, with lines from each to those whose writers had read it.
 
 use super::graph::{Event, Row, draw};
-use super::story::{Story, Told};
+use super::history::{History, HistoryValue};
 use crate::causality::DotSet;
 use crate::render::paint::Paint;
 use crate::render::words::{list, preview, time, time_of_day, wrapped};
 
-pub(super) fn timeline(story: &Story<'_>, width: usize, paint: Paint) -> String {
+pub(super) fn timeline(story: &History<'_>, width: usize, paint: Paint) -> String {
     // Writes of which no member has a value any more are drawn once, above everything.
     let past = story.values.iter().any(|told| told.parents.is_empty() && !told.earlier.is_empty());
     let shift = usize::from(past);
@@ -34,7 +34,7 @@ pub(super) fn timeline(story: &Story<'_>, width: usize, paint: Paint) -> String 
     // The text fits beside the lines, however many there are.
     let room = width.saturating_sub(widest(&draw(&events, "")) + 5);
     for event in &mut events {
-        event.text = event.text.iter().flat_map(|line| broken(line, room)).collect();
+        event.text = event.text.iter().flat_map(|line| wrap_line(line, room)).collect();
     }
     let rows = draw(&events, &bottom(story));
     let lanes = widest(&rows);
@@ -54,7 +54,7 @@ pub(super) fn timeline(story: &Story<'_>, width: usize, paint: Paint) -> String 
 }
 
 /// A line as several of at most `room` characters, all with its indent.
-fn broken(line: &str, room: usize) -> Vec<String> {
+fn wrap_line(line: &str, room: usize) -> Vec<String> {
     let words = line.trim_start();
     let indent = &line[..line.len() - words.len()];
     // A value's first line already fits.
@@ -64,7 +64,7 @@ fn broken(line: &str, room: usize) -> Vec<String> {
     wrapped(words, indent, &format!("{indent}  "), room).lines().map(str::to_owned).collect()
 }
 
-fn painted(told: &Told<'_>, line: &str, paint: Paint) -> String {
+fn painted(told: &HistoryValue<'_>, line: &str, paint: Paint) -> String {
     match line.strip_prefix(&told.label) {
         Some(rest) if told.live => format!("{}{rest}", paint.bold(&told.label)),
         Some(rest) => paint.dim(&format!("{}{rest}", told.label)),
@@ -73,7 +73,7 @@ fn painted(told: &Told<'_>, line: &str, paint: Paint) -> String {
 }
 
 /// The text beside a value's mark: the value, its writer, and the values that its writer had read.
-fn beside(story: &Story<'_>, told: &Told<'_>, width: usize) -> Vec<String> {
+fn beside(story: &History<'_>, told: &HistoryValue<'_>, width: usize) -> Vec<String> {
     let shown = told.shown;
     let value = preview(&shown.head, shown.len, width.saturating_sub(36).max(20));
     let indent = " ".repeat(told.label.chars().count() + 2);
@@ -99,19 +99,19 @@ fn beside(story: &Story<'_>, told: &Told<'_>, width: usize) -> Vec<String> {
 }
 
 /// The values that a writer had read, in words.
-fn seen(story: &Story<'_>, told: &Told<'_>) -> String {
+fn seen(story: &History<'_>, told: &HistoryValue<'_>) -> String {
     let mut parts = story.labels(&told.saw);
     if !told.earlier.is_empty() {
         parts.push(format!("earlier {}", story.named(&told.earlier)));
     }
     match parts.is_empty() {
         false => list(&parts),
-        true if told.saw_past_lives() => "only writes under retired actor IDs".to_owned(),
+        true if told.saw_retired_actors() => "only writes under retired actor IDs".to_owned(),
         true => "nothing".to_owned(),
     }
 }
 
-fn bottom(story: &Story<'_>) -> String {
+fn bottom(story: &History<'_>) -> String {
     match story.live_writes() {
         0 => "no value".to_owned(),
         1 => "one value".to_owned(),

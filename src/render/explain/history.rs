@@ -11,18 +11,18 @@ use crate::wire::{Explanation, ReplicaInfo, ValueInfo};
 
 /// A key's history, as far as the members that answered still know it.
 #[derive(Debug)]
-pub(super) struct Story<'a> {
+pub(super) struct History<'a> {
     /// The explanation that it was made from.
     pub explanation: &'a Explanation,
     /// Every value that any member has itself or in a hint, each after all that it had seen.
-    pub values: Vec<Told<'a>>,
+    pub values: Vec<HistoryValue<'a>>,
     /// The names of actors: the node's name, and the actor ID too where a node has several.
     actors: BTreeMap<Actor, String>,
 }
 
 /// One value in the story.
 #[derive(Debug)]
-pub(super) struct Told<'a> {
+pub(super) struct HistoryValue<'a> {
     /// The value's data.
     pub shown: &'a ValueInfo,
     /// `#1` for a live value, `old 1` for one that was replaced.
@@ -39,14 +39,14 @@ pub(super) struct Told<'a> {
     pub attempt_of: Option<usize>,
 }
 
-impl Told<'_> {
+impl HistoryValue<'_> {
     /// Whether its writer had seen writes of retired actors: contexts count those actors, and do not name their dots.
-    pub(super) fn saw_past_lives(&self) -> bool {
+    pub(super) fn saw_retired_actors(&self) -> bool {
         self.shown.context_dots().closed() > 0
     }
 }
 
-impl<'a> Story<'a> {
+impl<'a> History<'a> {
     pub(super) fn of(explanation: &'a Explanation) -> Self {
         let shown = ordered(all_values(explanation));
         let index: BTreeMap<&str, usize> =
@@ -80,7 +80,7 @@ impl<'a> Story<'a> {
             let same = |other: &&ValueInfo| {
                 !value.operation.is_empty() && other.operation == value.operation
             };
-            values.push(Told {
+            values.push(HistoryValue {
                 shown: value,
                 label,
                 parents: parents.collect(),
@@ -92,11 +92,11 @@ impl<'a> Story<'a> {
         }
         number_by_stamp(&mut values);
         let actors = actor_names(explanation, &values);
-        Story { explanation, values, actors }
+        History { explanation, values, actors }
     }
 
     /// The live values, in the order of their numbers.
-    pub(super) fn live(&self) -> Vec<&Told<'a>> {
+    pub(super) fn live(&self) -> Vec<&HistoryValue<'a>> {
         self.numbered().into_iter().map(|at| &self.values[at]).collect()
     }
 
@@ -183,7 +183,7 @@ impl<'a> Story<'a> {
         lacked
     }
 
-    fn indices(&self, wanted: impl Fn(&Told<'_>) -> bool) -> Vec<usize> {
+    fn indices(&self, wanted: impl Fn(&HistoryValue<'_>) -> bool) -> Vec<usize> {
         let mut indices: Vec<usize> =
             (0..self.values.len()).filter(|at| wanted(&self.values[*at])).collect();
         indices.sort_by_key(|at| {
@@ -228,7 +228,7 @@ fn ordered(mut left: Vec<&ValueInfo>) -> Vec<&ValueInfo> {
 }
 
 /// Numbers follow the timestamps, as in `siblings show`, whatever order the drawing needs.
-fn number_by_stamp(values: &mut [Told<'_>]) {
+fn number_by_stamp(values: &mut [HistoryValue<'_>]) {
     let mut live: Vec<usize> = (0..values.len()).filter(|at| values[*at].live).collect();
     live.sort_by(|a, b| {
         let key = |at: &usize| (values[*at].shown.written_at_ms, values[*at].shown.dot.clone());
@@ -240,7 +240,7 @@ fn number_by_stamp(values: &mut [Told<'_>]) {
 }
 
 /// Names for all actors that occur: the member's name alone, if it has only one actor ID here.
-fn actor_names(explanation: &Explanation, values: &[Told<'_>]) -> BTreeMap<Actor, String> {
+fn actor_names(explanation: &Explanation, values: &[HistoryValue<'_>]) -> BTreeMap<Actor, String> {
     let written = values.iter().map(|told| told.shown);
     let written = written.flat_map(|shown| [shown.context_dots(), shown.own_dot()]);
     let replicas = explanation.replicas.iter();

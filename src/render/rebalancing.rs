@@ -15,7 +15,7 @@ const MEMBERS: usize = 20;
 
 /// The outcome of a change, and the state now. `asked` is the change; `None` when an epoch was forced.
 pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutcome) -> String {
-    let (done, was_so) = so_now(asked);
+    let (done, was_so) = change_texts(asked);
     let so = if changed.changed {
         format!("{done}: the ring is at epoch {}.", changed.epoch)
     } else {
@@ -28,11 +28,11 @@ pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutco
     } else {
         ""
     };
-    format!("{so} {}{paused}\n", rows(pauses, aborts, changed))
+    format!("{so} {}{paused}\n", partition_effects(pauses, aborts, changed))
 }
 
 /// The text for a change, and the text for a request that changed nothing.
-fn so_now(asked: Option<&ProposedChange>) -> (&'static str, &'static str) {
+fn change_texts(asked: Option<&ProposedChange>) -> (&'static str, &'static str) {
     match asked {
         Some(ProposedChange::Pause) => {
             ("Rebalancing paused", "No change, rebalancing was paused already")
@@ -64,7 +64,7 @@ fn so_now(asked: Option<&ProposedChange>) -> (&'static str, &'static str) {
 }
 
 /// The effect on partitions.
-fn rows(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> String {
+fn partition_effects(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> String {
     let some = |one, many| count(changed.partitions.into(), one, many);
     match changed.partitions {
         0 if aborts => {
@@ -97,7 +97,7 @@ fn rows(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> String {
 
 /// The slots that members must still get or drop.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Ahead {
+pub(crate) struct RemainingWork {
     /// Copies to get and to drop, by the member's name.
     members: BTreeMap<String, u32>,
     /// Partitions that have not reached their goal yet.
@@ -106,10 +106,10 @@ pub(crate) struct Ahead {
     moving: u32,
 }
 
-impl Ahead {
+impl RemainingWork {
     /// The remaining work in a ring.
     pub(crate) fn of(ring: &RingInfo) -> Self {
-        let mut ahead = Ahead::default();
+        let mut ahead = RemainingWork::default();
         for partition in ring.partitions.iter().filter(|at| !rests(at)) {
             ahead.partitions += 1;
             ahead.moving += u32::from(!partition.change.is_empty() || !partition.goal.is_empty());
@@ -124,7 +124,7 @@ impl Ahead {
     }
 
     /// Takes the larger figure of this and another measurement.
-    pub(crate) fn widen(&mut self, other: &Ahead) {
+    pub(crate) fn widen(&mut self, other: &RemainingWork) {
         self.partitions = self.partitions.max(other.partitions);
         self.moving = self.moving.max(other.moving);
         for (name, slots) in &other.members {
@@ -134,7 +134,7 @@ impl Ahead {
     }
 
     /// Whether every partition has its new replicas.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.moving == 0
     }
 }
@@ -145,8 +145,8 @@ fn rests(at: &PartitionInfo) -> bool {
 
 /// One bar for all partitions, and one for each member that gets or gives data.
 pub(crate) fn bars(
-    all: &Ahead,
-    now: &Ahead,
+    all: &RemainingWork,
+    now: &RemainingWork,
     epoch: u32,
     width: usize,
     paint: Paint,
