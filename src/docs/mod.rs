@@ -1,6 +1,6 @@
 //! The pages: how to use and operate Ringdove, what it promises, and how it works.
 //!
-//! The same files are linked from the README. Every command on them is run by a test (`tests/first_light`), and every
+//! The same files are linked from the README. Every command on them is run by a test (`tests/docs`), and every
 //! table of flags, variables and configuration keys is held against the binary.
 
 #[cfg(all(test, feature = "cli"))]

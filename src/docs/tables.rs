@@ -1,7 +1,7 @@
 //! Holds the tables of [`settings.md`](super::settings) against what can be typed.
 //!
 //! Invariant: every flag of `start` and every variable has its row, with its default, and no row speaks of one that is not there.
-//! Not here: keys of the configuration file, which `tests/first_light` asks the binary for.
+//! Not here: keys of the configuration file, which `tests/docs` asks the binary for.
 
 use std::collections::BTreeSet;
 

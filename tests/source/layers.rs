@@ -23,15 +23,15 @@ const LAYERS: [(&str, &str); 20] = [
     ("control", "fields key pack rules causality ring wire"),
     ("security", "key rt text"),
     ("client", "fields key pack rules causality ring wire rt security"),
-    ("show", "fields key pack rules causality ring wire storage client"),
-    ("http", "key causality ring wire client show security text"),
+    ("render", "fields key pack rules causality ring wire storage client"),
+    ("http", "key causality ring wire client render security text"),
     (
         "server",
-        "fields key pack rules causality ring wire resp storage shard control show http rt security text",
+        "fields key pack rules causality ring wire resp storage shard control render http rt security text",
     ),
     (
         "cli",
-        "fields key pack rules causality ring wire storage show server client rt security text",
+        "fields key pack rules causality ring wire storage render server client rt security text",
     ),
 ];
 

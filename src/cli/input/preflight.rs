@@ -78,7 +78,7 @@ pub(crate) fn preflight<R: BufRead>(
                 first_bad.get_or_insert((line, why, Objection::WrongFormat(AS_IT_IS)));
             }
             Err(RecordError::Field(why)) => {
-                drop(first_bad.get_or_insert((line, why, Objection::Fields)))
+                first_bad.get_or_insert((line, why, Objection::Fields));
             }
             Err(RecordError::WrongFormat(why)) => {
                 survey.objection =
