@@ -5,7 +5,7 @@ use thiserror::Error;
 use super::FileName;
 use crate::fields::Malformed;
 
-/// The reason why the store refused a call. All earlier data are still there.
+/// The reason why the store refused a call. No earlier data are lost because of the call.
 #[derive(Debug, Error)]
 pub enum StoreError {
     /// The disk returned an error.
@@ -34,10 +34,10 @@ pub enum StoreError {
         /// The unknown item.
         what: String,
     },
-    /// The bytes of a completed read are not the value that was stored.
+    /// A value is corrupt: the bytes of a completed read are not those that were stored.
     #[error("a stored value is damaged: {0}")]
     Rotten(Malformed),
-    /// An earlier append or sync failed: only reads are served until a restart.
+    /// An earlier append or fsync failed, so only reads are served until a restart.
     #[error("the store is read-only since an append or a sync failed: {0}")]
     Poisoned(String),
 }

@@ -1,26 +1,30 @@
-//! The log is the store: entry heads and hints in checksummed, all-or-nothing batches.
+//! The storage engine: a segmented write-ahead log that is also the store, with an in-memory index.
 //!
-//! One directory per shard holds segments, append-only files of batches. A [`Store`] keeps in memory, per slot, the
-//! clock and an index ordered by (token, key) with the place of each value's bytes. Staged data are visible at once to
-//! readers in this process, are appended by [`Store::flush`], and are durable when the syncer reports the batch's
-//! [`SyncJob`] done. (Bitcask, Sheehy and Smith 2010, for the index in memory; the write-ahead log is never written
-//! twice.)
+//! Each shard has a directory of segments, which are append-only files of checksummed, atomic
+//! batches. For each slot, a [`Store`] keeps in memory the clock and an index that is ordered by
+//! (token, key) and points to each value's bytes in the log. This is the design of Bitcask (Sheehy
+//! and Smith, 2010): data are not written a second time to a separate store.
 //!
-//! | chapter | what is in it | uses |
+//! A write has three stages. Once *staged*, it is visible to readers in this process.
+//! [`Store::flush`] *appends* it to the log. It is *durable* when the syncer reports that the
+//! batch's [`SyncJob`] is done.
+//!
+//! | module | contents | uses |
 //! |---|---|---|
 //! | `files` | the disk, real or in memory | |
-//! | `log` | what is in the files | `files` |
+//! | `log` | the file formats | `files` |
 //! | `index` | the keys in memory | `log` |
-//! | `opening` | reading a log back | the three above |
-//! | `store` | the [`Store`]: staging, appending, reading, compaction | `opening` and above |
-//! | `backup`, `repair` | checks, copies and salvage of whole logs | `store` and above |
-//! | `detection` | the restore-detection file | `files` |
+//! | `recovery` | log replay and crash recovery | the three above |
+//! | `store` | the [`Store`]: staging, appending, reading, compaction | `recovery` and above |
+//! | `backup`, `repair` | verifying, copying and salvaging whole logs | `store` and above |
+//! | `restore_guard` | the restore-detection file | `files` |
 //!
-//! The files are described byte by byte on the page about formats (`src/docs/formats.md`).
+//! The files are described byte by byte in `src/docs/formats.md`.
 //!
-//! Invariant: after a crash the store holds every synced batch whole, then a prefix of the later ones, and nothing
-//! else. A clock and the entries that belong to it change in one batch. Not here: the effect of a delta on an entry
-//! (`causality`, called by `shard`), and the requests that wait for a sync.
+//! Invariant: after a crash the store holds every synced batch, then a prefix of the later batches,
+//! and nothing else. A clock and the entries that belong to it change in the same batch. Not here:
+//! the effect of a delta on an entry (`causality`, called by `shard`), and the requests that wait
+//! for an fsync.
 
 mod backup;
 mod error;

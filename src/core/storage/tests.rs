@@ -1,4 +1,4 @@
-//! Copies of logs that are written to, and checks of logs that are damaged.
+//! Tests of backups: copying a log that is being written to, and checking a damaged log.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -36,7 +36,7 @@ fn put(store: &mut Store<RealDisk>, counter: u64) {
     store.make_durable().expect("there is room");
 }
 
-/// A step of a compaction, and the next segment ahead of need.
+/// Runs one compaction step and one background job.
 fn tidy(store: &mut Store<RealDisk>) {
     if store.compacts() {
         store.compact(Counters::default).expect("all values can be read");
@@ -49,7 +49,7 @@ fn tidy(store: &mut Store<RealDisk>) {
     }
 }
 
-/// A data directory with one log of several segments, which was compacted.
+/// Creates a data directory with one compacted log of several segments.
 fn written(data: &Path) {
     let disk = RealDisk::open(&data.join("shard-0")).expect("new");
     let (mut store, _) = Store::open(disk, SMALL).expect("empty");
@@ -60,7 +60,8 @@ fn written(data: &Path) {
     assert!(!data.join("shard-0/00000001.seg").exists(), "it was compacted");
 }
 
-/// A backup of it. If root runs this, the data are another user's.
+/// Creates a data directory and a backup of it. If root runs the test, the data belong to another
+/// user.
 fn backed_up(home: &Path) -> BackupSummary {
     written(&home.join("data"));
     let _ = chown(home.join("data/shard-0"), Some(4321), Some(4321));
@@ -89,7 +90,7 @@ fn segments(log: &Path) -> Vec<FileName> {
     names
 }
 
-/// The counter of each key's value, all of which can be read.
+/// The counter of each key's value. Panics if a value is unreadable or wrong.
 fn counters(store: &mut Store<RealDisk>) -> BTreeMap<Key, u64> {
     let slots: Vec<_> = store.occupied().collect();
     let entries: Vec<_> =
@@ -103,7 +104,8 @@ fn counters(store: &mut Store<RealDisk>) -> BTreeMap<Key, u64> {
     entries.into_iter().map(&mut read).collect()
 }
 
-/// Says that a test is over, also when it fails: a thread that it waits for would never end.
+/// Stops the writer thread when it is dropped. Otherwise a failing test would wait for that thread
+/// for ever.
 struct Over<'a>(&'a AtomicBool);
 
 impl Drop for Over<'_> {
@@ -125,8 +127,9 @@ fn a_copy_has_all_that_was_synced_before_it_began_whatever_the_node_does_meanwhi
                 put(&mut store, counter);
                 synced.store(counter, Ordering::Release);
                 tidy(&mut store);
-                // An attempt to read the log fails when a segment goes meanwhile. So in each round fewer may go than there are
-                // attempts, however slow they are.
+                // An attempt to read the log fails if a segment is removed meanwhile. So throttle
+                // the writer: each round must remove fewer segments than the reader has attempts,
+                // however slow they are.
                 let is_ahead = || counter >= KEYS + 60 + 20 * copies.load(Ordering::Acquire);
                 while is_ahead() && !ends.load(Ordering::Acquire) {
                     std::thread::yield_now();
@@ -162,7 +165,7 @@ fn a_copy_has_all_that_was_synced_before_it_began_whatever_the_node_does_meanwhi
                     "copy {number} lacks {counter} of {before}"
                 );
             }
-            // Its own writes change nothing in the log.
+            // Writing to the copy must not change the source, with which it shares files.
             put(&mut copy, before + 1_000_000);
             removed += u64::from(!to.join("00000001.seg").exists());
         }
@@ -199,7 +202,7 @@ fn a_key_file_whose_slots_are_out_of_order_is_refused() {
     let file = keyed.map(names::key_file).find(|name| log.join(name).exists()).expect("a key file");
     let bytes = fs::read(log.join(&file)).expect("a file");
     let mut document = MetaFiles::unseal(&bytes).expect("it is whole").to_vec();
-    // The slot of the first record, behind a list of one actor.
+    // These bytes are the slot of the first record, after a list of one actor.
     document[49..51].copy_from_slice(&(crate::ring::SLOTS - 1).to_le_bytes());
     fs::write(log.join(&file), MetaFiles::seal(&document)).expect("there is room");
     let refused = open().expect_err("its first record names the last slot now").to_string();
@@ -247,7 +250,8 @@ fn a_log_without_some_inner_segments_is_copied_and_checked() {
     let damage = || check_log(&to, Batch(0)).expect("it can be read").damage;
     assert_eq!(damage(), []);
     assert_eq!(counters(&mut open().expect("whole").0), counters(&mut store));
-    // No header follows the last batch before removed segments, so only the checkpoint knows of it.
+    // No header follows the last batch before removed segments, so only the checkpoint shows that
+    // it was synced.
     let mut bytes = fs::read(to.join(&names[1])).expect("a segment");
     let last = batches(&bytes).into_iter().nth_back(1).expect("a batch");
     bytes[last..].fill(0);
@@ -270,14 +274,14 @@ fn each_damaged_place_is_named_with_its_keys() {
         check_log(&log, Batch(0)).expect("it can be read").damage
     };
     assert_eq!(damage(&|| ()), []);
-    // Two batches of the second segment, and one of the third.
+    // Corrupt two batches of the second segment, and one of the third.
     let (second, third) = (log.join(&names[1]), log.join(&names[2]));
     let (whole, later) =
         (fs::read(&second).expect("a segment"), fs::read(&third).expect("a segment"));
     let starts = batches(&whole);
     let mut flipped = whole.clone();
     for start in [starts[1], starts[4]] {
-        // Near the end of the batch is its value.
+        // This offset is inside the batch's value.
         flipped[start + 200] ^= 1;
     }
     let found = damage(&|| {
@@ -350,7 +354,7 @@ fn a_changed_byte_anywhere_in_a_backup_is_found() {
     for file in files {
         let path = dir.join(file);
         let whole = fs::read(&path).expect("the manifest names it");
-        // The copy is changed and not what it may share with the log.
+        // Remove the file first, because it may be a hard link to the log's.
         fs::remove_file(&path).expect("it is there");
         let found = check().damage;
         assert!(file == "backup.manifest" || found.iter().any(|it| it.file == file), "{found:?}");
@@ -379,7 +383,7 @@ fn a_backup_has_its_name_when_it_is_complete_and_replaces_nothing() {
     assert!(!dir.exists() && matches!(begin(), Err(BackupError::Directory(_))));
     drop(writer);
     assert!(!dir.exists() && !unfinished.exists());
-    // A crash leaves this.
+    // An interrupted backup leaves these files.
     fs::create_dir_all(unfinished.join("shard-0")).expect("new");
     fs::write(unfinished.join("lock"), b"").expect("written");
     begin().expect("it goes on").finish().expect("there is room");

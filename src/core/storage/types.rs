@@ -1,4 +1,4 @@
-//! Where data lie in the log, and what an entry or a hint refers to.
+//! The basic types of the store: positions in the log, value pointers and hints.
 //!
 //! Not here: the records in which they are written (`record`).
 
@@ -12,12 +12,13 @@ use crate::ring::{Slot, Token};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Batch(pub u64);
 
-/// The end of a log: its last batch, and the link that tells it from any other batch of that number.
+/// The end of a log: its last batch, and the link that distinguishes it from any other batch of
+/// that number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogEnd {
     /// The number of the last batch; 0 when there is none.
     pub batch: Batch,
-    /// Its link.
+    /// The link of the last batch, which is its header's checksum.
     pub link: u32,
 }
 
@@ -32,18 +33,18 @@ impl LogEnd {
     }
 }
 
-/// The segments that a compaction empties together, ascending.
+/// The segments that one compaction pass empties and removes, in ascending order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VictimSegments(pub(super) Vec<u32>);
 
 impl VictimSegments {
-    /// Whether this is one of them.
+    /// Whether this segment is a victim.
     pub fn has(&self, segment: u32) -> bool {
         self.0.binary_search(&segment).is_ok()
     }
 }
 
-/// The place of a value's stored bytes: a checksum, then [`Value::encode`].
+/// The location of a value's stored bytes, which are a checksum followed by [`Value::encode`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ValuePointer {
     /// The segment's number.
@@ -54,28 +55,29 @@ pub struct ValuePointer {
     pub len: u32,
 }
 
-/// A key's place in its slot's order.
+/// A key's position in the order of its slot.
 pub type Position = (Token, Key);
 
-/// A value to be stored: new bytes, or the place of existing ones.
+/// A value to be stored: new bytes, or a pointer to existing ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
-    /// Bytes to append.
+    /// A new value, which is encoded and appended.
     New(Value),
-    /// Stored before.
+    /// A value that stays where it was stored before.
     Kept(ValuePointer),
-    /// Bytes to append that were stored elsewhere before: the same ones, readable or not.
+    /// Stored bytes that are appended unchanged, even if they are corrupt. Compaction moves values
+    /// this way.
     Moved(Vec<u8>),
 }
 
-/// Names a hint in its shard; never reused in a directory.
+/// Identifies a hint within its shard. An ID is never reused in a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HintId(pub u64);
 
-/// A hint: in the index with the places of its values, on its way to the log with their bytes.
+/// A hint. In the index `V` is a pointer to a value, and on the way to the log it is the value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HintHead<V = ValuePointer> {
-    /// The number of the member that will receive it.
+    /// The number of the member that the hint is for.
     pub owed_to: u16,
     /// The key's slot.
     pub slot: Slot,
@@ -90,6 +92,7 @@ pub struct HintHead<V = ValuePointer> {
 pub enum ReadResult {
     /// The value.
     Now(Value),
-    /// It comes later: the bytes of a completed ticket go through [`Store::decode`](super::Store::decode).
+    /// The value comes later. Pass the bytes of the completed read to
+    /// [`Store::decode`](super::Store::decode).
     Later(ReadTicket),
 }

@@ -1,7 +1,7 @@
-//! Checks a data directory, or a backup of one: manifest, notes, checkpoints and logs.
+//! Checks a data directory, or a backup of one: its manifest, meta files, checkpoints and logs.
 //!
-//! Invariant: nothing is changed, and a node may run on the directory meanwhile. Not here: a single log (`verify`), and
-//! what the notes say (`server`).
+//! Invariant: nothing is changed, so a node may run on the directory during the check. Not here:
+//! checking a single log (`verify`), and interpreting the meta files (`server`).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ use crate::storage::files::notes::note_file;
 use crate::storage::log::checkpoint::NAMES;
 use crate::storage::{Batch, LogEnd, MetaFiles, StoreError};
 
-/// What a check of a directory found.
+/// The result of checking a directory.
 #[derive(Debug, Default)]
 pub struct CheckReport {
     /// The manifest, if the directory is a backup.
@@ -25,26 +25,26 @@ pub struct CheckReport {
     pub logs: Vec<LogEnd>,
     /// The number of keys with a value, in all logs that can be opened.
     pub keys: u64,
-    /// All that is damaged.
+    /// Every damaged location that was found.
     pub damage: Vec<Damage>,
 }
 
-/// What a check found, with the state of the logs.
+/// The result of checking a directory, together with the recovery state of its logs.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DetailedCheckReport {
-    /// The keys and the damage.
+    /// The key count and the damage.
     pub checked: CheckReport,
-    /// Whether a log says that its node had lost synced data, and had not caught up yet.
+    /// Whether any log records that its node had lost synced data and had not caught up yet.
     pub recovering: bool,
 }
 
-/// Checks a directory with these notes and this number of shards.
+/// Checks a directory that should have the meta files named in `notes` and `shards` logs.
 pub fn check(dir: &Path, notes: &[&str], shards: u16) -> Result<CheckReport, BackupError> {
     examine(dir, notes, shards).map(|examined| examined.checked)
 }
 
-/// Like [`check`], and also tells the state of the logs.
+/// Like [`check`], but also reports whether a log was still catching up.
 pub fn examine(
     dir: &Path,
     notes: &[&str],
@@ -64,6 +64,7 @@ pub fn examine(
     }
     for shard in 0..shards {
         let name = format!("shard-{shard}");
+        // A checkpoint is optional: a log has none until its first compaction.
         for note in NAMES.map(note_file) {
             let path = format!("{name}/{note}");
             check_meta_file(dir, &path, &mut checked.damage, &mut sums, false)?;
@@ -74,7 +75,7 @@ pub fn examine(
     Ok(DetailedCheckReport { checked, recovering })
 }
 
-/// Checks one note's own checksum.
+/// Verifies the checksum inside one meta file, and records the file's checksum in `sums`.
 fn check_meta_file(
     dir: &Path,
     file: &str,
@@ -109,6 +110,8 @@ fn check_shard(
     let name = format!("shard-{shard}");
     let path = dir.join(&name);
     let logs = checked.manifest.as_ref().map_or(&[][..], |manifest| &manifest.logs);
+    // A log that was cut off between two batches looks intact. Only the manifest shows that it
+    // should be longer.
     let least = logs.get(usize::from(shard)).map_or(Batch(0), |end| end.batch);
     let log = match check_log(&path, least) {
         Ok(log) => log,
@@ -119,6 +122,7 @@ fn check_shard(
         // Neither copy of the checkpoint can be read.
         Err(StoreError::Damaged { file, offset, why }) => {
             let file = format!("{name}/{file}");
+            // The check of the meta files may have reported this file already.
             if !checked.damage.iter().any(|known| known.file == file) {
                 checked.damage.push(Damage::new(file, offset as usize, why));
             }
@@ -139,7 +143,7 @@ fn is_missing(path: &Path, why: &io::Error) -> bool {
     why.kind() == ErrorKind::NotFound && !path.exists()
 }
 
-/// Compares the files with the manifest. Files that are damaged already are not named again.
+/// Compares the files with the manifest. Files already reported as damaged are not reported again.
 fn compare(checked: &mut CheckReport, sums: &BTreeMap<String, FileChecksum>) {
     let Some(manifest) = &checked.manifest else { return };
     let mut differ = Vec::new();

@@ -1,7 +1,7 @@
-//! Reads the keys of a backup with their values, without a node.
+//! Reads the keys and values of a backup without running a node.
 //!
-//! Invariant: nothing is changed or locked, so the backup may be on a read-only disk. Not here: whether the backup is
-//! complete (`check`).
+//! Invariant: nothing is changed or locked, so the backup may be on a read-only disk. Not here:
+//! whether the backup is complete (`check`).
 
 use std::io;
 use std::ops::ControlFlow;
@@ -13,8 +13,11 @@ use crate::causality::{Entry, Value};
 use crate::key::Key;
 use crate::storage::{Options, ReadResult, Store, StoreError, ValuePointer};
 
-/// Calls `visit` for each key of a backup with this number of shards, always in the same order, until it breaks.
-/// Hints are left out: they are writes for other members, of which nothing says whether they are still the newest.
+/// Calls `visit` for each key of a backup that has `shards` logs, always in the same order, until
+/// `visit` breaks.
+///
+/// Hints are left out: they are writes for other members, and nothing in this backup shows whether
+/// they were overwritten since.
 pub fn read_entries(
     backup: &Path,
     shards: usize,
@@ -44,7 +47,7 @@ fn read_log(
     Ok(ControlFlow::Continue(()))
 }
 
-/// An entry with its values in place of their positions in the log.
+/// Replaces the value pointers of an entry by the values that they point to.
 fn load(
     store: &mut Store<&mut Snapshot>,
     entry: &Entry<ValuePointer>,

@@ -1,21 +1,25 @@
-//! Copies a log while its node may go on writing to it.
+//! Copies a log while its node may keep writing to it.
 //!
-//! The copy is made from a [`Snapshot`], whose last segment was read first. Whatever the node does after that changes
-//! nothing in the copy:
+//! The copy is made from a [`Snapshot`], whose last segment was read first. Nothing that the node
+//! does afterwards affects the copy:
 //!
-//! | the node | the copy |
-//! |---|---|
-//! | appends to the last segment | has that segment as it was read, up to its last whole batch, then zeros |
-//! | begins another segment | ends before it |
-//! | writes rotten bytes of an older segment again | has the same contents as before |
-//! | removes segments, with a new checkpoint | reads them all the same, or is begun anew; segments that it has stay |
-//! | is killed, or loses power | stays, because older segments change no more once the next one is synced |
+//! - If the node appends to the last segment, the copy has that segment as it was read: up to its
+//!   last intact batch, followed by zeros.
+//! - If the node starts another segment, the copy ends before that segment.
+//! - If the node repairs corrupt bytes in an older segment, it writes the original bytes, so the
+//!   logical contents stay the same.
+//! - If compaction removes segments and saves a new checkpoint, the copy reads them through open
+//!   file descriptors or starts again. Segments that were already copied are reused.
+//! - If the node is killed or loses power, the copy stays valid, because a segment never changes
+//!   once a later one is synced.
 //!
-//! The last row is why the source is synced, too: otherwise its log could end in an older segment after a power cut, and
-//! the next start would write to that segment, which the copy shares with it.
+//! The last case is why the source is fsynced, too. Otherwise a power loss could make its log end
+//! in an older segment, and the next start would append to that segment, which the copy shares
+//! through a hard link.
 //!
-//! Invariant: a finished copy is a log that ends at or after the last batch that was synced when the copy began, and no
-//! file that a node writes to is shared. Not here: the other files of a data directory (`backup`).
+//! Invariant: a finished copy is a log that ends at or after the last batch that was synced when
+//! the copy began, and it shares no file that a node appends to. Not here: the other files of a
+//! data directory (`writer`).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -33,22 +37,23 @@ use crate::storage::files::private;
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::{Batch, FileName, LogEnd, StoreError};
 
-/// Runs of zeros of this length are left out of a file.
+/// Files are written in blocks of this size. A block of zeros is skipped and becomes a hole.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// A finished copy.
+/// The description of a finished copy.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct LogCopy {
     /// The last batch.
     pub(in crate::storage) end: LogEnd,
     pub(in crate::storage) files: BTreeMap<FileName, FileChecksum>,
-    /// The length of the segments that the copy shares with the log.
+    /// The total size of the segments that are hard links to the source.
     pub(in crate::storage) linked: u64,
-    /// The length of all others.
+    /// The total size of the files that were copied.
     pub(in crate::storage) copied: u64,
 }
 
-/// Marks an error as one of the copy's own files: people must free space there, and not where the log is.
+/// Marks an I/O error as coming from the target, so that the operator is told to free space there
+/// and not on the source's disk.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub(in crate::storage) struct TargetError(io::Error);
@@ -63,22 +68,25 @@ impl TargetError {
     }
 }
 
-/// A segment in the copy.
+/// A segment that is already in the copy.
 struct CopiedSegment {
     sum: FileChecksum,
     linked: bool,
-    /// Where the log ends up to here, if all of that is whole.
+    /// The end of the log after this segment, if everything up to there is intact.
     end: Option<End>,
 }
 
-/// Copies the log in `from` into `to`, an empty directory. All of it is durable then, but for the names.
+/// Copies the log in `from` into the empty directory `to`. The contents of the files are durable on
+/// return; the caller must fsync the directory.
 ///
-/// The log is damaged if it ends before the batch `least`.
+/// The log counts as damaged if it ends before the batch `least`.
 pub(in crate::storage) fn copy_log(
     from: &Path,
     to: &Path,
     least: Batch,
 ) -> Result<LogCopy, StoreError> {
+    // This outlives each attempt, so that a retry after a compaction does not copy or scan the same
+    // segments again.
     let mut kept = BTreeMap::new();
     with_snapshot(from, |snapshot| copy(snapshot, to, least, &mut kept))
 }
@@ -90,6 +98,7 @@ fn copy(
     kept: &mut BTreeMap<u32, CopiedSegment>,
 ) -> Result<LogCopy, StoreError> {
     let removed = &snapshot.start.removed;
+    // An earlier attempt may have copied segments that have been compacted away since.
     for gone in kept.keys().filter(|segment| removed.contains(**segment)) {
         remove(&to.join(file_name(*gone)))?;
     }
@@ -102,6 +111,8 @@ fn copy(
             scan.skip_removed(run);
         }
         if Some(segment) == last {
+            // The node may still append to the last segment, so it is never linked. It is copied
+            // below, once the scan has found where the log ends.
             scan.segment(segment, &snapshot.read_segment(segment)?, || false)?;
         } else if let Some(end) = kept.get(&segment).and_then(|kept| kept.end) {
             scan.skip_to(end);
@@ -117,6 +128,7 @@ fn copy(
         }
     }
     let (end, damage) = scan.finish();
+    // Fail on any damage: a backup that a node would refuse to open must not look finished.
     if let Some(Damage { file, offset, why, .. }) = damage.into_iter().next() {
         return Err(StoreError::Damaged { file, offset, why });
     }
@@ -126,11 +138,12 @@ fn copy(
     finished(snapshot, end, to, kept)
 }
 
-/// Puts a complete segment into the copy. Returns its contents, and whether it is linked.
+/// Hard-links or copies a sealed segment. Returns its contents, and whether it was linked.
 fn link_or_copy(snapshot: &Snapshot, segment: u32, to: &Path) -> io::Result<(Vec<u8>, bool)> {
     remove(to)?;
-    // Fails on another file system, and for a user who may only read the file.
+    // Linking fails across file systems, and for a user who may only read the file.
     if fs::hard_link(snapshot.path(segment), to).is_ok() {
+        // The node may not have synced this segment yet.
         File::open(to)?.sync_all()?;
         return Ok((fs::read(to)?, true));
     }
@@ -139,7 +152,8 @@ fn link_or_copy(snapshot: &Snapshot, segment: u32, to: &Path) -> io::Result<(Vec
     Ok((bytes, false))
 }
 
-/// Copies the segment in which the log ends, up to there: the node may write to it. Later ones are left out.
+/// Copies the segment in which the log ends, up to that end, and drops any later segments. It is
+/// not linked, because the node may append to it.
 fn copy_last_segment(
     snapshot: &Snapshot,
     end: End,
@@ -150,10 +164,12 @@ fn copy_last_segment(
         remove(&to.join(file_name(*later)))?;
     }
     let mut bytes = snapshot.read_segment(end.segment)?;
+    // Drop a torn or half-written batch after the end.
     bytes[end.offset..].fill(0);
     let path = to.join(file_name(end.segment));
     remove(&path)?;
     write(&path, &bytes)?;
+    // Sync the source, so that a power loss cannot move its end back into a linked segment.
     snapshot.file(end.segment)?.sync_all()?;
     let kept_end = CopiedSegment { sum: FileChecksum::of(&bytes), linked: false, end: None };
     kept.insert(end.segment, kept_end);
@@ -172,6 +188,7 @@ fn finished(
         let bytes = if *linked { &mut copy.linked } else { &mut copy.copied };
         *bytes += sum.len;
     }
+    // Write the checkpoint that belongs to the snapshot. The node may have replaced its own since.
     if snapshot.start != Checkpoint::default() {
         for (name, bytes) in snapshot.start.files() {
             remove(&to.join(&name))?;
@@ -190,7 +207,7 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes a file with these contents, and syncs it. Long runs of zeros take no space.
+/// Creates a sparse file with these contents, and fsyncs it.
 pub(in crate::storage) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     fill(path, bytes).map_err(TargetError::mark)
 }
@@ -202,6 +219,7 @@ fn fill(path: &Path, bytes: &[u8]) -> io::Result<()> {
             file.write_all_at(block, (number * BLOCK_BYTES) as u64)?;
         }
     }
+    // Trailing blocks of zeros were skipped, so the file may still be too short.
     file.set_len(bytes.len() as u64)?;
     file.sync_all()
 }

@@ -1,6 +1,6 @@
-//! The manifest of a backup: the node, the time, where each log ends, and every file with its checksum.
+//! The manifest of a backup: the node, the time, the end of each log, and every file's checksum.
 //!
-//! It is text, a line for each fact, with single spaces between the fields:
+//! The manifest is text with one line per fact and single spaces between the fields:
 //!
 //! | line | fields |
 //! |---|---|
@@ -12,10 +12,11 @@
 //! | `file` | CRC-32C in hexadecimal, length in bytes, path up to the end of the line |
 //! | `end` | CRC-32C of all lines before this one, in hexadecimal |
 //!
-//! There is one `log` line for each shard, and one `file` line for each file but the manifest, by path.
+//! There is one `log` line for each shard, and one `file` line for each file except the manifest
+//! itself, sorted by path.
 //!
-//! Invariant: text that differs in any way from the output of [`Manifest::encode`] is refused. Not here: whether the files
-//! match it (`check`).
+//! Invariant: text that differs in any way from the output of [`Manifest::encode`] is refused. Not
+//! here: whether the files match the manifest (`check`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -26,7 +27,7 @@ use std::str::FromStr;
 
 use crate::storage::{Batch, LogEnd};
 
-/// The name of the manifest's file in a backup.
+/// The file name of the manifest in a backup.
 pub const MANIFEST: &str = "backup.manifest";
 const FORMAT: u16 = 1;
 
@@ -59,16 +60,17 @@ impl FileChecksum {
 /// The contents of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// Where it comes from.
+    /// The node that was backed up, and when.
     pub origin: Origin,
     /// The ends of the logs, by shard.
     pub logs: Vec<LogEnd>,
-    /// The files, by path below the backup.
+    /// The checksums of the files, by path relative to the backup.
     pub(in crate::storage) files: BTreeMap<String, FileChecksum>,
 }
 
 impl Manifest {
-    /// The manifest in a directory. `None` if it has none: then it is no complete backup.
+    /// Loads the manifest of a directory. `None` means that there is none, so the directory is not
+    /// a complete backup.
     pub fn load(dir: &Path) -> io::Result<Option<Self>> {
         let path = dir.join(MANIFEST);
         let bytes = match fs::read(&path) {
@@ -119,13 +121,14 @@ impl Manifest {
                 "file" => {
                     let mut fields = rest.splitn(3, ' ');
                     let (crc, len) = (hexadecimal(fields.next()?)?, number(fields.next()?)?);
+                    // A restore joins these paths to its target, so they must not lead out of it.
                     let path = fields.next().filter(|path| is_below(path))?;
                     manifest.files.insert(path.to_owned(), FileChecksum { len, crc });
                 }
                 _ => {}
             }
         }
-        // This compares the format and the checksum, too.
+        // Comparing with a fresh encoding also verifies the format number and the checksum.
         (manifest.encode() == text).then_some(manifest)
     }
 }

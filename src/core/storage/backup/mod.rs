@@ -1,8 +1,12 @@
-//! Checking the data of a node, copying them while it runs, and restoring the copy.
+//! Backups: copying a running node's data, verifying the copy, and restoring it.
 //!
-//! `writer` makes a backup: a `log_copy` of each log, and a `manifest`. `check` compares all of it with the manifest,
-//! and has `verify` check each log; `restore` copies it back, and `entries` reads its keys. A log is read through a `snapshot`, and `scan` finds its
-//! end and every damaged place. Not here: saving what a damaged log still has (`repair`).
+//! - `writer` makes a backup, which has a `log_copy` of each log and a `manifest`.
+//! - `check` compares a backup with its manifest, and uses `verify` for each log.
+//! - `restore` copies a backup into a data directory, and `entries` reads its keys.
+//! - `snapshot` gives a stable view of a log that is in use, and `scan` finds the log's end and
+//!   every damaged location.
+//!
+//! Not here: salvaging a damaged log (`repair`).
 
 pub(super) mod check;
 pub(super) mod entries;

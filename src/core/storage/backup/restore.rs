@@ -1,10 +1,11 @@
 //! Copies a backup into a new data directory.
 //!
-//! The first thing in the directory is `shard-0`, and the last is the node's note. A node does not start on a directory
-//! that has the one and not the other. So a crash in between leaves nothing that looks whole.
+//! `shard-0` is created first and `node.note` last. A node refuses to start on a directory that has
+//! the former without the latter, so an interrupted restore never looks complete.
 //!
-//! Invariant: files are copied, never linked, because a node will write to them; each has the checksum that the manifest
-//! says. Not here: whether the backup is whole (`check`).
+//! Invariant: files are copied, never linked, because a node will write to them. Each file is
+//! verified against its checksum in the manifest. Not here: checking the backup as a whole
+//! (`check`).
 
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -17,8 +18,8 @@ use crate::storage::files::directory::Directory;
 use crate::storage::files::notes::note_file;
 use crate::storage::files::private;
 
-/// Copies the files of a backup into `data`, which must be missing or empty. `last` is the name of the node's note, and
-/// its new document. Returns the number of bytes written.
+/// Copies the files of a backup into `data`, which must be missing or empty. `last` has the name of
+/// the node's meta file and its new document. Returns the number of bytes written.
 pub fn restore(
     backup: &Path,
     manifest: &Manifest,
@@ -28,8 +29,8 @@ pub fn restore(
     restore_with(backup, manifest, data, &[last])
 }
 
-/// Like [`restore`], but replaces several notes, each given by its name and its new document. They are written in
-/// this order, so the node's note must be the last.
+/// Like [`restore`], but replaces several meta files, each given by its name and its new document.
+/// They are written in this order, so the node's meta file must come last.
 pub fn restore_with(
     backup: &Path,
     manifest: &Manifest,
@@ -38,6 +39,7 @@ pub fn restore_with(
 ) -> Result<u64, BackupError> {
     require_empty(data)?;
     let existed = data.exists();
+    // Hold the lock, so that no node starts on the directory while it is incomplete.
     let held = Directory::open(data)?;
     let restored = copy(backup, manifest, data, notes);
     if restored.is_err() {
@@ -57,13 +59,15 @@ fn copy(
     notes: &[(&str, &[u8])],
 ) -> Result<u64, BackupError> {
     let mut written = 0;
+    // The shard directories become durable first. From then on a node recognises the directory as
+    // incomplete, and does not take it for a new one.
     for shard in 0..manifest.logs.len() {
         let dir = data.join(format!("shard-{shard}"));
         private::make_directory(&dir).map_err(failed(&dir))?;
         fsync_directory(data)?;
     }
     let is_replaced = |file: &str| notes.iter().any(|(name, _)| note_file(name) == file);
-    // Those of the shards come first.
+    // Copy the shards' files before the meta files at the top level.
     let mut files: Vec<(&String, &FileChecksum)> =
         manifest.files.iter().filter(|(file, _)| !is_replaced(file)).collect();
     files.sort_by_key(|(file, _)| !file.contains('/'));
@@ -77,6 +81,7 @@ fn copy(
         write(&data.join(file), &bytes)?;
         written += sum.len;
     }
+    // Everything else must be durable before the node's meta file marks the restore as complete.
     for shard in 0..manifest.logs.len() {
         fsync_directory(&data.join(format!("shard-{shard}")))?;
     }
@@ -92,7 +97,8 @@ fn copy(
     Ok(written)
 }
 
-/// Makes a file, and syncs it. Zeros are written, too, so that the node has the space.
+/// Creates a file and fsyncs it. Zeros are written, too, so that the space is preallocated for the
+/// node's appends.
 fn write(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
     let written = private::file().create_new(true).open(path).and_then(|mut file| {
         file.write_all(bytes)?;
@@ -101,7 +107,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
     written.map_err(failed(path))
 }
 
-/// Removes what was copied.
+/// Removes the files of a failed restore.
 fn remove(manifest: &Manifest, data: &Path, existed: bool) -> io::Result<()> {
     if !existed {
         return fs::remove_dir_all(data);

@@ -1,11 +1,13 @@
-//! Finds the end of a log and every damaged place in it, one segment at a time, without an index.
+//! Finds the end of a log and every damaged location in it, one segment at a time and without
+//! building an index.
 //!
-//! The rules are those of opening a log (`recover`): the log ends at the first place where the next batch is not whole,
-//! unless a later header says that the missing batch was synced. Then that place is damage. Opening stops at the first
-//! one; this goes on, so that people learn of all.
+//! The rules are those of crash recovery (`recover`): the log ends where the next batch is not
+//! intact. If a later header says that the missing batch was synced, that location is damage and
+//! not a torn write. Recovery stops at the first damage. A scan continues, so that the operator
+//! learns of all of it.
 //!
-//! Invariant: nothing but the bytes is trusted, and no input makes this panic. Not here: whether the records make sense
-//! together, which only opening the log tells (`verify`).
+//! Invariant: the scan relies only on the bytes, and no input makes it panic. Not here: whether the
+//! records are consistent with each other, which only replaying the log shows (`verify`).
 
 use crate::key::Key;
 use crate::storage::files::names::file_name;
@@ -17,16 +19,16 @@ use crate::storage::log::damage::{self, LostBatch};
 use crate::storage::log::removed::RemovedRun;
 use crate::storage::{Batch, LogEnd, StoreError};
 
-/// A place in a data directory that is damaged.
+/// A damaged location in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     /// The file, relative to the directory that was checked.
     pub file: String,
-    /// The offset in it.
+    /// The offset in the file.
     pub offset: u64,
     /// The kind of damage.
     pub why: String,
-    /// The keys that it costs, as far as they are readable.
+    /// The keys that are lost with it, as far as they are still readable.
     pub keys: Vec<Key>,
 }
 
@@ -48,25 +50,27 @@ pub(in crate::storage) struct End {
     pub(in crate::storage) offset: usize,
 }
 
-/// The state after some of the segments.
+/// The state of a scan between two segments.
 pub(in crate::storage) struct Scan {
     /// The log is damaged if it ends before this batch.
     must_reach: Batch,
-    /// The end of the batches so far, broken ones included.
+    /// The end of the batches so far, including corrupt ones.
     end: End,
-    /// The end before the first place in `open`.
+    /// The end of the log before the first location in `unconfirmed`.
     whole: End,
-    /// Bytes without a batch since `end`. They may be what a crash left behind the last batch of a segment.
+    /// Bytes after `end` that are not a batch. They are harmless if they are a torn write after the
+    /// last batch of a segment.
     gap: Option<Damage>,
-    /// Whether a segment, or its rest, was left out since `end`, which is among the damage.
+    /// Whether a missing or truncated segment after `end` was already reported as damage.
     lacks_segment: bool,
-    /// Places without a whole batch that no later header has called synced yet.
+    /// Locations without an intact batch. They are a torn tail unless a later header says that they
+    /// were synced.
     unconfirmed: Vec<Damage>,
     damage: Vec<Damage>,
 }
 
 impl Scan {
-    /// Begins behind a checkpoint.
+    /// Starts a scan at the first segment that the checkpoint has not removed.
     pub(in crate::storage) fn after(start: &Checkpoint) -> Self {
         let (segment, last) = start.removed.start();
         let end = End { last, segment, offset: 0 };
@@ -82,23 +86,23 @@ impl Scan {
         }
     }
 
-    /// This batch is known to have been in the log.
+    /// Records that the log is known to have contained this batch.
     pub(in crate::storage) fn must_reach(&mut self, batch: Batch) {
         self.must_reach = self.must_reach.max(batch);
     }
 
-    /// The end, if everything so far is whole.
+    /// The end of the log so far, if no damage or gap was found.
     pub(in crate::storage) fn whole_end(&self) -> Option<End> {
         let whole = self.gap.is_none() && self.unconfirmed.is_empty() && self.damage.is_empty();
         whole.then_some(self.end)
     }
 
-    /// Goes on after a part that was scanned before.
+    /// Continues after a part that an earlier scan has covered.
     pub(in crate::storage) fn skip_to(&mut self, end: End) {
         (self.end, self.whole) = (end, end);
     }
 
-    /// Goes on behind segments that a compaction removed. All batches before them were synced.
+    /// Continues after segments that compaction removed. All batches before them were synced.
     pub(in crate::storage) fn skip_removed(&mut self, run: RemovedRun) {
         let end = if self.unconfirmed.is_empty() { self.end } else { self.whole };
         if end.last.batch < run.before.batch {
@@ -109,13 +113,14 @@ impl Scan {
         self.skip_to(End { last: run.last, segment: run.next, offset: 0 });
     }
 
-    /// A segment's file is not there.
+    /// Reports that a segment's file is missing.
     pub(in crate::storage) fn missing(&mut self, segment: u32) {
         self.damage.push(Damage::new(file_name(segment), 0, "the file is missing"));
         self.lacks_segment = true;
     }
 
-    /// Reads the next segment. `keyed` tells whether there is a key file, if that matters.
+    /// Scans the next segment. `keyed` tells whether the segment has an intact key file, and is
+    /// called only for a corrupt batch.
     pub(in crate::storage) fn segment(
         &mut self,
         segment: u32,
@@ -128,7 +133,8 @@ impl Scan {
             match batch::read(rest).map(|(header, _)| header) {
                 Ok(header) | Err(BatchError::Body(header)) if header.segment != segment => {
                     if at > 0 {
-                        // A value may look like a batch.
+                        // A client's value may look like a batch, so only a header at offset 0
+                        // shows that the file is the wrong segment.
                         self.gap.get_or_insert_with(|| {
                             Damage::new(&name, at, describe(&BatchError::Header))
                         });
@@ -142,7 +148,7 @@ impl Scan {
                     self.lacks_segment = true;
                     return Ok(());
                 }
-                // From a tail that was abandoned after a crash.
+                // The batch is left over from a tail that was abandoned after a crash.
                 Ok(header) | Err(BatchError::Body(header))
                     if header.batch <= self.end.last.batch =>
                 {
@@ -150,12 +156,14 @@ impl Scan {
                 }
                 Ok(header) => at = self.batch(header, (&name, at), None),
                 Err(BatchError::Body(header)) => {
+                    // The header is intact, so the chain of batches can be followed past the body.
                     let lost = LostBatch::of(header, rest);
                     let why = format!("{}; {lost}", describe(&BatchError::Body(header)));
                     let mut broken = Damage::new(&name, at, why);
                     broken.keys = damage::keys(header, at, rest, keyed());
                     at = self.batch(header, (&name, at), Some(broken));
-                    // The file was cut short, and lacks the batches behind this one, too.
+                    // If the batch runs past the end of the file, the file was truncated and the
+                    // following batches are missing for the same reason.
                     self.lacks_segment = at > bytes.len();
                 }
                 Err(BatchError::Format(format)) => {
@@ -165,6 +173,8 @@ impl Scan {
                 Err(
                     no_batch @ (BatchError::Nothing | BatchError::Header | BatchError::Stray(_)),
                 ) => {
+                    // Whether these bytes matter is decided by the next header: they do only if it
+                    // does not continue the chain.
                     let Some(next) = next_header(segment, bytes, at) else { break };
                     self.gap.get_or_insert_with(|| Damage::new(&name, at, describe(&no_batch)));
                     at = next;
@@ -178,7 +188,7 @@ impl Scan {
         Ok(())
     }
 
-    /// An intact header with a later number. Returns the offset behind its batch.
+    /// Handles an intact header with a higher batch number. Returns the offset after its batch.
     fn batch(
         &mut self,
         header: Header,
@@ -188,6 +198,7 @@ impl Scan {
         let End { last, .. } = self.end;
         let follows = (header.batch.0, header.previous) == (last.batch.0 + 1, last.link);
         let (gap, known) = (self.gap.take(), std::mem::take(&mut self.lacks_segment));
+        // Remember where the log ends if all that follows turns out to be a torn tail.
         if self.unconfirmed.is_empty() {
             self.whole = self.end;
         }
@@ -203,6 +214,8 @@ impl Scan {
             self.unconfirmed.push(gap.unwrap_or_else(|| Damage::new(name, at, missing())));
         }
         self.unconfirmed.extend(broken);
+        // This batch was written after the first bad one had been synced, so no torn write explains
+        // it.
         if header.synced > self.whole.last.batch {
             self.damage.append(&mut self.unconfirmed);
         }
@@ -212,8 +225,9 @@ impl Scan {
         offset
     }
 
-    /// The end of the log, and all damage.
+    /// Returns the end of the log and all damage.
     pub(in crate::storage) fn finish(mut self) -> (End, Vec<Damage>) {
+        // Bad batches that no header confirmed are a torn tail, and the log ends before them.
         let end = if self.unconfirmed.is_empty() { self.end } else { self.whole };
         if end.last.batch < self.must_reach {
             self.ends_early(end, self.must_reach);
@@ -221,7 +235,8 @@ impl Scan {
         (end, self.damage)
     }
 
-    /// The whole batches end before one that was synced. A segment that was left out is among the damage already.
+    /// Reports that the intact batches end before one that was synced, unless a missing segment
+    /// already explains it.
     fn ends_early(&mut self, end: End, synced: Batch) {
         if self.unconfirmed.is_empty() && !self.lacks_segment {
             let why = format!("the log ends here and should go on to batch {}", synced.0);
@@ -232,7 +247,7 @@ impl Scan {
     }
 }
 
-/// The next place behind `at` that has an intact header of this segment.
+/// The next offset after `at` that has an intact header of this segment.
 fn next_header(segment: u32, bytes: &[u8], at: usize) -> Option<usize> {
     let written = zeros::written(&bytes[at..])?;
     let first = at + (written.start / ALIGNMENT * ALIGNMENT).max(ALIGNMENT);

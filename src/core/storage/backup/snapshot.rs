@@ -1,16 +1,19 @@
-//! A log as it was at one moment, read without its lock while a node may go on writing to it.
+//! A point-in-time view of a log, read without its lock while a node may keep writing to it.
 //!
-//! A node only appends. So the last segment with data is read first and kept in memory; all segments before it are
-//! complete by then, and nobody changes them any more. Segments after it had no data, and are left out.
+//! A node only appends. So the last segment with data is read first and buffered in memory. All
+//! earlier segments are sealed by then and no longer change. Later segments were empty, and are
+//! left out.
 //!
-//! A batch that is being written while the last segment is read may look like a hole with later batches behind it. So a
-//! place that is not whole is read again: what a node was writing is whole soon, and damage stays as it is.
+//! A batch that is being written while the last segment is read may look like a hole with later
+//! batches after it. Such a location is therefore read again: a write in flight completes soon,
+//! while damage stays as it is.
 //!
-//! A compaction may replace the checkpoint and remove segments meanwhile. The newest ones are read last and often go first, so
-//! they are kept open. If another one goes, the reader begins anew, with [`with_snapshot`].
+//! Compaction may replace the checkpoint and remove segments in the meantime. The newest segments
+//! are read last and are often removed first, so they are kept open. If any other segment
+//! disappears, [`with_snapshot`] starts again.
 //!
-//! Invariant: nothing is changed. To the store it is a disk without room, which it opens for reading. Not here: copying
-//! the files (`backup`).
+//! Invariant: nothing is changed. To the store a snapshot looks like a full disk, on which a log
+//! can be opened for reading. Not here: copying the files (`log_copy`).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -29,11 +32,11 @@ use crate::storage::{
     Disk, DiskRead, Examine, Extract, FileName, MakeHandle, MetaFiles, StoreError, SyncHandle,
 };
 
-/// The most times that a log is read anew because a compaction removed segments meanwhile.
+/// The maximum number of attempts to read a log from which compaction keeps removing segments.
 const MAX_SNAPSHOT_ATTEMPTS: u32 = 20;
-/// The most segments that are kept open: half of the fewest files that common systems let a process open.
+/// The maximum number of segments kept open: half of the lowest common limit on file descriptors.
 const OPEN_MAX: usize = 128;
-/// The most times that a batch that is not whole is read again, and the pause before each.
+/// How often an incomplete batch is read again at most, with `PAUSE` before each read.
 const SETTLING_TRIES: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -41,27 +44,30 @@ const PAUSE: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Snapshot {
     dir: PathBuf,
-    /// The beginning of the log.
+    /// The checkpoint, which says where the log begins.
     pub(in crate::storage) start: Checkpoint,
-    /// The segments, ascending: all that exist from the first that counts up to the last with data.
+    /// The existing segments in ascending order, from the log's first to the last one with data.
     pub(in crate::storage) segments: Vec<u32>,
-    /// The files whose contents are kept: the last segment, and the checkpoint.
+    /// The files that are buffered in memory: the last segment and the checkpoint.
     buffered: BTreeMap<FileName, Vec<u8>>,
-    /// The newest segments, which stay readable if they are removed.
+    /// The newest segments, kept open so that they stay readable if they are removed.
     pub(in crate::storage) open: BTreeMap<FileName, Arc<File>>,
 }
 
-/// Runs `read` on a snapshot of the log, and again on a new one if a compaction removed segments meanwhile.
+/// Runs `read` on a snapshot of the log, and again on a new one if a compaction removed segments
+/// meanwhile.
 pub(in crate::storage) fn with_snapshot<T>(
     dir: &Path,
     mut read: impl FnMut(&mut Snapshot) -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
     for _ in 0..MAX_SNAPSHOT_ATTEMPTS {
         let mut snapshot = Snapshot::take(dir)?;
+        // A missing segment is damage only if no newer checkpoint explains it.
         if !snapshot.is_unbroken() && snapshot.later_start()?.is_some() {
             continue;
         }
         match read(&mut snapshot) {
+            // A compaction may have caused the error, so try a new snapshot.
             Err(_) if snapshot.later_start()?.is_some() => {}
             done => return done,
         }
@@ -78,21 +84,27 @@ impl Snapshot {
     fn take(dir: &Path) -> Result<Self, StoreError> {
         let mut snapshot = Snapshot { dir: dir.to_owned(), ..Snapshot::default() };
         if let Some((start, _)) = Checkpoint::load(&mut &mut snapshot)? {
+            // Buffer the checkpoint, because the node may replace it with one that does not match
+            // this list of segments.
             snapshot.buffered.extend(start.files());
             snapshot.start = start;
         }
         let mut segments: Vec<u32> =
             snapshot.names()?.iter().filter_map(|name| segment_number(name)).collect();
+        // Files that the checkpoint lists as removed may not have been unlinked yet.
         segments.retain(|segment| !snapshot.start.removed.contains(*segment));
         segments.sort_unstable();
         for name in segments.iter().rev().take(OPEN_MAX).copied().map(file_name) {
-            // The error comes again when it is read.
+            // The error is reported when the segment is read.
             let Ok(file) = File::open(dir.join(&name)) else { continue };
             snapshot.open.insert(name, Arc::new(file));
         }
+        // The node preallocates segments, so the last ones may still be empty.
         while let Some(last) = segments.last() {
             let name = file_name(*last);
             let bytes = read_active_segment(&dir.join(&name))?;
+            // A segment that follows removed ones must exist even if it is empty, or the log would
+            // not open.
             let must_exist = segments.len() == 1 || snapshot.start.removed.before(*last).is_some();
             if must_exist || zeros::written(&bytes).is_some() {
                 snapshot.buffered.insert(name, bytes);
@@ -109,7 +121,7 @@ impl Snapshot {
         self.segments.iter().copied().eq(self.expected())
     }
 
-    /// The segments that it should have.
+    /// The segments that the log should have according to its checkpoint.
     pub(in crate::storage) fn expected(&self) -> impl Iterator<Item = u32> + '_ {
         self.start.removed.remaining(self.segments.last().copied())
     }
@@ -124,7 +136,7 @@ impl Snapshot {
         open.map_or_else(|| File::open(self.dir.join(name)).map(Arc::new), Ok)
     }
 
-    /// The beginning of the log now, if a compaction has removed segments since.
+    /// The current checkpoint, if compaction has removed segments since the snapshot was taken.
     pub(in crate::storage) fn later_start(&self) -> Result<Option<Checkpoint>, StoreError> {
         let mut now = Snapshot { dir: self.dir.clone(), ..Snapshot::default() };
         let start = Checkpoint::load(&mut &mut now)?.map(|(start, _)| start);
@@ -148,7 +160,8 @@ impl Snapshot {
         }
     }
 
-    /// Whether a segment has an intact key file, from which a node opens the log.
+    /// Whether a segment has an intact key file with records, which recovery would read instead of
+    /// the segment.
     pub(in crate::storage) fn has_keys(&self, segment: u32) -> bool {
         let file = fs::read(self.dir.join(key_file(segment)));
         let has_records =
@@ -162,7 +175,8 @@ impl Snapshot {
     }
 }
 
-/// The contents of a segment to which a node may be writing. Data behind the last whole batch are a torn tail, or damage.
+/// Reads a segment to which a node may be appending. In the result, any data after the last intact
+/// batch are a torn tail or damage.
 fn read_active_segment(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = fs::read(path)?;
     let end = intact_prefix_len(&bytes);
@@ -172,11 +186,13 @@ fn read_active_segment(path: &Path) -> io::Result<Vec<u8>> {
         }
         std::thread::sleep(PAUSE);
         let mut again = fs::read(path)?;
+        // Nothing changed during the pause, so this is not a write in flight.
         if again == bytes {
             break;
         }
         if let Ok((header, _)) = batch::read(again.get(end..).unwrap_or_default()) {
-            // It was being written. What follows it may have a hole of the same kind.
+            // The batch was being written. Cut after it, because the next one may be in flight too,
+            // and waiting for a busy node would never end.
             again[end + header.stride()..].fill(0);
             return Ok(again);
         }
@@ -185,7 +201,7 @@ fn read_active_segment(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Where the run of whole batches at the front ends.
+/// The length of the chain of intact batches at the start of a segment.
 fn intact_prefix_len(bytes: &[u8]) -> usize {
     let (mut end, mut before) = (0, None);
     while let Ok((header, _)) = batch::read(&bytes[end..])
@@ -197,7 +213,7 @@ fn intact_prefix_len(bytes: &[u8]) -> usize {
     end
 }
 
-/// Refuses every change, as a full disk does.
+/// A handle that refuses every change, as a full disk does.
 #[derive(Debug)]
 pub(in crate::storage) struct ReadOnlyHandle;
 
@@ -228,9 +244,11 @@ impl Disk for &mut Snapshot {
     type Make = ReadOnlyHandle;
 
     fn list(&mut self) -> io::Result<Vec<FileName>> {
+        // While the snapshot is being taken, the checkpoint is looked up in the real directory.
         if self.segments.is_empty() {
             return self.names();
         }
+        // Key files are not listed, so opening reads the segments themselves.
         let held = self.buffered.keys().filter(|name| segment_number(name).is_none()).cloned();
         Ok(held.chain(self.segments.iter().copied().map(file_name)).collect())
     }

@@ -1,10 +1,12 @@
-//! Checks a whole log: each batch, the chain between them, and each value to which a key or a hint refers.
+//! Verifies a whole log: each batch, the chain of links between batches, and each value that a key
+//! or a hint refers to.
 //!
-//! The log is opened as a node would open it, which tells whether its records make sense together and which values
-//! count. Then all of it is read once more, one segment at a time, for every damaged place and not only the first.
+//! First the log is opened as a node would open it. That shows whether its records are consistent
+//! and which values are live. Then every segment is scanned, to find all damage and not only the
+//! first.
 //!
-//! Invariant: nothing is changed, and a node may run meanwhile. Not here: the other files of a data directory
-//! (`backup`).
+//! Invariant: nothing is changed, so a node may run during the check. Not here: the other files of
+//! a data directory (`check`).
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -19,14 +21,14 @@ use crate::storage::files::names::file_name;
 use crate::storage::log::record::decode_value;
 use crate::storage::{Batch, FileName, LogEnd, Options, Store, StoreError, ValuePointer};
 
-/// What a check of a log found.
+/// The result of verifying a log.
 #[derive(Debug, Default)]
 pub struct CheckedLog {
     /// The last batch.
     pub end: LogEnd,
     /// The number of keys with a value. 0 if the log cannot be opened.
     pub keys: u64,
-    /// All that is damaged. The files are relative to the log's directory.
+    /// Every damaged location. File names are relative to the log's directory.
     pub damage: Vec<Damage>,
     /// Whether the node had lost synced data, and had not caught up yet.
     pub(in crate::storage) recovering: bool,
@@ -34,7 +36,8 @@ pub struct CheckedLog {
     pub(in crate::storage) sums: BTreeMap<FileName, FileChecksum>,
 }
 
-/// Checks the log in a shard's directory. It is damaged, too, if it ends before the batch `least`.
+/// Verifies the log in a shard's directory. A log that ends before the batch `least` also counts as
+/// damaged.
 pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
     with_snapshot(dir, |snapshot| {
         let refused = match Store::open(&mut *snapshot, Options::default()) {
@@ -49,10 +52,13 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
             Err(why @ (StoreError::Damaged { .. } | StoreError::Foreign { .. })) => why,
             Err(why) => return Err(why),
         };
+        // There is no index, so the live values are unknown, but the batches can still be scanned.
         let (mut checked, _) = read(snapshot, &[], least)?;
         match refused {
+            // The scan's report is more complete than recovery's, which stops at the first damage.
             _ if !checked.damage.is_empty() => {}
             StoreError::Damaged { file, offset, why } => {
+                // All checksums match, so the records must contradict each other.
                 checked.damage.push(Damage { file, offset, why, keys: Vec::new() });
             }
             why => return Err(why),
@@ -75,14 +81,14 @@ fn entries<'s>(
     Box::new(keys.chain(hints))
 }
 
-/// The places of all values that count, ascending.
+/// The pointers to all live values, in ascending order.
 fn places(store: &Store<&mut Snapshot>) -> Vec<ValuePointer> {
     let mut places: Vec<ValuePointer> = entries(store).flat_map(|(_, places)| places).collect();
     places.sort_unstable();
     places
 }
 
-/// Reads the log, and checks the values at these places. Returns those that are broken.
+/// Scans the log and verifies the values at these pointers. Also returns the corrupt ones.
 pub(in crate::storage) fn read(
     snapshot: &Snapshot,
     places: &[ValuePointer],
@@ -106,7 +112,8 @@ pub(in crate::storage) fn read(
         }
         let bytes = match snapshot.read_segment(segment) {
             Err(why) if why.kind() == ErrorKind::NotFound => {
-                // Its live values were moved behind the snapshot.
+                // Compaction removed the segment during the check. That is not damage: its live
+                // values were moved past the end of the snapshot.
                 let run = snapshot.later_start()?.and_then(|start| start.removed.around(segment));
                 let Some(run) = run.filter(|run| run.next <= last) else { return Err(why.into()) };
                 scan.skip_removed(run);
@@ -128,7 +135,7 @@ pub(in crate::storage) fn read(
     Ok((CheckedLog { end: end.last, keys: 0, damage, recovering: false, sums }, broken))
 }
 
-/// Adds the broken values, with their keys.
+/// Adds the corrupt values to `damage`, each with its keys.
 fn name_keys(store: &Store<&mut Snapshot>, broken: Vec<ValuePointer>, damage: &mut Vec<Damage>) {
     if broken.is_empty() {
         return;

@@ -1,8 +1,10 @@
 //! Writes a backup of a data directory.
 //!
-//! Invariant: a backup has its name only when all of it is complete and durable. Until then it is beside that name, as
-//! `NAME.unfinished`, and has no manifest. If the user may not write beside that name, the backup is made in
-//! `NAME/backup.unfinished`, and its files are moved up with the manifest last. Not here: what the notes say (`server`), and copying a log (`log_copy`).
+//! Invariant: a backup gets its name only when it is complete and durable. Until then it is called
+//! `NAME.unfinished` and has no manifest. If the user may not write to the parent directory, the
+//! backup is made in `NAME/backup.unfinished`, and its files are then moved up, the manifest last.
+//!
+//! Not here: the contents of the meta files (`server`), and copying a log (`log_copy`).
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -18,29 +20,29 @@ use crate::storage::files::notes::note_file;
 use crate::storage::files::private;
 use crate::storage::{Batch, MetaFiles, StoreError};
 
-/// The file by which a process holds a directory.
+/// The lock file of a directory.
 const LOCK: &str = "lock";
 /// The suffix of a backup that is not complete.
 const UNFINISHED: &str = ".unfinished";
 /// The directory of an incomplete backup inside its target.
 const INSIDE: &str = "backup.unfinished";
 
-/// Why a backup was not made, checked or put back.
+/// The reason why a backup could not be made, checked or restored.
 #[derive(Debug, Error)]
 pub enum BackupError {
-    /// Nothing is written over existing files.
+    /// The target has files in it, and they are never overwritten.
     #[error("{0} is not empty")]
     NotEmpty(PathBuf),
-    /// Nor into a directory that a node uses, which must not be moved away either.
+    /// A running node uses the target, so it must be neither overwritten nor moved away.
     #[error("a running node uses {0}")]
     InUse(PathBuf),
-    /// A backup cannot get the name of a mounted file system.
+    /// The target is a mount point, which a directory cannot be renamed to.
     #[error("{0} is the root of a file system, and a backup is a directory in one")]
     Mounted(PathBuf),
-    /// There is no node note.
+    /// The directory has no `node.note`.
     #[error("{0} is not the data directory of a node, nor a backup of one")]
     NotData(PathBuf),
-    /// A note is intact, and of another release.
+    /// A meta file is intact, but in a format of another release.
     #[error("{dir}: {why}")]
     Foreign {
         /// The directory.
@@ -52,7 +54,7 @@ pub enum BackupError {
     /// There is no manifest.
     #[error("{0} is not a complete backup: it has no backup.manifest")]
     NoManifest(PathBuf),
-    /// A note cannot be read.
+    /// A meta file cannot be read.
     #[error(transparent)]
     Note(io::Error),
     /// Another process uses the directory.
@@ -78,7 +80,7 @@ pub enum BackupError {
     },
 }
 
-/// The error for a path.
+/// Returns a function that attaches this path to an I/O error.
 pub(in crate::storage) fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError + use<> {
     let path = path.to_owned();
     move |why| BackupError::Io { path: path.clone(), why }
@@ -87,23 +89,23 @@ pub(in crate::storage) fn failed(path: &Path) -> impl Fn(io::Error) -> BackupErr
 /// A finished backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
-    /// Where it is.
+    /// The backup's directory.
     pub dir: PathBuf,
-    /// Its manifest.
+    /// The backup's manifest.
     pub manifest: Manifest,
-    /// The length of the files that it shares with the data directory.
+    /// The total size of the files that are hard links into the data directory.
     pub linked: u64,
-    /// The length of all others.
+    /// The total size of the files that were copied.
     pub copied: u64,
 }
 
-/// A backup that is being written. Nothing is left of it if it is dropped.
+/// A backup that is being written. Dropping it before [`BackupWriter::finish`] removes its files.
 pub struct BackupWriter {
-    /// Its final name.
+    /// The final path of the backup.
     dir: PathBuf,
     unfinished: PathBuf,
     held: Option<Directory>,
-    /// A directory whose owner the backup will have.
+    /// The directory whose file ownership the backup will get.
     source: Option<PathBuf>,
     manifest: Manifest,
     linked: u64,
@@ -111,7 +113,7 @@ pub struct BackupWriter {
 }
 
 impl BackupWriter {
-    /// Begins a backup that will have this name.
+    /// Starts a backup that will end up in `dir`.
     pub fn begin(dir: &Path, origin: Origin) -> Result<Self, BackupError> {
         let dir = std::path::absolute(dir).map_err(failed(dir))?;
         require_empty_except(&dir, INSIDE)?;
@@ -121,7 +123,8 @@ impl BackupWriter {
         let mut name = name.to_owned();
         name.push(UNFINISHED);
         let inside = dir.join(INSIDE);
-        // A rename would fail on a symbolic link, and on a directory with the remains of a crash.
+        // The final rename would fail on a symbolic link, and on a directory that has the remains
+        // of an interrupted backup. In both cases, work inside the target.
         let held = if dir.is_dir() && (dir.is_symlink() || inside.exists()) {
             lock_unfinished(&inside)?
         } else {
@@ -138,7 +141,7 @@ impl BackupWriter {
         Ok(writer)
     }
 
-    /// Removes what a crash left.
+    /// Removes the files of an interrupted backup.
     fn clear(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.unfinished)? {
             let entry = entry?;
@@ -151,7 +154,7 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Adds the log of the next shard, whose directory in the node's is `from`.
+    /// Adds the next shard's log, which is in the directory `from`.
     pub fn log(&mut self, from: &Path) -> Result<(), BackupError> {
         self.log_synced_to(from, Batch(0))
     }
@@ -163,6 +166,7 @@ impl BackupWriter {
         private::make_directory(&to).map_err(failed(&to))?;
         let copied = copy_log(from, &to, synced);
         let copied = copied.map_err(|why| match why {
+            // Name the target in the error, because that is the disk that needs attention.
             StoreError::Io(why) if TargetError::is(&why) => failed(&self.dir)(why),
             why => BackupError::Log { dir: from.to_owned(), why },
         })?;
@@ -176,7 +180,7 @@ impl BackupWriter {
         fsync_directory(&to)
     }
 
-    /// Adds a note.
+    /// Adds a meta file with this document.
     pub fn note(&mut self, name: &str, document: &[u8]) -> Result<(), BackupError> {
         let (file, bytes) = (note_file(name), MetaFiles::seal(document));
         let path = self.unfinished.join(&file);
@@ -195,12 +199,14 @@ impl BackupWriter {
         if let Some(source) = &self.source {
             keep_replica(source, &self.unfinished).map_err(failed(&self.unfinished))?;
         }
+        // The directory entries must be durable before the rename makes the backup look complete.
         fsync_directory(&self.unfinished)?;
         if self.unfinished.starts_with(&self.dir) {
             self.move_up()?;
             self.held = None;
         } else {
             fs::rename(&self.unfinished, &self.dir).map_err(failed(&self.dir))?;
+            // The backup is in place. Without the lock, `drop` does not try to remove it.
             self.held = None;
             fsync_directory(self.dir.parent().unwrap_or(Path::new("/")))?;
         }
@@ -217,7 +223,7 @@ impl BackupWriter {
             fs::rename(self.unfinished.join(name), self.dir.join(name)).map_err(failed(&self.dir))
         };
         shards.chain(files).try_for_each(|name| move_up(&name))?;
-        // The manifest says that the backup is complete, so all else must be durable before it.
+        // The manifest marks the backup as complete, so everything else must be durable first.
         fsync_directory(&self.dir)?;
         move_up(MANIFEST)?;
         fs::remove_dir(&self.unfinished).map_err(failed(&self.unfinished))?;
@@ -227,7 +233,7 @@ impl BackupWriter {
 
 /// Makes and locks the directory of an incomplete backup.
 fn lock_unfinished(unfinished: &Path) -> Result<Directory, BackupError> {
-    // One without a lock is another program's.
+    // A directory without a lock file belongs to another program, and must not be cleared.
     if !unfinished.join(LOCK).exists() {
         require_empty(unfinished)?;
     }
@@ -250,7 +256,7 @@ impl Drop for BackupWriter {
     }
 }
 
-/// Refuses a directory that has anything in it but what a new file system has.
+/// Refuses a directory that contains anything but `lost+found`.
 pub fn require_empty(dir: &Path) -> Result<(), BackupError> {
     require_empty_except(dir, "")
 }
@@ -273,8 +279,8 @@ fn require_empty_except(dir: &Path, allowed: &str) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// Gives a path and all below it the owner of `source`, as far as this user may: a node that runs as another user than
-/// root must be able to use what root copied.
+/// Recursively gives `path` the user and group of `source`, as far as the caller is permitted to. A
+/// node that does not run as root must be able to use files that root copied.
 pub(in crate::storage) fn keep_replica(source: &Path, path: &Path) -> io::Result<()> {
     let (wanted, found) = (fs::metadata(source)?, fs::symlink_metadata(path)?);
     if (wanted.uid(), wanted.gid()) != (found.uid(), found.gid()) {
@@ -291,13 +297,13 @@ pub(in crate::storage) fn keep_replica(source: &Path, path: &Path) -> io::Result
     Ok(())
 }
 
-/// Whether a file system is mounted there.
+/// Whether `dir` is a mount point.
 fn is_mounted(dir: &Path) -> bool {
     let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
     dir.parent().is_none_or(|parent| device(dir).is_some_and(|it| Some(it) != device(parent)))
 }
 
-/// Makes the names in a directory durable.
+/// Fsyncs a directory, which makes the file names in it durable.
 pub(in crate::storage) fn fsync_directory(dir: &Path) -> Result<(), BackupError> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed(dir))
 }

@@ -1,6 +1,6 @@
-//! The contents of a disk in memory: what readers see, what is durable, and which calls fail.
+//! The state of the in-memory disk: what readers see, what is durable, and which calls will fail.
 //!
-//! Not here: the disk itself, and what a loss of power does to it (`memory`).
+//! Not here: the disk's interface, and the effect of a power loss (`memory`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -11,19 +11,21 @@ use rand::rngs::ChaCha8Rng;
 use super::disk::{another_length, nearly_full};
 use crate::storage::{FileName, ReadTicket};
 
-/// The unit that a disk writes wholly or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
-/// The effect on a call that was chosen to fail.
+/// How long an injected fault lasts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// It fails, and later ones succeed. A failed write may have written a part.
+    /// Only the chosen call fails. A failed write may have written some of its bytes.
     Once,
-    /// It and all later ones fail, until [`MemoryDisk::heal`](crate::storage::MemoryDisk::heal).
+    /// The chosen call and all later ones fail, until
+    /// [`MemoryDisk::heal`](crate::storage::MemoryDisk::heal).
     ForEver,
 }
 
-/// A kind of call that can be chosen to fail, see [`MemoryDisk::fail_next`](crate::storage::MemoryDisk::fail_next).
+/// A kind of call that can be chosen to fail, see
+/// [`MemoryDisk::fail_next`](crate::storage::MemoryDisk::fail_next).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskCall {
     /// Bytes are written to a file.
@@ -32,7 +34,7 @@ pub enum DiskCall {
     Read,
     /// A file is synced.
     Sync,
-    /// A file is made, or files are removed.
+    /// A file is created, or files are removed.
     Make,
 }
 
@@ -47,7 +49,7 @@ pub(super) struct File {
     /// The contents that readers see.
     pub(super) seen: Vec<u8>,
     pub(super) durable: Vec<u8>,
-    /// Writes that no sync has covered, in order.
+    /// Writes that no fsync has covered, in order.
     pub(super) unsynced: Vec<Write>,
 }
 
@@ -82,9 +84,9 @@ pub(super) struct Shared {
     pub(super) armed: BTreeSet<DiskCall>,
     /// The number of calls that failed because they were armed, by kind.
     pub(super) disarmed: BTreeMap<DiskCall, u64>,
-    /// The most bytes that all files together may have.
+    /// The limit on the total size of all files.
     pub(super) capacity: Option<u64>,
-    /// Whether overwriting needs new space, and there is none.
+    /// Whether even overwrites fail for lack of space, as on a full copy-on-write file system.
     pub(super) refuses_overwrites: bool,
 }
 
@@ -145,8 +147,8 @@ impl Shared {
         bytes.ok_or_else(|| io::Error::new(ErrorKind::UnexpectedEof, "a read past the file's end"))
     }
 
-    /// Settles the writes before number `before`: those to a sector reach it in order, up to some point that `keep`
-    /// draws from 0..=count.
+    /// Decides which writes before number `before` become durable. Each sector gets a prefix of the
+    /// writes to it, whose length `keep` draws from `0..=count`.
     pub(super) fn settle(
         &mut self,
         name: &str,
@@ -178,7 +180,7 @@ impl Shared {
 }
 
 impl Shared {
-    /// Fails if fewer than so many bytes are free.
+    /// Fails if fewer than `bytes` are free.
     pub(super) fn check_free_space(&self, bytes: u64) -> io::Result<()> {
         match self.capacity.map(|most| most.saturating_sub(self.used())) {
             Some(free) if free < bytes => Err(nearly_full(free, bytes)),
@@ -199,7 +201,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Notes have a spare file, so they need no room. If the call fails, it does so somewhere on the way.
+    /// Replaces the `saved` files, then removes the `gone` ones. No free space is needed, because
+    /// the real disk has a spare file for this. If `fails` is set, it stops at a random step.
     pub(super) fn trim(&mut self, saved: &[(FileName, Vec<u8>)], gone: &[FileName], fails: bool) {
         let steps = saved.len() + gone.len();
         let done = if fails { self.rng.random_range(0..=steps) } else { steps };
@@ -208,6 +211,8 @@ impl Shared {
         }
         for name in gone.iter().take(done.saturating_sub(saved.len())) {
             if let Some(file) = self.files.remove(name) {
+                // The real disk does not fsync the directory after a removal, so a power loss may
+                // undo it.
                 self.removed.insert(name.clone(), file);
             }
         }

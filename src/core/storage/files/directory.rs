@@ -1,6 +1,7 @@
-//! A directory that one process uses at a time, and files that appear in it complete or not at all.
+//! A locked directory in which files are created atomically.
 //!
-//! Invariant: a file has its name only when all of it is durable. Not here: what the files are for.
+//! Invariant: a file gets its name only when all of it is durable. Not here: what the files are
+//! for.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Seek};
@@ -18,7 +19,7 @@ pub(super) const LOCK_FILE: &str = "lock";
 /// The suffix of files that are not complete yet. Those that a crash left behind are removed.
 const UNFINISHED: &str = ".new";
 pub(in crate::storage) const NOTE: &str = ".note";
-/// The suffixes of the files that a store makes.
+/// The suffixes of the files that a store creates.
 const OWN_SUFFIXES: [&str; 3] = [".seg", ".keys", NOTE];
 
 /// The reason why a directory cannot be used. Nothing in it was changed.
@@ -48,14 +49,14 @@ pub enum DirectoryError {
 #[derive(Debug, Clone)]
 pub(in crate::storage) struct Directory {
     pub(in crate::storage) path: PathBuf,
-    /// The directory itself, kept open so that syncing it needs no new descriptor.
+    /// The directory itself, kept open so that an fsync of it needs no new file descriptor.
     pub(super) itself: Arc<File>,
     _lock: Arc<LockedFile>,
-    /// Held while a segment is made: at most one thread makes one at a time.
+    /// Held while a segment is created, so that only one thread does that at a time.
     pub(super) making: Arc<Mutex<()>>,
-    /// Whether all new segments only reserve their space.
+    /// Whether new segments are always preallocated with `fallocate` instead of filled with zeros.
     pub(super) reserves: bool,
-    /// The syncs since the last segment was made.
+    /// The number of fsyncs since the last segment was created.
     pub(super) syncs: Arc<AtomicU64>,
 }
 
@@ -78,17 +79,18 @@ impl Directory {
             reserves: false,
             syncs: Arc::default(),
         };
+        // Only under the lock is it certain that no other process is still writing these files.
         directory.remove_unfinished().map_err(failed)?;
         Ok(directory)
     }
 
-    /// Whether a process uses the directory. Nothing is made in it.
+    /// Whether a process has locked the directory. This creates no files.
     pub(in crate::storage) fn is_in_use(path: &Path) -> bool {
         let lock = OpenOptions::new().write(true).open(path.join(LOCK_FILE));
         lock.is_ok_and(|lock| matches!(LockedFile::lock(lock), Err(TryLockError::WouldBlock)))
     }
 
-    /// The path of a file until it is complete.
+    /// The temporary path of a file until it is complete.
     pub(in crate::storage) fn unfinished(&self, name: &str) -> PathBuf {
         self.path.join(format!("{name}{UNFINISHED}"))
     }
@@ -109,8 +111,9 @@ impl Directory {
         Ok(())
     }
 
-    /// Makes a file complete and durable before it gets its name. Replaces an existing file of that name. After an
-    /// error the file may exist all the same: complete, and perhaps not durable.
+    /// Creates or replaces a file atomically: writes a temporary file, fsyncs it, renames it, and
+    /// fsyncs the directory. After an error the new file may exist nevertheless; it is then
+    /// complete, but perhaps not durable.
     pub(in crate::storage) fn write_atomically(
         &self,
         name: &str,
@@ -118,7 +121,8 @@ impl Directory {
     ) -> io::Result<()> {
         let unfinished = self.unfinished(name);
         let placed = (|| {
-            // An existing file is overwritten, so that its space is used.
+            // Do not truncate: on a full disk the temporary file is the renamed spare file, whose
+            // blocks must be reused.
             let mut options = private::file();
             let mut file = options.create(true).truncate(false).open(&unfinished)?;
             fill(&mut file)?;
@@ -129,14 +133,15 @@ impl Directory {
             self.itself.sync_all()
         })();
         if placed.is_err() {
-            // Leaves no incomplete file that takes up space; the first error is the one to report.
+            // Free the space of the incomplete file. The first error is the one to report.
             let _ = fs::remove_file(&unfinished);
         }
         placed
     }
 }
 
-/// Makes a directory and its missing parents, durably. The parents have the usual rights: they are not ours alone.
+/// Creates a directory and its missing parents, durably. The parents get default permissions,
+/// because other programs may use them.
 fn make_directory(path: &Path, make: fn(&Path) -> io::Result<()>) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());

@@ -1,9 +1,9 @@
-//! The few calls that the store needs from a disk.
+//! The interface between the store and a disk.
 //!
-//! Invariant: all file access of the data plane goes through [`Disk`] and [`Notes`](crate::storage::Notes), except for
-//! the restore-detection file outside the directory (`detection`), and for backups, which only read a directory that is
-//! in use. Not here: the real disk (`real`), and the simulator's, which loses, tears, delays and fails on purpose
-//! (`memory`).
+//! Invariant: all file access of the data plane goes through [`Disk`] and
+//! [`MetaFiles`](crate::storage::MetaFiles). The exceptions are the restore-detection file outside
+//! the directory (`restore_guard`), and backups, which only read a directory that is in use. Not
+//! here: the real disk (`real`), and the simulator's disk with its injected faults (`memory`).
 
 use std::fmt;
 use std::fs::{self, DirEntry};
@@ -16,7 +16,7 @@ use super::names::key_number;
 /// The name of a file inside a shard's directory. No separators.
 pub type FileName = String;
 
-/// Names a read that is not done yet. Never reused by the same disk.
+/// Identifies a read in flight. A disk never reuses a ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadTicket(pub u64);
 
@@ -29,64 +29,70 @@ pub enum DiskRead {
     Later(ReadTicket),
 }
 
-/// A file that is read from its start.
+/// A request to read the start of a file, for [`Disk::fill_all`].
 #[derive(Debug)]
 pub struct FileRead<'a> {
-    /// Its name.
+    /// The name of the file.
     pub name: FileName,
-    /// The room for its bytes.
+    /// The buffer to fill.
     pub bytes: &'a mut [u8],
-    /// Whether they are there.
+    /// Whether the buffer has been filled.
     pub is_read: bool,
 }
 
-/// One directory of files, as the store uses it. All calls but [`Disk::read`] return when they are done.
+/// One directory of files, as the store uses it. All calls except [`Disk::read`] are synchronous.
 pub trait Disk {
     /// A handle with which the syncer, on another thread, makes a file's contents durable.
     type Sync: SyncHandle;
-    /// A handle with which another thread makes or removes files.
+    /// A handle with which another thread creates, reads or removes files.
     type Make: MakeHandle;
 
     /// The names of all files, in any order.
     fn list(&mut self) -> io::Result<Vec<FileName>>;
     /// A file's length in bytes.
     fn len(&mut self, name: &str) -> io::Result<u64>;
-    /// A handle with which another thread makes a file of `len` zero bytes. An existing file of that name and length is
-    /// accepted: an earlier try may have made it and failed only afterwards. With another length it is an error. Fails for
-    /// lack of space if fewer than `spare` bytes would stay free.
+    /// A handle with which another thread creates a file of `len` zero bytes.
+    ///
+    /// An existing file of that name and length is accepted, because an earlier attempt may have
+    /// failed after creating it. A file of another length is an error. The job fails for lack of
+    /// space if fewer than `spare` bytes would stay free.
     fn make_handle(&mut self, name: &str, len: u64, spare: u64) -> Self::Make;
-    /// A handle with which another thread finds out whether so many bytes are free. Fails for lack of space if not.
+    /// A handle with which another thread checks that `bytes` are free. The job fails for lack of
+    /// space if they are not.
     fn room_handle(&mut self, bytes: u64) -> Self::Make;
-    /// A handle with which another thread reads files, so that reading them again does not wait for the disk.
-    /// `reader` gets the contents of each one that is readable.
+    /// A handle with which another thread reads files into the page cache, so that later reads do
+    /// not wait for the disk. `reader` gets the contents of each readable file.
     fn read_ahead_handle(&mut self, names: Vec<FileName>, reader: Arc<dyn Examine>) -> Self::Make;
-    /// A handle with which another thread replaces the `saved` files, each as a whole and in this order, and then
-    /// removes those that are `gone`. A crash may bring removed files back.
+    /// A handle with which another thread atomically replaces each of the `saved` files, in order,
+    /// and then removes the `gone` files. A crash may bring removed files back.
     fn trim_handle(&mut self, saved: Vec<(FileName, Vec<u8>)>, gone: Vec<FileName>) -> Self::Make;
-    /// A handle with which another thread makes the file `to` from the contents of `from`, as a whole.
+    /// A handle with which another thread atomically creates the file `to` from the contents of
+    /// `from`.
     fn extract_handle(&mut self, from: &str, to: &str, how: Arc<dyn Extract>) -> Self::Make;
-    /// Makes such a file now; waits while another thread is making one.
+    /// Creates a file of `len` zero bytes now. Blocks while another thread is creating one.
     fn create(&mut self, name: &str, len: u64) -> io::Result<()> {
         self.make_handle(name, len, 0).make()
     }
-    /// Overwrites bytes. Durable only after a sync. After an error some of them may have been written.
+    /// Overwrites bytes, which are durable only after an fsync. After an error some of them may
+    /// have been written.
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Reads exactly `len` bytes.
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead>;
-    /// Fills `bytes` if that can be done at once. Otherwise returns `false`, and [`Disk::read`] must be asked.
+    /// Fills `bytes` if that is possible synchronously. Otherwise returns `false`, and the caller
+    /// must use [`Disk::read`].
     fn fill_at_once(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<bool> {
         let _ = (name, offset, bytes);
         Ok(false)
     }
-    /// Fills `bytes`, now. For recovery and tools.
+    /// Fills `bytes` synchronously. For recovery and tools.
     fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
-    /// Reads the files that are not read yet, side by side if the disk can.
+    /// Reads the files that are not read yet, in parallel if the disk can.
     fn fill_all(&mut self, files: &mut [FileRead<'_>]) {
         for file in files.iter_mut().filter(|file| !file.is_read) {
             file.is_read = self.fill(&file.name, 0, file.bytes).is_ok();
         }
     }
-    /// Reads exactly `len` bytes, now.
+    /// Reads exactly `len` bytes synchronously.
     fn read_now(&mut self, name: &str, offset: u64, len: u32) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; len as usize];
         self.fill(name, offset, &mut bytes)?;
@@ -96,39 +102,45 @@ pub trait Disk {
     fn sync_handle(&mut self, name: &str) -> io::Result<Self::Sync>;
 }
 
-/// Makes the contents of one file from those of another.
+/// Derives the contents of one file from those of another.
 pub trait Extract: fmt::Debug + Send + Sync {
-    /// The new contents.
+    /// Returns the contents of the new file.
     fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>>;
 }
 
-/// Looks at files that are read ahead.
+/// Inspects files while they are read ahead.
 pub trait Examine: fmt::Debug + Send + Sync {
-    /// Takes the contents of one.
+    /// Receives the contents of one file.
     fn examine(&self, name: &str, bytes: &[u8]);
 }
 
 /// Makes one file's contents durable. Used by the syncer, never by the shard's thread.
 pub trait SyncHandle: Send + 'static {
-    /// Returns when everything written to the file before this handle was made is durable.
+    /// Returns when everything that was written to the file before this handle was created is
+    /// durable.
     fn sync(&self) -> io::Result<()>;
-    /// Whether syncing this handle makes syncing `earlier` needless: it belongs to the same file, and was made later.
+    /// Whether an fsync through this handle makes one through `earlier` unnecessary, because both
+    /// belong to the same file and this one is newer.
     fn covers(&self, earlier: &Self) -> bool;
 }
 
-/// Makes, reads or removes files. Used ahead of need, so that the shard's thread does not wait for it.
+/// Creates, reads or removes files on another thread, so that the shard's thread does not wait for
+/// the disk.
 pub trait MakeHandle: Send + 'static {
-    /// Makes the change, durable with the directory's entries when this returns. It can be repeated after an error.
+    /// Does the work. New files and their directory entries are durable on return. The call can be
+    /// repeated after an error.
     fn make(&self) -> io::Result<()>;
 }
 
-/// How many bytes are free on the disk of a directory, for this process. `None` when the system does not say.
+/// The free bytes that this process may use on the file system of `dir`, or `None` if the system
+/// does not report them.
 pub fn free_bytes(dir: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(dir).ok()?;
     Some(disk.f_bavail * disk.f_frsize)
 }
 
-/// How many bytes the key files in a data directory have. The logs do not count them, so that a write costs nothing more.
+/// The total size of the key files in a data directory. It is read from the file system because the
+/// logs do not track it, which keeps that cost off the write path.
 pub fn key_file_bytes(data: &Path) -> u64 {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
     let is_keys = |file: &DirEntry| file.file_name().to_str().and_then(key_number).is_some();
@@ -137,8 +149,8 @@ pub fn key_file_bytes(data: &Path) -> u64 {
     files.filter(is_keys).filter_map(|file| file.metadata().ok()).map(|found| found.len()).sum()
 }
 
-/// Whether a call failed only because space or file descriptors ran out. Then it can be repeated once there are some,
-/// and all data that were durable before still are.
+/// Whether a call failed only because disk space or file descriptors ran out. Such a call can be
+/// retried later, and all data that were durable before still are.
 pub fn lacks_room(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let scarce = [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE];
@@ -146,18 +158,18 @@ pub fn lacks_room(error: &io::Error) -> bool {
     of_disk || Errno::from_io_error(error).is_some_and(|errno| scarce.contains(&errno))
 }
 
-/// A change to the files of a directory that is made on another thread.
+/// Work on the files of a directory that is done on another thread.
 #[derive(Debug)]
 pub(in crate::storage) enum FileChange {
-    /// A file of so many zeros, if `spare` bytes stay free.
+    /// Creates a file of `len` zeros, if `spare` bytes stay free.
     Zeros { name: FileName, len: u64, spare: u64 },
-    /// None, but so many bytes must be free.
+    /// Changes nothing, but fails unless this many bytes are free.
     Room(u64),
-    /// These are read.
+    /// Reads these files into the page cache.
     ReadAhead(Vec<FileName>, Arc<dyn Examine>),
-    /// One is made from another.
+    /// Derives one file from another.
     Extract { from: FileName, to: FileName, how: Arc<dyn Extract> },
-    /// These are replaced, then those are removed.
+    /// Replaces the `saved` files, then removes the `gone` files.
     Trim { saved: Vec<(FileName, Vec<u8>)>, gone: Vec<FileName> },
 }
 
@@ -171,7 +183,7 @@ pub(in crate::storage) fn nearly_full(free: u64, wanted: u64) -> io::Error {
     io::Error::new(ErrorKind::StorageFull, why)
 }
 
-/// The error for a file that cannot be made because another one has its name.
+/// The error for a file that cannot be created because one of another length has its name.
 pub(in crate::storage) fn another_length(name: &str, found: u64, wanted: u64) -> io::Error {
     let why = format!("there is a file {name} of {found} bytes, and {wanted} are needed");
     io::Error::new(ErrorKind::AlreadyExists, why)

@@ -1,4 +1,4 @@
-//! A file that one process at a time uses.
+//! An exclusive advisory lock on a file.
 
 use std::fs::{File, TryLockError};
 use std::ops::Deref;
@@ -24,8 +24,9 @@ impl Deref for LockedFile {
 }
 
 impl Drop for LockedFile {
-    /// Closing the file is not enough: while this process starts another program, that has a copy of each descriptor
-    /// for a moment, and the lock lasts as long as any copy is open.
+    /// Unlocks explicitly, because closing the file is not enough. While this process spawns a
+    /// child, the child briefly has a copy of each descriptor, and the lock lasts as long as any
+    /// copy is open.
     fn drop(&mut self) {
         if let Err(why) = self.0.unlock() {
             log::warn!("a lock will end only with this process: {why}");

@@ -1,15 +1,20 @@
-//! A disk in memory that loses, tears, delays and fails on purpose, all from one seed.
+//! An in-memory disk with deterministic fault injection: lost and torn writes, delayed reads, and
+//! failed calls.
 //!
-//! For every file there are the contents that readers see and the durable contents; between the two are the writes that
-//! no sync has covered. A power loss settles each sector of 512 bytes on its own: any number of the writes to it, in
-//! their order, may have reached it. A kill of the process loses no written data. A failed sync behaves as on Linux:
-//! the writes that it covered are never written again, and yet readers see them until the power fails.
+//! Every file has the contents that readers see and its durable contents. They differ by the writes
+//! that no fsync has covered.
+//!
+//! - A power loss treats each 512-byte sector separately: any prefix of the writes to that sector
+//!   may have reached it.
+//! - Killing the process loses no written data.
+//! - A failed fsync behaves as on Linux: the writes that it covered are never retried, yet readers
+//!   see them until the power fails.
 //!
 //! Clones share the disk, so a simulator can hold it while stores are opened and closed.
 //!
-//! Invariant: same seed and same calls, same outcome. No fault but [`MemoryDisk::flip`] loses data that a successful
-//! sync covered. Not here: time. The simulator decides when to call a [`MemorySync`] and
-//! [`MemoryDisk::take_due_reads`].
+//! Invariant: the same seed and the same calls give the same outcome. No fault except
+//! [`MemoryDisk::flip`] loses data that a successful fsync covered. Not here: time. The simulator
+//! decides when to run a [`MemorySync`] and when to call [`MemoryDisk::take_due_reads`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,16 +35,16 @@ pub struct MemoryDisk {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// Makes durable everything that was written to one file before this was made.
+/// Makes durable everything that was written to one file before this handle was created.
 #[derive(Debug)]
 pub struct MemorySync {
     shared: Arc<Mutex<Shared>>,
     file: FileName,
-    /// It covers the writes before this number.
+    /// The handle covers the writes before this number.
     before: u64,
 }
 
-/// Makes or removes files.
+/// Creates, reads or removes files of a [`MemoryDisk`].
 #[derive(Debug)]
 pub struct MemoryMake {
     shared: Arc<Mutex<Shared>>,
@@ -91,12 +96,12 @@ impl MemoryDisk {
         due
     }
 
-    /// The number of calls, syncs included.
+    /// The number of calls so far, including fsyncs.
     pub fn calls(&self) -> u64 {
         self.shared().calls
     }
 
-    /// Makes the `n`-th call from now on fail, counted from 1; syncs count too.
+    /// Makes the `n`-th call from now on fail, counted from 1 and including fsyncs.
     pub fn fail_call(&self, n: u64, fault: Fault) {
         let mut shared = self.shared();
         shared.fault = Some((shared.calls + n, fault));
@@ -108,7 +113,7 @@ impl MemoryDisk {
         shared.fault.is_some_and(|(at, _)| shared.calls >= at)
     }
 
-    /// Makes the next call of this kind fail. A read with a ticket fails when it is due.
+    /// Makes the next call of this kind fail. A delayed read fails when it completes.
     pub fn fail_next(&self, call: DiskCall) {
         self.shared().armed.insert(call);
     }
@@ -133,8 +138,9 @@ impl MemoryDisk {
         shared.refuses_overwrites = false;
     }
 
-    /// Makes every write fail for lack of space until [`MemoryDisk::make_room`], after a part of it was written. A full
-    /// copy-on-write file system does the same: it needs new blocks even to overwrite data.
+    /// Makes every write fail for lack of space until [`MemoryDisk::make_room`], after a part of it
+    /// was written. A full copy-on-write file system does the same: it needs new blocks even to
+    /// overwrite data.
     pub fn refuse_overwrites(&self) {
         self.shared().refuses_overwrites = true;
     }
@@ -144,20 +150,23 @@ impl MemoryDisk {
         self.shared().used()
     }
 
-    /// Makes the disk full when all files together have this many bytes.
+    /// Limits the total size of all files to `bytes`.
     pub fn set_capacity(&self, bytes: u64) {
         self.shared().capacity = Some(bytes);
     }
 
-    /// Kills the process: its reads will never be answered, all written data stay.
+    /// Simulates a kill of the process: reads in flight are never answered, and all written data
+    /// stay.
     pub fn kill(&self) {
         self.shared().waiting.clear();
     }
 
-    /// Cuts the power: of the data that no sync has covered, any sectors may be lost, some or all.
+    /// Simulates a power loss: any of the sectors that no fsync has covered may be lost.
     pub fn power_loss(&self) {
         let mut shared = self.shared();
         shared.waiting.clear();
+        // Random sectors would almost never be all lost or all kept, so draw these two cases
+        // explicitly.
         let share = match shared.rng.random_range(0..4) {
             0 => 0.0,
             1 => 1.0,
@@ -188,7 +197,7 @@ impl MemoryDisk {
         }
     }
 
-    /// A copy of the contents that readers see now, all of it durable, on a disk of its own.
+    /// A separate disk with a durable copy of the contents that readers see now.
     pub fn copy(&self, seed: u64) -> MemoryDisk {
         let copy = MemoryDisk::new(seed);
         for (name, file) in &self.shared().files {
@@ -206,7 +215,7 @@ impl MemoryDisk {
         copy
     }
 
-    /// Replaces all files by copies of another disk's files: a restored backup.
+    /// Replaces all files by copies of another disk's files, as restoring a backup does.
     pub fn restore(&self, other: &MemoryDisk) {
         let files = other.copy(0).shared().files.clone();
         let mut shared = self.shared();
@@ -320,7 +329,7 @@ impl MakeHandle for MemoryMake {
     fn make(&self) -> io::Result<()> {
         let mut shared = lock(&self.shared);
         let fault = shared.call(DiskCall::Make);
-        // A failing call may fail after the file has its name.
+        // Half of the failing calls take effect anyway, as when the fsync after a rename fails.
         if fault.is_err() && shared.rng.random_bool(0.5) {
             return fault;
         }
@@ -354,10 +363,12 @@ impl SyncHandle for MemorySync {
     fn sync(&self) -> io::Result<()> {
         let mut shared = lock(&self.shared);
         if let Err(fault) = shared.call(DiskCall::Sync) {
+            // The writes leave the unsynced list whether or not they reached the disk, so a second
+            // fsync succeeds without writing them.
             shared.settle(&self.file, self.before, |rng, count| rng.random_range(0..=count));
             return Err(fault);
         }
-        // A removed file is synced through its open descriptor.
+        // On a real disk, an fsync of a removed file succeeds through its open descriptor.
         let Some(file) = shared.files.get_mut(&self.file) else { return Ok(()) };
         let meant = file.unsynced.partition_point(|write| write.number < self.before);
         for write in file.unsynced.drain(..meant) {

@@ -1,7 +1,8 @@
-//! The files of a log's directory, and the few calls that the store needs from a disk.
+//! The files of a log's directory, and the interface between the store and a disk.
 //!
-//! `memory`, the disk of tests and the simulator, uses `disk`. That uses `notes`, `lock`, `names`, `private` and `zeros`. Not
-//! here: what is in the files (`log`).
+//! `disk` defines the interface. `real` implements it on a file system, and `memory` for tests and
+//! the simulator. The other modules are their building blocks, such as locks, file names and
+//! atomically replaced meta files. Not here: the contents of the files (`log`).
 
 pub(super) mod contents;
 pub(super) mod directory;

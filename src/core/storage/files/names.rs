@@ -2,7 +2,7 @@
 
 use crate::storage::FileName;
 
-/// The name of a segment.
+/// The file name of a segment.
 pub(in crate::storage) fn file_name(segment: u32) -> FileName {
     format!("{segment:08}.seg")
 }

@@ -1,9 +1,11 @@
-//! Notes: small documents beside the segments, which can be saved even when the disk is full.
+//! Meta files (`*.note`): small documents that are replaced atomically, even when the disk is full.
 //!
-//! A node must record its start before it serves. So there is a spare file, whose space the next note uses when the
-//! disk has no other; the note that it replaces frees as much.
+//! A node must record its start before it serves requests. So each directory has a spare file,
+//! whose space the next save uses if the disk has no other. Replacing the old version then frees
+//! about as much again.
 //!
-//! Invariant: after a crash a note is the complete result of one save. Not here: the documents' contents (`server`).
+//! Invariant: after a crash a meta file is the complete result of one save. Not here: the contents
+//! of the documents (`server`).
 
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -15,12 +17,13 @@ use super::private;
 use crate::fields::{Reader, WriteFields};
 use crate::storage::FileName;
 
-/// The file that reserves space for notes.
+/// The file that reserves space for saving meta files.
 const SPARE: &str = "notes.spare";
-/// Its size, or twice that of the largest note.
+/// The minimum size of the spare file. It grows to twice the size of the largest meta file.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// Small named documents in a directory: a node's identity, its votes. Each is replaced as a whole.
+/// Small named documents in a directory, such as a node's identity and its votes. Each is replaced
+/// atomically, and has this format:
 ///
 /// | offset | form | what |
 /// |---|---|---|
@@ -31,7 +34,7 @@ const SPARE_BYTES: usize = 64 << 10;
 /// | 12 | u32 | crc32c of bytes 0..12 and the document |
 /// | 16 | | the document |
 ///
-/// Invariant: after a crash a document is the complete result of one [`Notes::save`].
+/// Invariant: after a crash a document is the complete result of one [`MetaFiles::save`].
 #[derive(Debug, Clone)]
 pub struct MetaFiles {
     directory: Directory,
@@ -43,15 +46,16 @@ impl MetaFiles {
     const HEADER_BYTES: usize = 16;
     const CRC_AT: usize = 12;
 
-    /// Opens a directory for this process alone; makes it if it does not exist. For the notes beside segments use
-    /// `RealDisk::notes`.
+    /// Opens and locks a directory, and creates it if it does not exist. A
+    /// [`RealDisk`](crate::storage::RealDisk) already holds the lock of its directory, so get a
+    /// shard's meta files from the disk instead.
     pub fn open(dir: &Path) -> Result<Self, DirectoryError> {
         let notes = MetaFiles::of(Directory::open(dir)?);
         notes.keep_spare(0);
         Ok(notes)
     }
 
-    /// The notes of a directory that this process uses.
+    /// The meta files of a directory that this process has locked.
     pub(in crate::storage) fn of(directory: Directory) -> Self {
         MetaFiles { directory }
     }
@@ -66,7 +70,7 @@ impl MetaFiles {
         Self::read(&self.directory.path, name)
     }
 
-    /// The same for a directory that another process may use.
+    /// Like [`MetaFiles::load`], but without the lock, so another process may be using `dir`.
     pub fn read(dir: &Path, name: &str) -> io::Result<Option<Vec<u8>>> {
         let path = dir.join(note_file(name));
         let bytes = match fs::read(&path) {
@@ -83,7 +87,8 @@ impl MetaFiles {
         Ok(Some(document.to_vec()))
     }
 
-    /// The document in a note's bytes, or the reason why it cannot be read.
+    /// Verifies the bytes of a meta file. Returns its document, or the reason why it cannot be
+    /// read.
     pub fn unseal(bytes: &[u8]) -> Result<&[u8], &'static str> {
         let (header, document) =
             bytes.split_at_checked(Self::HEADER_BYTES).ok_or("is cut short")?;
@@ -102,7 +107,7 @@ impl MetaFiles {
         Ok(document)
     }
 
-    /// The bytes of a note with this document.
+    /// The bytes of a meta file with this document.
     pub(in crate::storage) fn seal(document: &[u8]) -> Vec<u8> {
         let len = u32::try_from(document.len()).expect("a note is much smaller than 4 GiB");
         let mut bytes = Vec::with_capacity(Self::HEADER_BYTES + document.len());
@@ -120,12 +125,13 @@ impl MetaFiles {
         self.put(&note_file(name), &Self::seal(document))
     }
 
-    /// Replaces a note's file by these bytes, durably.
+    /// Replaces a meta file by these bytes, durably.
     pub(in crate::storage) fn put(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
         let place = || self.directory.write_atomically(file, |file| file.write_all(bytes));
         let mut placed = place();
         if placed.as_ref().is_err_and(lacks_room) {
-            // First tries to use the spare file's space. A copy-on-write disk has room only once the spare is removed.
+            // First try to overwrite the spare file's blocks. On a copy-on-write file system that
+            // fails, but the failure removes the spare, which frees space for a second attempt.
             let moved = fs::rename(self.spare(), self.directory.unfinished(file));
             placed = moved.and_then(|()| place()).or_else(|_| place());
         }
@@ -133,7 +139,7 @@ impl MetaFiles {
         placed
     }
 
-    /// Whether there is space for the next note on a full disk.
+    /// Whether the spare file exists, so that the next save can succeed on a full disk.
     pub fn has_spare(&self) -> bool {
         self.spare().exists()
     }
@@ -142,8 +148,8 @@ impl MetaFiles {
         self.directory.path.join(SPARE)
     }
 
-    /// Makes sure that there is a spare file with room for a note of this size. If the disk has no room for it, that is
-    /// not an error.
+    /// Makes sure that the spare file has room for a meta file of this size. It is not an error if
+    /// the disk is too full for that.
     pub fn keep_spare(&self, note_bytes: usize) {
         let wanted = SPARE_BYTES.max(2 * note_bytes);
         let there = fs::metadata(self.spare()).is_ok_and(|found| found.len() >= wanted as u64);

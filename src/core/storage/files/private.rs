@@ -1,20 +1,21 @@
-//! Files and directories that only their owner can use, because they hold what clients wrote.
+//! Creates files with mode 0600 and directories with mode 0700, because they hold clients' data.
 //!
-//! Invariant: what exists already keeps its rights: an operator may have given it others.
+//! Invariant: existing files and directories keep their permissions, which an operator may have
+//! chosen.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Options for a file that may have to be made.
+/// Options for writing a file that is private if it has to be created.
 pub(in crate::storage) fn file() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     options
 }
 
-/// Makes a directory.
+/// Creates a private directory.
 pub(in crate::storage) fn make_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }

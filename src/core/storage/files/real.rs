@@ -1,7 +1,7 @@
 //! The disk of a node: a directory of a real file system.
 //!
-//! Invariant: data are called durable only after an fsync of the file and, where a name is new, of its directory. Not
-//! here: the directory itself (`directory`).
+//! Invariant: data count as durable only after an fsync of the file and, for a new name, of its
+//! directory. Not here: locking the directory and creating files atomically (`directory`).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -19,18 +19,19 @@ use crate::storage::{
     free_bytes,
 };
 
-/// The suffix of the directory that will replace a damaged one ...
+/// The suffix of the directory in which salvage builds the replacement for a damaged log.
 const SPARE: &str = "salvage";
-/// ... and of the damaged directory after it was replaced.
+/// The suffix that a damaged log's directory gets when it is replaced.
 const DAMAGED: &str = "damaged";
-/// A sync of space that was only reserved also writes about so much of the file system's own data. Zeros in advance avoid
-/// that, but cost as much as the data themselves: they pay while syncs bring less than this.
+/// The approximate amount of file system metadata that an fsync writes in space that was only
+/// preallocated. Filling a segment with zeros avoids this but doubles the data written, so it pays
+/// only while an average fsync covers less than this.
 const SYNC_BYTES: u64 = 32 << 10;
 
-/// The most files that are read side by side.
+/// The maximum number of files that are read in parallel.
 const READERS: usize = 4;
 
-/// `dir.ending`.
+/// The path `dir.ending`.
 fn beside(dir: &Path, ending: &str) -> PathBuf {
     let mut name = dir.as_os_str().to_owned();
     name.push(".");
@@ -52,7 +53,7 @@ pub struct RealSync {
     syncs: Arc<AtomicU64>,
 }
 
-/// Makes or removes files of a directory.
+/// Creates, reads or removes files of a [`RealDisk`].
 #[derive(Debug)]
 pub struct RealMake {
     directory: Directory,
@@ -60,7 +61,7 @@ pub struct RealMake {
 }
 
 impl RealDisk {
-    /// Opens a directory for this process alone; makes it if it does not exist.
+    /// Opens and locks a directory, and creates it if it does not exist.
     pub fn open(dir: &Path) -> Result<Self, DirectoryError> {
         let disk = RealDisk { directory: Directory::open(dir)?, files: OpenFiles::default() };
         // A full disk must have room for a checkpoint, or no segment could be removed.
@@ -68,23 +69,24 @@ impl RealDisk {
         Ok(disk)
     }
 
-    /// From now on, new segments only reserve their space. Otherwise they do so while there are few syncs for the data that
-    /// are written, and are filled with zeros while there are many.
+    /// Always preallocates new segments with `fallocate`. By default that is done only while fsyncs
+    /// are rare relative to the data written, and segments are filled with zeros otherwise.
     #[must_use]
     pub fn reserving(mut self) -> Self {
         self.directory.reserves = true;
         self
     }
 
-    /// From now on, so many files stay open.
+    /// Sets the number of files that stay open.
     #[must_use]
     pub fn keeping_open(mut self, files: usize) -> Self {
         self.files.most = files;
         self
     }
 
-    /// Takes `bytes` from the end of a log's last segment, if nothing was written there yet. For a full disk whose
-    /// directories have no spare space. No process may use the log.
+    /// Truncates a log's last segment by `bytes` if that part is unused, and returns whether it
+    /// did. This frees space on a full disk that has no spare files. No process may be using the
+    /// log.
     pub fn shorten(dir: &Path, bytes: u64) -> io::Result<bool> {
         let names =
             fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
@@ -101,14 +103,14 @@ impl RealDisk {
         Ok(free)
     }
 
-    /// An empty directory beside `dir`, for the log that [`RealDisk::replace`] puts in its place. Remains of an earlier
-    /// one are removed.
+    /// Opens an empty directory beside `dir`, for the log that [`RealDisk::replace`] will put in
+    /// its place. The remains of an earlier attempt are removed.
     pub fn open_spare(dir: &Path) -> Result<Self, DirectoryError> {
         Self::remove_spare(dir)?;
         Self::open(&beside(dir, SPARE))
     }
 
-    /// Removes the spare of `dir`, if there is one.
+    /// Removes the replacement directory of `dir`, if there is one.
     pub fn remove_spare(dir: &Path) -> Result<(), DirectoryError> {
         let spare = beside(dir, SPARE);
         if !spare.is_dir() {
@@ -117,7 +119,8 @@ impl RealDisk {
         fs::remove_dir_all(&spare).map_err(|why| DirectoryError::Io { dir: spare, why })
     }
 
-    /// The directories that [`RealDisk::replace`] has kept beside `dir`, each with its number, the oldest first.
+    /// The damaged directories that [`RealDisk::replace`] has kept beside `dir`, each with its
+    /// number, oldest first.
     pub fn kept(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
         let front = beside(Path::new(dir.file_name().unwrap_or_default()), &format!("{DAMAGED}-"));
         let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -136,10 +139,12 @@ impl RealDisk {
         Ok(kept)
     }
 
-    /// Replaces `dir` by its spare, and keeps the old directory beside it. Returns the path of the old one. Neither may
-    /// be open. After a crash in between, [`RealDisk::finish_replacing`] completes the replacement.
+    /// Replaces `dir` by the directory from [`RealDisk::open_spare`], keeps the old one beside it,
+    /// and returns the old one's path. Neither may be open. After a crash between the two renames,
+    /// [`RealDisk::finish_replacing`] completes the replacement.
     pub fn replace(dir: &Path) -> io::Result<PathBuf> {
-        // Not the first free number, so that the numbers tell the order after older ones were removed.
+        // Take the highest number plus one and not the first free one, so that the numbers stay in
+        // order after older directories were removed.
         let number = Self::kept(dir)?.last().map_or(1, |(last, _)| last.saturating_add(1));
         let kept = beside(dir, &format!("{DAMAGED}-{number}"));
         fs::rename(dir, &kept)?;
@@ -148,7 +153,8 @@ impl RealDisk {
         Ok(kept)
     }
 
-    /// Completes an interrupted [`RealDisk::replace`]: if `dir` is missing, its spare is complete.
+    /// Completes an interrupted [`RealDisk::replace`]. A missing `dir` shows that its replacement
+    /// is complete, because it is renamed only then.
     pub fn finish_replacing(dir: &Path) -> io::Result<()> {
         let spare = beside(dir, SPARE);
         if dir.exists() || !spare.is_dir() || Self::kept(dir)?.is_empty() {
@@ -158,7 +164,7 @@ impl RealDisk {
         sync_directory(dir.parent().unwrap_or(Path::new(".")))
     }
 
-    /// The documents beside the segments.
+    /// The meta files in the log's directory.
     pub fn notes(&self) -> MetaFiles {
         MetaFiles::of(self.directory.clone())
     }
@@ -226,7 +232,7 @@ impl Disk for RealDisk {
             }
         };
         std::thread::scope(|scope| {
-            // This thread reads all that is left, also if no other one can be started.
+            // This thread reads, too, so all files are read even if no other thread can be started.
             (1..readers).for_each(|_| drop(std::thread::Builder::new().spawn_scoped(scope, read)));
             read();
         });
@@ -282,6 +288,7 @@ impl Directory {
 
     fn make_zeros(&self, name: &str, len: u64, spare: u64) -> io::Result<()> {
         match fs::metadata(self.path.join(name)) {
+            // An earlier attempt may have failed between the rename and the fsync of the directory.
             Ok(found) if found.len() == len => return self.itself.sync_all(),
             Ok(found) => return Err(another_length(name, found.len(), len)),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -290,7 +297,8 @@ impl Directory {
         if spare > 0 {
             self.check_free_space(len + spare)?;
         }
-        // About as much was written since the last one was made. Before the first, nothing is known.
+        // About `len` bytes were written since the last segment was created, so this gives the
+        // bytes per fsync. Before the first segment the count is 0, and zeros are written.
         let syncs = self.syncs.swap(0, Ordering::Relaxed);
         self.write_atomically(name, |file| {
             if (self.reserves || are_few(syncs, len)) && reserve(file, len)? {
@@ -312,6 +320,7 @@ impl Directory {
             bytes.clear();
             match File::open(self.path.join(name)).and_then(|mut it| it.read_to_end(&mut bytes)) {
                 Ok(_) => reader.examine(name, &bytes),
+                // Keep going: one unreadable segment must not hold up the compaction of the others.
                 Err(why) => result = Err(why),
             }
         }
@@ -320,6 +329,8 @@ impl Directory {
 
     fn trim(&self, saved: &[(FileName, Vec<u8>)], gone: &[FileName]) -> io::Result<()> {
         let notes = MetaFiles::of(self.clone());
+        // The checkpoint must be durable first, because recovery takes any missing segment that it
+        // does not list for damage.
         saved.iter().try_for_each(|(name, bytes)| notes.put(name, bytes))?;
         gone.iter().try_for_each(|name| match fs::remove_file(self.path.join(name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -328,12 +339,14 @@ impl Directory {
     }
 }
 
-/// Whether so many syncs are few for so many bytes that were written.
+/// Whether there were so few fsyncs for `bytes` of data that `fallocate` is cheaper than writing
+/// zeros.
 fn are_few(syncs: u64, bytes: u64) -> bool {
     (1..=bytes / SYNC_BYTES).contains(&syncs)
 }
 
-/// Gives a file so many bytes of the disk, which are zeros. Returns `false` if the file system cannot do that.
+/// Preallocates `len` bytes, which read as zeros. Returns `false` if the file system does not
+/// support that.
 fn reserve(file: &mut File, len: u64) -> io::Result<bool> {
     use rustix::fs::{FallocateFlags, fallocate};
     use rustix::io::Errno;
@@ -375,7 +388,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let disk = RealDisk::open(dir.path()).unwrap();
             is_all_zeros(if reserves { disk.reserving() } else { disk });
-            // Its space is taken from the disk at once, so no append fails for lack of space.
+            // The space is allocated up front, so no append fails for lack of space.
             let file = fs::metadata(dir.path().join("x")).unwrap();
             assert!(file.blocks() * 512 >= file.len(), "{reserves}");
         }

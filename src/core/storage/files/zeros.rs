@@ -1,15 +1,16 @@
-//! The bytes that nothing was written to.
+//! The zeros in the unused part of a segment.
 
 use std::ops::Range;
 
-/// As many zeros as are written at a time.
+/// A buffer of zeros, whose size is the size of one write.
 pub(in crate::storage) static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
-/// As many bytes as are compared at a time.
+/// The number of bytes that are compared at a time.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// The places from the first to the last byte that is not zero.
+/// The range from the first to the last non-zero byte, or `None` if all bytes are zero.
 ///
-/// A segment is mostly zeros, and every start reads all of it: whole blocks are compared, which is fast in any build.
+/// The last segments are mostly zeros, and every start reads them. So whole blocks are compared,
+/// which is fast even in a debug build.
 pub(in crate::storage) fn written(bytes: &[u8]) -> Option<Range<usize>> {
     let is_written = |block: &&[u8]| **block != ZEROS[..block.len()];
     let some = |byte: &u8| *byte != 0;

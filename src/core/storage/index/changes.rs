@@ -1,7 +1,7 @@
-//! The changes that records make to the index.
+//! Applies records to the index.
 //!
-//! Invariant: a record changes the index in the same way whether it was staged a moment ago or read back at the start.
-//! Not here: what is asked of the index (`slots`).
+//! Invariant: a record changes the index in the same way whether it was just staged or is replayed
+//! at startup. Not here: queries (`slots`).
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::ring::{Slot, Token};
 use crate::storage::{HintHead, HintId, ValuePointer};
 
 impl Index {
-    /// Replaces the key's entry, and adds the dots to the slot's clock. Values that expire must be named after that
-    /// ([`Index::expire`]).
+    /// Replaces the key's entry, and adds the dots to the slot's clock. The caller must then
+    /// register the values that expire with [`Index::expire`].
     pub(in crate::storage) fn put_entry(
         &mut self,
         slot: Slot,
@@ -32,9 +32,12 @@ impl Index {
         let recorded = self.recording;
         let now = (!entry.is_empty()).then(|| IndexEntry::new(entry, recorded));
         if now.is_none() {
+            // The record hides the key's older records, so compaction must rewrite it as long as
+            // they may exist.
             self.space.add_tombstone(recorded, space::record_bytes(key.len()));
         }
         if now.is_none() && deletes.is_empty() {
+            // Not even the delete log refers to the record, so it is garbage from the start.
             self.space.add_garbage(recorded, space::record_bytes(key.len()));
         }
         if let Some(IndexEntry::Full(other)) = &now {
@@ -43,7 +46,7 @@ impl Index {
         self.replace_entry(slot, token, key, dots, now);
     }
 
-    /// The same for an entry with one value and no residual.
+    /// Like [`Index::put_entry`], for an entry with one value and no residual context.
     pub(in crate::storage) fn put_value(
         &mut self,
         slot: Slot,
@@ -61,6 +64,7 @@ impl Index {
             let logged = LoggedDelete { recorded, key: PackedKey::new(key) };
             self.space.add_live(logged.bytes());
             match self.slot_mut(slot).deletes.insert(*dot, logged) {
+                // Compaction has rewritten this delete, so its earlier record is garbage.
                 Some(before) => self.space.mark_garbage(before.recorded, before.bytes()),
                 None => self.delete_count += 1,
             }
@@ -80,7 +84,7 @@ impl Index {
         self.replace_entry_at(spot, (slot, token, key), dots, now);
     }
 
-    /// Replaces the entry of a key that was found there.
+    /// Replaces the entry of a key, given the result of looking that key up.
     pub(in crate::storage) fn replace_entry_at(
         &mut self,
         spot: Lookup,
@@ -125,6 +129,7 @@ impl Index {
         if let Some(IndexEntry::Full(other)) = &before {
             self.memory -= other.renewal_memory();
         }
+        // Forget the expiry of every previous value. The caller registers those that survive again.
         if let Some(before) = before.filter(|_| !self.expiries.is_empty()) {
             before.each_dot(|dot| self.expiries.remove(token, dot));
         }
@@ -132,12 +137,13 @@ impl Index {
 
     /// Adds these dots to the slot's clock.
     pub(in crate::storage) fn join_clock(&mut self, slot: Slot, clock: &DotSet) {
+        // The next checkpoint replaces clock records, so compaction never has to move them.
         self.space.add_garbage(self.recording, set_bytes(clock));
         self.fingerprints.changed(slot);
         self.slot_mut(slot).clock.union(clock);
     }
 
-    /// Allows the delete log to drop these dots.
+    /// Raises the slot's low-water mark, and drops the deletes that it covers from the delete log.
     pub(in crate::storage) fn raise_mark(&mut self, slot: Slot, mark: &DotSet) {
         let number = slot;
         let slot = self.slot_mut(number);
@@ -150,7 +156,7 @@ impl Index {
             !marked
         });
         if deletes.is_empty() {
-            // An emptied tree keeps its last node.
+            // An emptied `BTreeMap` keeps its last node, so replace it to free the memory.
             *deletes = BTreeMap::new();
             self.with_deletes.remove(&number);
         }
@@ -162,11 +168,13 @@ impl Index {
     pub(in crate::storage) fn put_hint(&mut self, id: HintId, head: HintHead) {
         self.next_hint = self.next_hint.max(HintId(id.0 + 1));
         self.space.add_live(hint_bytes(&head));
+        // The ID is already there if compaction has rewritten the hint.
         let before = self.hints.insert(id, (self.recording, head));
         self.drop_hint(before);
     }
 
     pub(in crate::storage) fn remove_hint(&mut self, id: HintId) {
+        // This record may be the only trace of the ID that is left in the log.
         self.next_hint = self.next_hint.max(HintId(id.0 + 1));
         let before = self.hints.remove(&id);
         self.space.add_garbage(self.recording, HINT_DONE_BYTES);
@@ -181,10 +189,10 @@ impl Index {
     }
 }
 
-/// The bytes of the record that a hint was delivered.
+/// The approximate size of the record that marks a hint as delivered.
 const HINT_DONE_BYTES: u64 = 8;
 
-/// About how many bytes the record of a hint has.
+/// The approximate size of a hint's record.
 fn hint_bytes(head: &HintHead) -> u64 {
     let values = head.delta.values.iter().map(|(_, place)| space::value_bytes(*place));
     space::record_bytes(head.key.as_bytes().len())
@@ -192,7 +200,7 @@ fn hint_bytes(head: &HintHead) -> u64 {
         + head.delta.renewals.bytes()
 }
 
-/// About how many bytes a record with a set of dots has.
+/// The approximate size of a record with this dot set.
 fn set_bytes(set: &DotSet) -> u64 {
     8 + set.by_actor().map(|(_, runs)| 8 + 2 * runs.run_count() as u64).sum::<u64>()
 }

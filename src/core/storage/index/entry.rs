@@ -1,31 +1,34 @@
-//! The entry of a key as the index keeps it, and the bytes of the log that it keeps alive.
+//! A key's entry in memory, and the accounting of the log bytes that it keeps live.
 //!
-//! Not here: the order of the keys (`ordered`), and the log's bytes in sum (`worth`).
+//! Not here: the order of the keys (`ordered`), and the totals of live bytes and garbage (`space`).
 
 use super::space::{self, SpaceUsage};
 use crate::causality::{Dot, DotSet, Entry, Renewals};
 use crate::storage::{ValuePointer, VictimSegments};
 
-/// A key's entry in 32 bytes if it has one value, no renewal and no residual, as most have.
+/// A key's entry in the index. The common case of one value, no renewal and no residual context
+/// fits into 32 bytes without an allocation.
 pub(in crate::storage) enum IndexEntry {
     Single(Dot, ValuePointer),
     Full(Box<FullEntry>),
 }
 
-/// Any other entry.
+/// An entry with several values or none, with renewals, or with a residual context.
 pub(in crate::storage) struct FullEntry {
     entry: Entry<ValuePointer>,
-    /// The segment of its record. (An entry with one value has its record in the value's segment or a later one.)
+    /// The segment of the entry's record. A `Single` entry does not store this: its record is in
+    /// the value's segment or a later one.
     recorded: u32,
 }
 
 const _: () = assert!(size_of::<IndexEntry>() == 32);
 
-/// The memory of a renewed entry besides its renewals: its box, its list of values, and the allocator's headers.
+/// The memory of a renewed entry besides its renewals: its box, its list of values, and the
+/// allocator's headers.
 const RENEWED_BYTES: u64 = 192;
 
 impl FullEntry {
-    /// Its value, if that and its renewals are all that it has.
+    /// The entry's only value, if the entry has nothing but that value and its renewals.
     #[cold]
     pub(in crate::storage) fn renewed_value(&self) -> Option<(Dot, ValuePointer)> {
         let is_plain = self.entry.residual().is_empty() && !self.entry.awaits_value();
@@ -39,7 +42,8 @@ impl FullEntry {
         self.entry.renewals()
     }
 
-    /// The memory that it takes because of its renewals. Most keys of a session store have one, so this counts.
+    /// The memory that the entry takes because of its renewals. It is counted because most keys of
+    /// a session store have a renewal.
     pub(in crate::storage) fn renewal_memory(&self) -> u64 {
         if self.renewals().is_empty() { 0 } else { RENEWED_BYTES + self.renewals().memory() }
     }
@@ -48,7 +52,8 @@ impl FullEntry {
 impl IndexEntry {
     pub(in crate::storage) fn new(entry: Entry<ValuePointer>, recorded: u32) -> Self {
         match entry.values() {
-            // The copy has no spare capacity, which would be several times the size of one renewal.
+            // Cloning drops the spare capacity, which would be several times the size of one
+            // renewal.
             _ if !entry.renewals().is_empty() => {
                 IndexEntry::Full(Box::new(FullEntry { entry: entry.clone(), recorded }))
             }
@@ -73,7 +78,7 @@ impl IndexEntry {
         }
     }
 
-    /// Whether its record or a value of it lies in one of these segments.
+    /// Whether the entry's record or one of its values is in a victim segment.
     pub(in crate::storage) fn has_data_in(&self, going: &VictimSegments) -> bool {
         match self {
             IndexEntry::Single(_, place) => going.has(place.segment),
@@ -84,7 +89,7 @@ impl IndexEntry {
         }
     }
 
-    /// The size of its values as stored.
+    /// The stored size of the entry's values.
     #[inline]
     pub(in crate::storage) fn bytes(&self) -> u64 {
         match self {
@@ -93,7 +98,8 @@ impl IndexEntry {
         }
     }
 
-    /// The segment of its record, or an earlier one that its value lies in.
+    /// The segment of the entry's record. For a `Single` entry this is the value's segment, which
+    /// may be an earlier one.
     pub(in crate::storage) fn record_segment(&self) -> u32 {
         match self {
             IndexEntry::Single(_, place) => place.segment,
@@ -132,7 +138,7 @@ impl IndexEntry {
     }
 }
 
-/// The entry of a key was replaced.
+/// Updates the counts of live bytes and garbage when a key's entry changes from `before` to `now`.
 pub(in crate::storage) fn account_replacement(
     worth: &mut SpaceUsage,
     key: &[u8],
@@ -140,13 +146,14 @@ pub(in crate::storage) fn account_replacement(
     now: Option<&IndexEntry>,
 ) {
     let short = space::short_record_bytes(key);
-    // The usual overwrite needs only one search for a segment.
+    // A plain overwrite is handled separately, so that it looks up only one segment.
     if let (Some(IndexEntry::Single(_, before)), Some(IndexEntry::Single(_, now))) = (before, now)
         && before != now
     {
         worth.add_live(short + space::value_bytes(*now));
         return worth.mark_garbage(before.segment, short + space::value_bytes(*before));
     }
+    // A value in both entries stays where it is, so it is neither new nor garbage.
     let kept = |other: Option<&IndexEntry>, place: ValuePointer| {
         other.is_some_and(|held| held.has_pointer(place))
     };

@@ -1,7 +1,8 @@
-//! When values expire: kept for those alone that do.
+//! The expiry times of the values that have a TTL.
 //!
-//! Invariant: it names exactly the live values with a lifetime, each once. A value's key is not kept: the index finds it
-//! by its token. Not here: what happens when a time has come (`shard`).
+//! Invariant: every live value with a TTL is listed exactly once, and no other value is. Keys are
+//! not stored here, because the index finds a key by its token. Not here: deleting expired values
+//! (`shard`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -9,10 +10,10 @@ use std::ops::Bound::{Excluded, Unbounded};
 use crate::causality::Dot;
 use crate::ring::Token;
 
-/// A value that expires: when, in milliseconds since 1970, the token of its key, and its dot.
+/// A value with a TTL: its expiry in milliseconds since 1970, its key's token, and its dot.
 pub type Expiry = (u64, Token, Dot);
 
-/// The memory of one value here: measured, in two trees whose nodes are a little more than half full.
+/// The measured memory per value, in two B-trees whose nodes are a little more than half full.
 const BYTES_PER_VALUE: u64 = 120;
 
 /// The values of a shard that expire.
@@ -20,7 +21,7 @@ const BYTES_PER_VALUE: u64 = 120;
 pub(in crate::storage) struct Expiries {
     /// When each value expires.
     of: BTreeMap<(Token, Dot), u64>,
-    /// The same, the earliest first.
+    /// The values in order of expiry.
     order: BTreeSet<Expiry>,
 }
 
@@ -29,7 +30,7 @@ impl Expiries {
         self.of.is_empty()
     }
 
-    /// The memory that it takes.
+    /// The approximate memory use in bytes.
     pub(in crate::storage) fn memory(&self) -> u64 {
         self.of.len() as u64 * BYTES_PER_VALUE
     }
@@ -39,7 +40,7 @@ impl Expiries {
         self.of.get(&(token, dot)).copied()
     }
 
-    /// A live value expires then.
+    /// Sets the expiry of a live value.
     pub(in crate::storage) fn insert(&mut self, token: Token, dot: Dot, at: u64) {
         if let Some(before) = self.of.insert((token, dot), at) {
             self.order.remove(&(before, token, dot));
@@ -47,14 +48,14 @@ impl Expiries {
         self.order.insert((at, token, dot));
     }
 
-    /// A value is gone.
+    /// Forgets a value that was replaced or deleted.
     pub(in crate::storage) fn remove(&mut self, token: Token, dot: Dot) {
         if let Some(at) = self.of.remove(&(token, dot)) {
             self.order.remove(&(at, token, dot));
         }
     }
 
-    /// The values after this one, the earliest first.
+    /// The values after `last`, in order of expiry.
     pub(in crate::storage) fn after(
         &self,
         last: Option<Expiry>,

@@ -1,27 +1,29 @@
-//! The fingerprint of each slot's clock, by which replicas compare their copies each second.
+//! Cached fingerprints of the slots' clocks, which anti-entropy compares between replicas every
+//! second.
 //!
-//! They lie side by side, because such a comparison needs all of them: to fetch each from its slot would wait for memory
-//! thousands of times.
+//! The fingerprints are in one array because a comparison needs all of them. Fetching each from its
+//! slot would cause thousands of cache misses.
 //!
-//! Invariant: a fingerprint is that of the present clock, if the store says when a clock [changes](Fingerprints::changed).
+//! Invariant: a returned fingerprint is that of the current clock, provided that the store reports
+//! every [change](Fingerprints::changed).
 
 use std::cell::Cell;
 
 use crate::ring::{SLOTS, Slot};
 
-/// Slots whose marks share a number.
+/// The number of slots whose stale bits share one word.
 const GROUP: usize = u64::BITS as usize;
 
 /// The fingerprints, by slot number.
 pub(in crate::storage) struct Fingerprints {
     known: Box<[Cell<u64>]>,
-    /// A bit for each slot whose clock has changed since its fingerprint was computed. So few bytes that a write finds them
-    /// in the processor's cache.
+    /// One bit for each slot whose clock has changed since its fingerprint was computed. The bitmap
+    /// is small enough to stay in the CPU cache, so setting a bit costs a write little.
     stale: Box<[Cell<u64>]>,
 }
 
 impl Fingerprints {
-    /// Those of empty clocks.
+    /// The fingerprints of empty clocks.
     pub(in crate::storage) fn new() -> Self {
         let zeros = |len: usize| vec![Cell::new(0); len].into_boxed_slice();
         Fingerprints {
@@ -30,7 +32,7 @@ impl Fingerprints {
         }
     }
 
-    /// A slot's clock has changed, or will before the next question.
+    /// Records that a slot's clock has changed, or will change before the next query.
     pub(in crate::storage) fn changed(&self, slot: Slot) {
         let (group, bit) = stale_bit(slot);
         self.stale[group].set(self.stale[group].get() | bit);
@@ -48,12 +50,13 @@ impl Fingerprints {
         })
     }
 
-    /// A slot's clock is empty again. All other changes make it grow.
+    /// Records that a slot was reset. That is the only change that does not grow a clock.
     pub(in crate::storage) fn emptied(&self, slot: Slot) {
         self.known[usize::from(slot.number())].set(0);
     }
 
-    /// Whether a slot's clock is known not to be empty, without a look at it.
+    /// Whether the cached fingerprint shows that a slot's clock is not empty. `false` proves
+    /// nothing.
     pub(in crate::storage) fn shows_dots(&self, slot: Slot) -> bool {
         self.known[usize::from(slot.number())].get() != 0
     }

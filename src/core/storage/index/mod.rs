@@ -1,8 +1,10 @@
-//! The keys in memory: which there are, and where in the log their values lie.
+//! The in-memory index: all keys, with pointers to their values in the log.
 //!
-//! `slots` is the index of a shard. It keeps the keys of each slot in an `ordered` table of `packed` keys, each with
-//! the entry that is `held` for it. Beside them are the `fingerprints` of the slots' clocks, the values that expire
-//! (`expiries`), and how much of the log still counts (`worth`). Not here: bytes of values.
+//! `slots` is the index of one shard, and `changes` applies records to it. Each slot has an
+//! `ordered` table that maps `packed` keys to their `entry`. The index also has the `fingerprints`
+//! of the slots' clocks, the `expiries` of values with a TTL, and the counts of live bytes and
+//! garbage (`space`). `victims` finds the data that compaction must move. Not here: the bytes of
+//! values.
 
 mod changes;
 pub(super) mod entry;

@@ -1,28 +1,31 @@
-//! The keys of a slot, ordered by (token, key), in a table.
+//! The keys of a slot, in a hash table that is also ordered by (token, key).
 //!
-//! It is a hash table whose hash is the token itself. A key's *home* is the cell that its token points at, and homes
-//! ascend with tokens. Keys lie in order, each at its home or behind it, and no cell in between is free. So a look-up
-//! reads the home and a few cells behind it, and a walk reads the cells one after the other.
+//! The table uses linear probing with the token as an order-preserving hash. A key's *home* is the
+//! cell that its token maps to, so homes ascend with tokens. Keys are stored in order, each at its
+//! home or after it, with no free cell in between. A look-up therefore reads the home and a few
+//! following cells, and an ordered walk reads the cells sequentially.
 //!
-//! The cells lie in blocks of one size, and the table grows by an eighth. So four fifths of the cells are full, and no
-//! smaller tables leave holes in the process's memory that nothing else fits into.
+//! Cells are allocated in blocks of one size, and the table grows by an eighth at a time. This
+//! keeps the load factor near four fifths, and avoids the heap fragmentation that freed tables of
+//! many sizes would cause.
 //!
-//! Anybody can find keys with nearby tokens, because the hash has no secret. These make long runs of full cells, so the
-//! search in a run takes ever longer steps.
+//! The hash is not keyed, so anyone can construct keys with nearby tokens, which form long runs of
+//! full cells. The search within a run is exponential to keep such look-ups fast.
 //!
-//! Invariant: walks give what a sorted map would give. Not here: what is kept for a key (`held`).
+//! Invariant: a walk gives the same result as a sorted map. Not here: what is stored for a key
+//! (`entry`).
 
 use super::packed::PackedKey;
 use crate::ring::{Slot, Token};
 
-/// The bits of a token below its slot.
+/// The number of a token's low bits that are not its slot number.
 const WITHIN_SLOT: u32 = 50;
-/// The cells of a block.
+/// The number of cells in a block.
 const BLOCK: usize = 8;
-/// Most keys lie at most so many cells behind their home.
+/// Most keys are within this many cells of their home.
 const NEAR: usize = 5;
 
-/// The token of a free cell. A key may have it, too.
+/// The token of a free cell. A real key may have the same token.
 const FREE: Token = Token(u64::MAX);
 
 /// A key with its value.
@@ -32,16 +35,17 @@ struct Cell<V> {
     value: V,
 }
 
-/// The cell of a key, until the table changes.
+/// The result of looking up a key. It is valid until the table changes.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) enum Lookup {
-    /// The key is there.
+    /// The key is in this cell.
     Taken(usize),
-    /// It is not, and belongs there.
+    /// The key is absent, and would be inserted at this cell.
     Free(usize),
 }
 
-/// Some cells. Their tokens lie side by side, so that a search waits for memory once, and then for the cell that it found.
+/// A block of cells. The tokens are contiguous, so that a search has one cache miss for the tokens
+/// and one for the cell that it finds.
 #[derive(Debug)]
 struct Block<V> {
     tokens: [Token; BLOCK],
@@ -51,7 +55,7 @@ struct Block<V> {
 /// A cell's contents while they are moved.
 type Carried<V> = (Token, Option<Cell<V>>);
 
-/// The fewest blocks that so many keys can be put into.
+/// The minimum number of blocks that hold this many keys without growing.
 fn blocks_for(keys: usize) -> usize {
     keys.div_ceil(BLOCK / 8 * 7)
 }
@@ -61,7 +65,8 @@ impl<V> Block<V> {
         Box::new(Block { tokens: [FREE; BLOCK], cells: [const { None }; BLOCK] })
     }
 
-    /// Moves the cells from one place to another by one, the first one in and the last one out.
+    /// Shifts the cells `from..=to` right by one. `carried` enters at `from`, and receives the cell
+    /// that leaves at `to`.
     fn shift_right(&mut self, from: usize, to: usize, carried: &mut Carried<V>) {
         self.tokens[from..=to].rotate_right(1);
         self.cells[from..=to].rotate_right(1);
@@ -69,7 +74,8 @@ impl<V> Block<V> {
         std::mem::swap(&mut self.cells[from], &mut carried.1);
     }
 
-    /// The same in the other direction.
+    /// Shifts the cells `from..=to` left by one. `carried` enters at `to`, and receives the cell
+    /// that leaves at `from`.
     fn shift_left(&mut self, from: usize, to: usize, carried: &mut Carried<V>) {
         self.tokens[from..=to].rotate_left(1);
         self.cells[from..=to].rotate_left(1);
@@ -84,7 +90,7 @@ pub(in crate::storage) struct OrderedTable<V> {
     /// The first token of the slot.
     first: u64,
     blocks: Vec<Box<Block<V>>>,
-    /// The number of cells that tokens point at. A few cells follow them.
+    /// The number of cells that tokens map to. A few overflow cells follow them.
     homes: usize,
     len: usize,
     /// The memory of keys that do not fit into their cell.
@@ -101,13 +107,13 @@ impl<V> OrderedTable<V> {
         self.len == 0
     }
 
-    /// The memory that it takes, without that which values refer to.
+    /// The allocated memory, excluding what the values point to.
     pub(in crate::storage) fn memory(&self) -> usize {
         self.blocks.len() * size_of::<Block<V>>() + self.long_keys
     }
 
-    /// The memory that its keys need in a table that grows, where four fifths of the cells are full. Cells that deletes
-    /// have freed do not count, because the next keys take them.
+    /// The memory that the keys need at the typical load factor of four fifths. Cells that deletes
+    /// have freed are not counted, because new keys will reuse them.
     pub(in crate::storage) fn needed_memory(&self) -> usize {
         self.len * (size_of::<Block<V>>() / BLOCK) * 5 / 4 + self.long_keys
     }
@@ -125,7 +131,7 @@ impl<V> OrderedTable<V> {
         self.blocks.get(at / BLOCK).map_or(FREE, |block| block.tokens[at % BLOCK])
     }
 
-    /// Whether a cell is taken by a key before this place in the order.
+    /// Whether cell `at` holds a key that sorts before (`token`, `key`).
     fn is_before(&self, at: usize, token: Token, key: &[u8]) -> bool {
         let found = self.token(at);
         found < token
@@ -137,9 +143,10 @@ impl<V> OrderedTable<V> {
         ((u128::from(within) * self.homes as u128) >> WITHIN_SLOT) as usize
     }
 
-    /// The first cell that is free or not before this place in the order.
+    /// The first cell, from the token's home on, that is free or does not sort before the key.
     fn seek(&self, token: Token, key: &[u8]) -> usize {
-        // All cells before the place are full, so a free one ends the search.
+        // Exponential search, then binary search. All cells between the home and the key's position
+        // are full, so a free cell ends the search.
         let is_before = |at| self.is_before(at, token, key);
         let (mut from, mut step) = (self.home(token), 1);
         while is_before(from + step - 1) {
@@ -158,32 +165,34 @@ impl<V> OrderedTable<V> {
         from
     }
 
-    /// The first cell that has no smaller token, if it is near the token's home; otherwise one before it. It takes no
-    /// branch on what it reads, so the processor never guesses wrong and waits for several look-ups together.
+    /// The first cell whose token is not smaller, if that cell is near the token's home, and
+    /// otherwise an earlier cell. The code is branch-free, so that there are no mispredictions and
+    /// the cache misses of several look-ups overlap.
     fn near(&self, token: Token) -> usize {
         let home = self.home(token);
         home + (home..home + NEAR).map(|at| usize::from(self.token(at) < token)).sum::<usize>()
     }
 
-    /// Reads the place of the block that a look-up of this token will need. The result means nothing.
+    /// Loads the pointer to the block that a look-up of this token will need. The result is
+    /// meaningless.
     pub(in crate::storage) fn prefetch_block(&self, token: Token) -> u64 {
         self.blocks
             .get(self.home(token) / BLOCK)
             .map_or(0, |block| std::ptr::from_ref(&**block).addr() as u64)
     }
 
-    /// Reads the tokens that it will compare.
+    /// Loads the tokens that a look-up of this token will compare. The result is meaningless.
     pub(in crate::storage) fn prefetch_tokens(&self, token: Token) -> u64 {
         let home = self.home(token);
         self.token(home).0 ^ self.token(home + NEAR - 1).0
     }
 
-    /// The key and the value that it will probably find.
+    /// The key and value that a look-up of this token will probably find.
     pub(in crate::storage) fn likely(&self, token: Token) -> Option<(&PackedKey, &V)> {
         self.cell(self.near(token)).map(|cell| (&cell.key, &cell.value))
     }
 
-    /// The cell of a key.
+    /// Looks up a key.
     pub(in crate::storage) fn find(&self, token: Token, key: &[u8]) -> Lookup {
         let has = |at| self.token(at) == token && self.cell(at).is_some_and(|it| it.key.is(key));
         let near = self.near(token);
@@ -198,7 +207,7 @@ impl<V> OrderedTable<V> {
         self.at(self.find(token, key))
     }
 
-    /// The value in the cell that [`Ordered::find`] found.
+    /// The value in the cell that [`OrderedTable::find`] found.
     pub(in crate::storage) fn at(&self, spot: Lookup) -> Option<&V> {
         match spot {
             Lookup::Taken(at) => self.cell(at).map(|cell| &cell.value),
@@ -206,17 +215,18 @@ impl<V> OrderedTable<V> {
         }
     }
 
-    /// The value in a cell that [`Ordered::find`] found taken.
+    /// The value in a cell that [`OrderedTable::find`] found taken.
     pub(in crate::storage) fn value_mut(&mut self, at: usize) -> &mut V {
         let cell = self.blocks[at / BLOCK].cells[at % BLOCK].as_mut();
         &mut cell.expect("the table did not change since").value
     }
 
-    /// Adds a key that is not there, at the cell that [`Ordered::find`] found free.
+    /// Inserts an absent key at the position that [`OrderedTable::find`] returned.
     pub(in crate::storage) fn insert(&mut self, at: usize, token: Token, key: &[u8], value: V) {
         let mut at = at;
         if self.len >= self.capacity() / 8 * 7 {
             self.rebuild(self.blocks.len() + (self.blocks.len() / 8).max(1));
+            // The rebuild has moved the keys, so the caller's position is stale.
             at = self.seek(token, key);
         }
         let free = (at..self.capacity()).find(|at| self.cell(*at).is_none()).unwrap_or_else(|| {
@@ -234,8 +244,10 @@ impl<V> OrderedTable<V> {
         }
     }
 
-    /// Removes the key in a cell that [`Ordered::find`] found taken.
+    /// Removes the key in a cell that [`OrderedTable::find`] found taken.
     pub(in crate::storage) fn remove(&mut self, at: usize) -> V {
+        // Backward-shift deletion: a look-up stops at a free cell, so the keys that were pushed
+        // past this cell must move back.
         let is_displaced =
             |at: &usize| self.cell(*at).is_some() && self.home(self.token(*at)) < *at;
         let mut last = at + (at + 1..self.capacity()).take_while(is_displaced).count();
@@ -257,7 +269,7 @@ impl<V> OrderedTable<V> {
         cell.value
     }
 
-    /// Makes room for so many more keys.
+    /// Makes room for `more` additional keys.
     pub(in crate::storage) fn reserve(&mut self, more: usize) {
         let blocks = blocks_for(self.len + more);
         if blocks > self.blocks.len() {
@@ -265,7 +277,7 @@ impl<V> OrderedTable<V> {
         }
     }
 
-    /// Gives memory back, if there is much more than the keys need.
+    /// Shrinks the table if it is much larger than its keys need.
     pub(in crate::storage) fn shrink_to_fit(&mut self) {
         let blocks = blocks_for(self.len);
         if self.len == 0 || self.blocks.len() > blocks + (blocks / 8).max(1) {
@@ -273,7 +285,7 @@ impl<V> OrderedTable<V> {
         }
     }
 
-    /// Spreads all keys over so many blocks.
+    /// Redistributes all keys over this number of blocks.
     fn rebuild(&mut self, blocks: usize) {
         let cells = self.blocks.iter_mut().flat_map(|block| {
             let Block { tokens, cells } = &mut **block;
@@ -286,6 +298,7 @@ impl<V> OrderedTable<V> {
         self.blocks.truncate(blocks);
         self.blocks.reserve_exact(blocks - self.blocks.len());
         self.blocks.resize_with(blocks, Block::new);
+        // Keys only move right of their home, so leave overflow cells at the end.
         self.homes = self.capacity() - self.capacity() / 16;
         let mut next = 0;
         for (token, cell) in cells {
@@ -299,7 +312,7 @@ impl<V> OrderedTable<V> {
         }
     }
 
-    /// All keys behind a place in the order, or all.
+    /// The keys that sort after `after`, or all keys, in order.
     pub(in crate::storage) fn walk<'a>(
         &'a self,
         after: Option<(Token, &[u8])>,

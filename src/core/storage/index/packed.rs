@@ -1,4 +1,4 @@
-//! A key in 24 bytes: short ones in place, longer ones on the heap.
+//! A key in 24 bytes: short keys are inline, and longer ones are on the heap.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -7,17 +7,17 @@ use bytes::Bytes;
 
 use crate::key::{DEFAULT_FRONT, Key};
 
-/// Keys up to this many bytes need no memory of their own: with their bucket, or without it in the default one.
+/// The maximum size of an inline key. The bucket's name counts, unless it is the default bucket.
 const INLINE_BYTES: usize = 22;
 
 /// A key's bytes.
 #[derive(Debug, Clone)]
 pub(in crate::storage) enum PackedKey {
-    /// Up to [`INLINE_BYTES`].
+    /// A key of up to [`INLINE_BYTES`].
     Inline { len: u8, bytes: [u8; INLINE_BYTES] },
-    /// The same, behind [`DEFAULT_FRONT`].
+    /// A key of up to [`INLINE_BYTES`] after the prefix [`DEFAULT_FRONT`], which is not stored.
     InDefault { len: u8, bytes: [u8; INLINE_BYTES] },
-    /// More.
+    /// A longer key.
     Heap(Box<[u8]>),
 }
 
@@ -43,7 +43,7 @@ impl PackedKey {
         }
     }
 
-    /// The front that is left out, and the rest.
+    /// The prefix that is not stored, and the stored rest.
     #[inline]
     fn parts(&self) -> (&'static [u8], &[u8]) {
         match self {
@@ -53,7 +53,7 @@ impl PackedKey {
         }
     }
 
-    /// Whether it is the key with these bytes.
+    /// Whether this key equals `key`.
     #[inline]
     pub(in crate::storage) fn is(&self, key: &[u8]) -> bool {
         match self {
@@ -62,12 +62,12 @@ impl PackedKey {
         }
     }
 
-    /// The order of this key and one with these bytes.
+    /// Compares this key with `key`.
     pub(in crate::storage) fn order(&self, key: &[u8]) -> Ordering {
         let (front, rest) = self.parts();
         match key.strip_prefix(front) {
             Some(other) => rest.cmp(other),
-            // They differ within the front, or `key` ends there.
+            // The keys differ within the prefix, or `key` ends there.
             None => front.cmp(key),
         }
     }
@@ -91,7 +91,7 @@ impl PackedKey {
         Key::from_bytes(bytes).expect("it was a key when packed")
     }
 
-    /// The bytes that it takes on the heap.
+    /// The bytes that the key takes on the heap.
     pub(in crate::storage) fn heap_bytes(&self) -> usize {
         match self {
             PackedKey::Inline { .. } | PackedKey::InDefault { .. } => 0,

@@ -1,8 +1,9 @@
-//! The part of a shard's state that is in memory: clocks, entries with the places of their values, hints.
+//! The in-memory state of a shard: clocks, entries with pointers to their values, and hints.
 //!
-//! Invariant: the index is the result of all records, applied in log order, whether they were staged a moment ago or
-//! read back at the start: both go through the same few functions here. Per slot the entries are ordered by (token,
-//! key), the order in which replicas page through a slot. Not here: bytes of values, and which data are durable.
+//! Invariant: the index is the result of applying all records in log order. Newly staged records
+//! and records replayed at startup go through the same functions. The entries of a slot are ordered
+//! by (token, key), which is the order in which anti-entropy pages through a slot. Not here: the
+//! bytes of values, and which data are durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
@@ -20,12 +21,12 @@ use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::RemovedSegments;
 use crate::storage::{HintHead, HintId, Position, ValuePointer};
 
-/// At most this part of a segment counts as dead because its end stays free.
+/// The unused end of a sealed segment counts as garbage up to the segment's length divided by this.
 const END_SHARE: u32 = 8;
 
 /// A delete in the delete log.
 pub(super) struct LoggedDelete {
-    /// The segment of its record.
+    /// The segment of the delete's record.
     pub(super) recorded: u32,
     pub(super) key: PackedKey,
 }
@@ -40,13 +41,13 @@ impl LoggedDelete {
 pub(super) struct SlotIndex {
     pub(super) clock: DotSet,
     pub(super) keys: OrderedTable<IndexEntry>,
-    /// How many of them have a value.
+    /// The number of keys that have a value.
     pub(super) key_count: u64,
     /// The size of all values as stored.
     pub(super) bytes: u64,
-    /// The delete log: deletes of which peers that lack the dot must be told.
+    /// The delete log: the deletes that anti-entropy sends to a replica that lacks their dots.
     pub(super) deletes: BTreeMap<Dot, LoggedDelete>,
-    /// Dots whose deletes may be missing from the delete log.
+    /// The low-water mark: the dots whose deletes may have been trimmed from the delete log.
     pub(super) mark: DotSet,
 }
 
@@ -65,13 +66,13 @@ impl SlotIndex {
 
 /// The clocks, entries, delete logs and hints of one shard.
 pub(in crate::storage) struct Index {
-    /// By slot number. Empty until a slot is first touched.
+    /// The slots by number. Each is `None` until it is first written to.
     pub(super) slots: Vec<Option<Box<SlotIndex>>>,
-    /// The slots that were touched: walks use these, and skip thousands of empty ones.
+    /// The slots that were written to, so that a walk can skip thousands of empty ones.
     pub(super) touched: BTreeSet<Slot>,
-    /// Those of the slots' clocks.
+    /// The fingerprints of the slots' clocks.
     pub(super) fingerprints: Fingerprints,
-    /// Each with the segment of its record.
+    /// The undelivered hints, each with the segment of its record.
     pub(super) hints: BTreeMap<HintId, (u32, HintHead)>,
     pub(super) next_hint: HintId,
     pub(super) key_count: u64,
@@ -80,15 +81,15 @@ pub(in crate::storage) struct Index {
     /// The segment of the record that is applied next.
     pub(super) recording: u32,
     pub(super) space: SpaceUsage,
-    /// Slots with a delete log, ...
+    /// The slots whose delete log is not empty.
     pub(super) with_deletes: BTreeSet<Slot>,
-    /// ... and the length of all these logs.
+    /// The total length of all delete logs.
     pub(super) delete_count: u64,
-    /// Whether synced data went missing, and the copy has not caught up since.
+    /// Whether synced data went missing, and this replica has not caught up since.
     pub(super) recovering: bool,
     /// The ring's list of retired actors, as far as this store knows it.
     pub(super) retired: RetiredActors,
-    /// Actors that are not listed yet, but whose dots are refused from now on.
+    /// Actors that are not retired yet, but whose dots are already refused.
     pub(super) refused: BTreeSet<Actor>,
     pub(super) expiries: Expiries,
 }
@@ -139,33 +140,35 @@ impl Index {
         }
     }
 
-    /// The actors that are refused and not listed.
+    /// The actors that are refused but not retired yet.
     pub(in crate::storage) fn refused(&self) -> impl Iterator<Item = Actor> + '_ {
         self.refused.iter().copied()
     }
 
-    /// The records that are applied from now on lie in this segment.
+    /// Sets the segment that holds the records that are applied next.
     pub(in crate::storage) fn record_in(&mut self, segment: u32) {
         self.recording = segment;
     }
 
-    /// How many bytes of the log count.
+    /// The counts of live bytes and garbage in the log.
     pub(in crate::storage) fn space(&self) -> &SpaceUsage {
         &self.space
     }
 
-    /// A segment got batches. Moved data share headers, so these do not count.
+    /// Accounts for `count` new batches in a segment. Their headers count as garbage, because
+    /// compaction packs many moved records under one header.
     pub(in crate::storage) fn add_batches(&mut self, segment: u32, count: u64) {
         self.space.add_garbage(segment, count * HEADER_BYTES as u64);
     }
 
-    /// Nothing more will be written to a segment of `len` bytes although so many are free. Large values leave long ends wherever
-    /// they are moved, so these count only in part: otherwise a compaction would never end.
+    /// Records that a segment of `len` bytes was sealed with `free` bytes unused. Only a part of
+    /// these counts as garbage: large values leave a long unused end wherever they are moved, so
+    /// compaction would otherwise never finish.
     pub(in crate::storage) fn seal_segment(&mut self, segment: u32, free: u32, len: u32) {
         self.space.add_garbage(segment, free.min(len / END_SHARE).into());
     }
 
-    /// These segments are gone.
+    /// Forgets the garbage of segments that were removed.
     pub(in crate::storage) fn on_segments_removed(
         &mut self,
         on_segments_removed: &RemovedSegments,
@@ -217,7 +220,8 @@ impl Index {
         })
     }
 
-    /// Computes those of all clocks that have changed. The processor fetches the memory of several together.
+    /// Recomputes the fingerprints of all changed clocks, in groups, so that the cache misses of a
+    /// group overlap.
     pub(in crate::storage) fn refresh_fingerprints(&self) {
         for slots in self.fingerprints.stale() {
             let clocks = slots.clone().map(|slot| self.clock(slot));
@@ -233,8 +237,9 @@ impl Index {
         self.slot(slot)?.keys.get(Token::of(key), key.as_bytes()).map(IndexEntry::entry)
     }
 
-    /// Reads memory that requests for these tokens will need. Each step needs what the one before it has read, so all tokens
-    /// take a step together. The result means nothing.
+    /// Loads the memory that requests for these tokens will need. Each load depends on the one
+    /// before, so all tokens take each step together and their cache misses overlap. The result is
+    /// meaningless.
     #[inline]
     pub(in crate::storage) fn prefetch(&self, tokens: &[Token]) -> u64 {
         let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
@@ -252,12 +257,12 @@ impl Index {
         heads.chain(lists).chain(near).chain(cells).fold(0, |sum, read| sum ^ read)
     }
 
-    /// So many records of this slot's keys come next.
+    /// Makes room in a slot for the keys of `count` records that are about to be replayed.
     pub(in crate::storage) fn reserve_keys(&mut self, slot: Slot, count: usize) {
         self.slot_mut(slot).keys.reserve(count);
     }
 
-    /// Gives memory back that was made for more keys than came.
+    /// Frees the room that was reserved for more keys than a slot got.
     pub(in crate::storage) fn shrink_keys(&mut self, slot: Slot) {
         if let Some(slot) = &mut self.slots[usize::from(slot.number())] {
             slot.keys.shrink_to_fit();
@@ -275,7 +280,7 @@ impl Index {
         keys.map(|(token, key, held)| ((token, key.unpack()), held.entry()))
     }
 
-    /// The keys of a slot, if it was ever touched.
+    /// The keys of a slot, if it was ever written to.
     #[inline]
     pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&OrderedTable<IndexEntry>> {
         self.slot(slot).map(|slot| &slot.keys)
@@ -338,7 +343,7 @@ impl Index {
         self.slot(slot).map_or(0, |slot| slot.key_count)
     }
 
-    /// The memory that all keys need with what is kept for them.
+    /// The memory that all keys need, including their entries and expiry times.
     #[inline]
     pub(in crate::storage) fn memory(&self) -> u64 {
         self.memory + self.expiries.memory()
@@ -349,7 +354,7 @@ impl Index {
         &self.expiries
     }
 
-    /// These live values of a key expire, each at its time.
+    /// Registers the expiry times of live values of a key.
     pub(in crate::storage) fn expire(
         &mut self,
         token: Token,
@@ -360,6 +365,8 @@ impl Index {
 
     /// The key with this token that has a value under this dot.
     pub(in crate::storage) fn key_of(&self, token: Token, dot: Dot) -> Option<Key> {
+        // The empty key sorts before all keys with this token, so the walk starts at the first of
+        // them.
         let mut keys = self.slot(token.slot())?.keys.walk(Some((token, &[])));
         let found = keys.find(|(other, _, held)| *other != token || held.has_dot(dot));
         found.filter(|(other, ..)| *other == token).map(|(_, key, _)| key.unpack())

@@ -1,92 +1,96 @@
-//! How many bytes of the log count, and how many no longer do.
+//! Counts the live bytes and the garbage in the log.
 //!
-//! Invariant: every byte that stops counting is dead in the segment where it lies, until that segment is removed. So a
-//! compaction that meets no new writes comes to an end. The sizes are estimates, a few per cent off. Not here: what follows from them (`compact`).
+//! Invariant: garbage is charged to the segment that holds it, until that segment is removed. So
+//! compaction terminates if there are no new writes. The sizes are estimates that are off by a few
+//! per cent. Not here: the decisions that use these counts (`compact`).
 
 use crate::key::DEFAULT_FRONT;
 use crate::storage::ValuePointer;
 use crate::storage::log::removed::RemovedSegments;
 
-/// The bytes of a record with a key, besides the key and the values, ...
+/// The approximate size of a long-form record, excluding its key and values.
 const RECORD_OVERHEAD: u64 = 32;
-/// ... and of one in the short form.
+/// The approximate size of a short-form record, excluding its key and value.
 const SHORT_RECORD_OVERHEAD: u64 = 4;
-/// The bytes that a value takes besides its own.
+/// The approximate overhead of each value in a record.
 const VALUE_OVERHEAD: u64 = 11;
 
-/// About how many bytes a record with a key of this length has, without values.
+/// The approximate size of a long-form record with a key of this length, excluding its values.
 pub(in crate::storage) fn record_bytes(key: usize) -> u64 {
     RECORD_OVERHEAD + key as u64
 }
 
-/// The same for the usual record of this key.
+/// The approximate size of a short-form record of this key, excluding its value.
 pub(in crate::storage) fn short_record_bytes(key: &[u8]) -> u64 {
     SHORT_RECORD_OVERHEAD + key.strip_prefix(DEFAULT_FRONT).unwrap_or(key).len() as u64
 }
 
-/// About how many bytes a value takes in a record.
+/// The approximate size of a value in a record.
 pub(in crate::storage) fn value_bytes(place: ValuePointer) -> u64 {
     VALUE_OVERHEAD + u64::from(place.len)
 }
 
-/// The bytes of a log.
+/// The live bytes and the garbage of a log.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct SpaceUsage {
     live_bytes: u64,
-    /// Ascending by segment.
+    /// The garbage of each segment, in ascending order of segments.
     segments: Vec<SegmentUsage>,
     garbage_bytes: u64,
 }
 
-/// The bytes of a segment that have no live value.
+/// The garbage and the tombstones of one segment.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::storage) struct SegmentUsage {
     segment: u32,
-    /// Those that nothing refers to.
+    /// The bytes that nothing refers to.
     pub(in crate::storage) garbage: u64,
-    /// Those of records that remove a key or a hint. They are needed while an older segment exists.
+    /// The bytes of records that remove a key or a hint. They are needed as long as an older
+    /// segment exists.
     pub(in crate::storage) tombstones: u64,
 }
 
 impl SpaceUsage {
-    /// The bytes that something refers to.
+    /// The bytes that the index refers to.
     pub(in crate::storage) fn live(&self) -> u64 {
         self.live_bytes
     }
 
-    /// All others.
+    /// The bytes that nothing refers to, in all segments.
     pub(in crate::storage) fn garbage(&self) -> u64 {
         self.garbage_bytes
     }
 
-    /// Those of one segment.
+    /// The garbage and the tombstones of one segment.
     pub(in crate::storage) fn of_segment(&self, segment: u32) -> SegmentUsage {
         self.find(segment).map(|at| self.segments[at]).unwrap_or_default()
     }
 
-    /// Bytes were written that count.
+    /// Accounts for newly written live bytes.
     pub(in crate::storage) fn add_live(&mut self, bytes: u64) {
         self.live_bytes += bytes;
     }
 
-    /// Bytes in this segment count no longer.
+    /// Turns live bytes in this segment into garbage.
     pub(in crate::storage) fn mark_garbage(&mut self, segment: u32, bytes: u64) {
         self.live_bytes -= bytes;
         self.add_garbage(segment, bytes);
     }
 
-    /// Bytes were written that the next checkpoint replaces, or that nothing refers to.
+    /// Accounts for new bytes that were never live: the next checkpoint replaces them, or nothing
+    /// refers to them.
     pub(in crate::storage) fn add_garbage(&mut self, segment: u32, bytes: u64) {
         self.segment_mut(segment).garbage += bytes;
         self.garbage_bytes += bytes;
     }
 
-    /// A record of so many bytes, live or dead, removes a key or a hint.
+    /// Accounts for a record that removes a key or a hint. The caller also counts it as live or as
+    /// garbage.
     pub(in crate::storage) fn add_tombstone(&mut self, segment: u32, bytes: u64) {
         self.segment_mut(segment).tombstones += bytes;
     }
 
-    /// Forgets the segments that are gone, and the checkpoint, which counts as segment 0.
+    /// Forgets the removed segments, and the checkpoint's records, which are charged to segment 0.
     pub(in crate::storage) fn on_segments_removed(
         &mut self,
         on_segments_removed: &RemovedSegments,

@@ -1,6 +1,6 @@
-//! Finding the data in some segments, for a compaction.
+//! Finds the live data in the victim segments of a compaction.
 //!
-//! Not here: moving it (`store`).
+//! Not here: moving the data (`store::compact`).
 
 use std::collections::BTreeMap;
 
@@ -10,24 +10,24 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::storage::{HintHead, HintId, Position, ValuePointer, VictimSegments};
 
-/// A part of a walk that looks for records in old segments.
+/// The result of one bounded search for keys with data in victim segments.
 pub(in crate::storage) enum VictimSearch {
-    /// The next key with such a record.
+    /// The next such key.
     Key(Position, Entry<ValuePointer>),
-    /// None up to here.
+    /// There is no such key up to this position, where the search reached its limit.
     NoneUpTo(Position),
-    /// None in the rest of the slot.
+    /// There is no such key in the rest of the slot.
     None,
 }
 
 impl Index {
-    /// The slots that hold anything, ascending, from this one on.
+    /// The slots that were ever written to, in ascending order from `slot` on.
     pub(in crate::storage) fn touched_from(&self, slot: Slot) -> impl Iterator<Item = Slot> + '_ {
         self.touched.range(slot..).copied()
     }
 
-    /// The next key of a slot whose data lie in the segments that go, among the `most` keys after a position. Returns
-    /// how many keys it looked at, too.
+    /// Searches at most `most` keys of a slot, after a position, for one with data in a victim
+    /// segment. Also returns the number of keys that it examined.
     pub(in crate::storage) fn next_victim_key(
         &self,
         slot: Slot,
@@ -50,7 +50,7 @@ impl Index {
         (VictimSearch::None, looked)
     }
 
-    /// The deletes in a slot's delete log whose records lie in the segments that go, by key.
+    /// The deletes in a slot's delete log whose records are in victim segments, by key.
     pub(in crate::storage) fn victim_deletes(
         &self,
         slot: Slot,
@@ -65,7 +65,7 @@ impl Index {
         old
     }
 
-    /// The first hint from this ID on whose data lie in the segments that go.
+    /// The first hint, from this ID on, whose record is in a victim segment.
     pub(in crate::storage) fn next_victim_hint(
         &self,
         from: HintId,

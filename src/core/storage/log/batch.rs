@@ -1,4 +1,4 @@
-//! A run of records that takes effect wholly or not at all.
+//! A batch: the unit of the write-ahead log, whose records take effect atomically.
 //!
 //! | offset | form | what |
 //! |---|---|---|
@@ -10,24 +10,27 @@
 //! | 16 | u64 | number of the batch, from 1, one more than the batch before |
 //! | 24 | u64 | highest batch known to be synced when this one was written |
 //! | 32 | u32 | number of records in the body |
-//! | 36 | u32 | bytes 44..48 of the batch before, 0 for the first: the link between the two |
+//! | 36 | u32 | the *link*: bytes 44..48 of the previous batch, 0 for the first |
 //! | 40 | u32 | crc32c of bytes 0..40, the body and the zeros after it |
 //! | 44 | u32 | crc32c of bytes 0..44 |
 //! | 48 | | the body: records, see `record` |
 //! | | | zeros up to a multiple of 8 |
 //!
-//! Integers are little-endian. In all future formats, bytes 0..6 and the header's checksum stay where they are, so that
-//! a release can tell a later format from a broken batch.
+//! Integers are little-endian. Bytes 0..6 and the header's checksum will stay in place in all
+//! future formats, so that a release can tell a newer format from a corrupt batch.
 //!
-//! Invariant: bytes that differ in any way from the output of [`seal`] are not a batch. The header has a checksum of
-//! its own, because its `synced` number counts even where its body is lost. A batch follows only the very one after
-//! which it was written: after a crash, a batch of an abandoned tail may come to lie behind a later batch, and its
-//! number may fit, but its link does not. Not here: where a log ends and how a bad batch is judged (`recover`).
+//! The header has its own checksum because its `synced` field is needed even if the body is lost.
+//! The link chains each batch to the exact batch that it was written after. After a crash, a batch
+//! from an abandoned tail may end up after a newer batch. Its number may fit, but its link will
+//! not.
+//!
+//! Invariant: bytes that differ in any way from the output of [`seal`] are not a batch. Not here:
+//! where a log ends, and whether a bad batch is a torn write or damage (`recover`).
 
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::{Batch, LogEnd};
 
-/// Bytes before the body.
+/// The size of a batch's header.
 pub(in crate::storage) const HEADER_BYTES: usize = 48;
 /// Batches begin at multiples of this.
 pub(in crate::storage) const ALIGNMENT: usize = 8;
@@ -40,29 +43,29 @@ const HEADER_CRC_AT: usize = 44;
 /// The header of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) struct Header {
-    /// The segment it was written into.
+    /// The segment that the batch was written to.
     pub(in crate::storage) segment: u32,
-    /// Its number.
+    /// The number of the batch.
     pub(in crate::storage) batch: Batch,
-    /// The highest batch known to be synced when it was written.
+    /// The highest batch known to be synced when this batch was written.
     pub(in crate::storage) synced: Batch,
     /// The [`Header::link`] of the batch before.
     pub(in crate::storage) previous: u32,
-    /// The next batch has this as `previous`.
+    /// The header's checksum, which the next batch stores as `previous`.
     pub(in crate::storage) link: u32,
-    /// The number of its records.
+    /// The number of records in the body.
     pub(in crate::storage) records: u32,
-    /// Its body's length in bytes.
+    /// The length of the body in bytes.
     pub(in crate::storage) body_len: u32,
 }
 
 impl Header {
-    /// Whether this batch was written after the one with which the log ended.
+    /// Whether this batch directly follows `end`, by number and by link.
     pub(in crate::storage) fn follows(&self, end: LogEnd) -> bool {
         self.batch.0 == end.batch.0 + 1 && self.previous == end.link
     }
 
-    /// The end of the log with this batch.
+    /// The end of the log after this batch.
     pub(in crate::storage) fn end(&self) -> LogEnd {
         LogEnd { batch: self.batch, link: self.link }
     }
@@ -73,23 +76,24 @@ impl Header {
     }
 }
 
-/// The reason why there is no valid batch at some place.
+/// The reason why there is no valid batch at an offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::storage) enum BatchError {
-    /// Only zeros where its header would be, or no room for one.
+    /// The header's bytes are all zero, or there is no room for a header.
     Nothing,
-    /// Something, but no intact header.
+    /// There are data, but no intact header.
     Header,
-    /// An intact header, but the body has changed since it was written.
+    /// The header is intact, but the body is torn or corrupt.
     Body(Header),
-    /// An intact batch, but not the one that follows.
+    /// The batch is intact, but does not continue the chain.
     Stray(Header),
-    /// A later release wrote it.
+    /// A later release wrote the batch.
     Format(u16),
 }
 
-/// Fills in the header of `bytes`, whose first [`HEADER_BYTES`] are free and whose rest is the body, and pads the end.
-/// `header` has all fields but the body's length and the link. Returns the link.
+/// Fills in the header and pads the end of `bytes`, which has [`HEADER_BYTES`] of room followed by
+/// the body. The body's length and the link in `header` are ignored and computed here. Returns the
+/// link.
 pub(in crate::storage) fn seal(bytes: &mut Vec<u8>, header: Header) -> u32 {
     assert!(header.synced < header.batch, "a batch cannot be synced before it is written");
     let body_len = bytes.len() - HEADER_BYTES;
@@ -111,7 +115,7 @@ pub(in crate::storage) fn seal(bytes: &mut Vec<u8>, header: Header) -> u32 {
     link
 }
 
-/// The header at the front of `bytes`, whatever its body.
+/// Reads the header at the start of `bytes`, without verifying the body.
 pub(in crate::storage) fn read_header(bytes: &[u8]) -> Result<Header, BatchError> {
     let Some(header) = bytes.get(..HEADER_BYTES) else { return Err(BatchError::Nothing) };
     if header.iter().all(|byte| *byte == 0) {
@@ -119,6 +123,8 @@ pub(in crate::storage) fn read_header(bytes: &[u8]) -> Result<Header, BatchError
     }
     let (sealed, link) = header.split_at(HEADER_CRC_AT);
     let link = u32::from_le_bytes(link.try_into().expect("the header ends with 4 bytes"));
+    // Verify the checksum before the format, so that a flipped bit is not taken for a later
+    // release.
     if !header.starts_with(&MAGIC) || crc32c::crc32c(sealed) != link {
         return Err(BatchError::Header);
     }
@@ -151,8 +157,8 @@ pub(in crate::storage) fn read(bytes: &[u8]) -> Result<(Header, &[u8]), BatchErr
     Ok((header, &padded[..header.body_len as usize]))
 }
 
-/// The batches from the start of a segment on that follow each other and the end of the log before it: for each its
-/// offset, its header and its body.
+/// The chain of batches at the start of a segment that continues the log after `before`. Yields the
+/// offset, header and body of each.
 pub(in crate::storage) fn run(
     bytes: &[u8],
     before: LogEnd,

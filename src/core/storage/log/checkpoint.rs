@@ -1,25 +1,34 @@
-//! The checkpoint of a log from which segments were removed: which ones, and what their records had said of
-//! clocks and actors.
+//! The checkpoint of a compacted log: which segments were removed, and the clocks and actor lists
+//! that their records had contributed to.
 //!
-//! It is a note (`notes`), kept twice, because the rest of the log cannot be read without it. The document:
+//! The checkpoint is a meta file. There are two copies, because the log cannot be read without it.
+//! The document has these fields:
 //!
 //! | offset | form | what |
 //! |---|---|---|
 //! | 0 | u16 | format, 2 |
-//! | 2 | u32 | the first segment that counts; earlier files are left over, and removed |
-//! | 6 | u64 | the last batch before it |
+//! | 2 | u32 | the log's first segment; earlier files are leftovers, and are removed |
+//! | 6 | u64 | the last batch before that segment |
 //! | 14 | u32 | that batch's link |
-//! | 18 | u64 | the batch after which it was made: a log that ends before is damaged |
-//! | 26 | u64 | the random part of an actor ID |
-//! | 34 | | the counters that this actor ID had reached: varint count, then slot u16 and counter varint each |
-//! | | | removed runs behind the first segment (not in format 1): varint count, then each [`Run`]: u32, u32, u64, u32, u64, u32 |
-//! | | | records, see `record`: the list of retired actors, refused actors, clocks, marks, the last hint |
+//! | 18 | u64 | the last batch before the checkpoint; a log that ends earlier is damaged |
+//! | 26 | u64 | an actor nonce (the random part of an actor ID) |
 //!
-//! Invariant: it describes a later moment than the end of the removed segments, and the log behind the last of them is applied on
-//! top of it. That gives the right state, because sets only grow, and because whatever replaces or removes something
-//! comes later in the log. Everything in it is durable in the log before it is saved. So it vouches for these batches, and
-//! none of them may be taken for a torn tail. Not here: which data must have
-//! been copied by then (`compact`).
+//! Three parts of variable length follow from offset 34 on:
+//!
+//! 1. The counters that this actor had reached: a varint count, then a slot (u16) and a counter
+//!    (varint) for each.
+//! 2. The removed runs after the first segment (not in format 1): a varint count, then each
+//!    [`RemovedRun`] as u32, u32, u64, u32, u64, u32.
+//! 3. Records (see `record`) with the retired actors, the refused actors, the clocks, the low-water
+//!    marks and the last hint ID.
+//!
+//! Invariant: the checkpoint describes a later moment than the end of the removed segments, and the
+//! log after the last of them is replayed on top of it. That gives the right state, because dot
+//! sets only grow, and because any record that replaces or removes something comes later in the
+//! log. Everything in the checkpoint is durable in the log before the checkpoint is saved. So the
+//! checkpoint proves that those batches were synced, and none of them may be taken for a torn tail.
+//!
+//! Not here: which data must be moved before a checkpoint is saved (`compact`).
 
 use std::collections::BTreeMap;
 
@@ -40,11 +49,11 @@ pub(in crate::storage) const NAMES: [&str; 2] = ["checkpoint-1", "checkpoint-2"]
 pub struct Counters {
     /// The random part of the actor ID.
     pub actor_nonce: u64,
-    /// Its highest counter in each slot, in the log or not.
+    /// The actor's highest counter in each slot, whether or not the write is still in the log.
     pub reached: BTreeMap<Slot, u64>,
 }
 
-/// The stand-in for removed segments. A log that has all its segments has the default one.
+/// The summary that replaces removed segments. A log that was never compacted has the default one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::storage) struct Checkpoint {
     pub(in crate::storage) removed: RemovedSegments,
@@ -60,13 +69,14 @@ impl Checkpoint {
         Records::new(&self.records, self.removed.start().0, 0)
     }
 
-    /// Both copies, as files.
+    /// The names and contents of both copies.
     pub(in crate::storage) fn files(&self) -> Vec<(FileName, Vec<u8>)> {
         let bytes = MetaFiles::seal(&self.encode());
         NAMES.iter().map(|name| (note_file(name), bytes.clone())).collect()
     }
 
-    /// The newest readable copy, and whether the other one differs from it. `None` for a log that has all its segments.
+    /// Loads the newest readable copy, and tells whether the other copy is different or unreadable.
+    /// `None` for a log that was never compacted.
     pub(in crate::storage) fn load<D: Disk>(
         disk: &mut D,
     ) -> Result<Option<(Self, bool)>, StoreError> {
@@ -84,14 +94,17 @@ impl Checkpoint {
             }
         }
         let alike = found.len() == NAMES.len() && found.iter().all(|one| *one == found[0]);
+        // A crash between the two saves leaves different copies. Each compaction removes more
+        // segments, so the copy that lists more is the newer one.
         match (found.into_iter().max_by_key(|one| one.removed.count()), damaged) {
             (Some(newest), _) => Ok(Some((newest, !alike))),
+            // Without a readable copy the log must not be taken for one that was never compacted.
             (None, Some(damaged)) => Err(damaged),
             (None, None) => Ok(None),
         }
     }
 
-    /// The checkpoint in the document of a note of this name, if it is one.
+    /// Decodes the document of a meta file, if the file is a checkpoint.
     pub(in crate::storage) fn read(file: &str, document: &[u8]) -> Option<Self> {
         let named = NAMES.iter().any(|name| note_file(name) == file);
         named.then(|| Self::decode(file, document).ok()).flatten()

@@ -1,6 +1,7 @@
-//! Facts about an unreadable batch, so that people know which data they lost.
+//! Describes a corrupt batch, so that the operator knows which data are lost.
 //!
-//! Invariant: the store never relies on these facts; it only reports them. Not here: detecting damage (`recover`).
+//! Invariant: these descriptions are only reported, and the store never relies on them. Not here:
+//! detecting damage (`recover`).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,21 +26,21 @@ pub(in crate::storage) fn describe(no_batch: &BatchError) -> String {
     }
 }
 
-/// The most slots that are named.
+/// The maximum number of slots that a message names.
 const SLOTS_SHOWN: usize = 16;
 
 /// A batch that was synced and is not intact.
 #[derive(Debug)]
 pub(in crate::storage) struct LostBatch {
     records: u32,
-    /// The slots of its records, as far as their heads are readable.
+    /// The slots of the batch's records, as far as the records' first fields are readable.
     slots: BTreeSet<u16>,
-    /// Whether the head of every record was readable.
+    /// Whether the first fields of every record were readable.
     all: bool,
 }
 
 impl LostBatch {
-    /// Looks at a batch whose header is intact and whose body is not.
+    /// Inspects a batch whose header is intact and whose body is not.
     pub(in crate::storage) fn of(header: Header, bytes: &[u8]) -> Self {
         let body = bytes.get(HEADER_BYTES..).unwrap_or_default();
         let body = &body[..body.len().min(header.body_len as usize)];
@@ -56,8 +57,11 @@ impl LostBatch {
     }
 }
 
-/// The keys that a batch at offset `at` costs, whose header is intact and whose body is not. Without a key file all its
-/// records are lost, because nothing tells the broken ones from the others. With one only broken values are.
+/// The keys that are lost with the batch at offset `at`, whose header is intact and whose body is
+/// not.
+///
+/// Without a key file all of its records are lost, because corrupt records cannot be told from
+/// intact ones. With a key file (`keyed`) only the corrupt values are lost.
 pub(in crate::storage) fn keys(header: Header, at: usize, bytes: &[u8], keyed: bool) -> Vec<Key> {
     let body = bytes.get(HEADER_BYTES..).unwrap_or_default();
     let body = &body[..body.len().min(header.body_len as usize)];

@@ -1,7 +1,8 @@
-//! Key files: the records of a segment without the values, so that a log opens without reading all of it.
+//! Key files: the records of a segment without the values, so that recovery need not read the whole
+//! log. Bitcask calls them hint files.
 //!
-//! When nothing more will be written to a segment and all of it is durable, another thread writes `NNNNNNNN.keys` beside
-//! it. It is a note (`notes`) with this document:
+//! Once a segment is sealed and durable, another thread writes `NNNNNNNN.keys` beside it. That is a
+//! meta file with this document:
 //!
 //! | offset | form | what |
 //! |---|---|---|
@@ -13,13 +14,15 @@
 //! | 26 | u64, u32 | the segment's last batch, and its link |
 //! | 38 | u8 | 1; or 0 if nothing follows, because the records would take too much space |
 //! | 39 | | the actors that short records name by number: a varint count, then u64 each |
-//! | | | all records of the segment, see `record`, with the place of each value instead of its bytes |
+//! | | | all records of the segment (see `record`), with value pointers instead of values |
 //!
-//! The records that name no slot come first, then the others by slot, so that a slot's part of the index is changed in
-//! one go. Within a slot they keep their order. In format 1 they begin at offset 38.
+//! Records without a slot come first. The others are sorted by slot, so that replay builds each
+//! slot's index in one go, and keep their order within a slot. In format 1 the records begin at
+//! offset 38.
 //!
-//! Invariant: nothing is appended to a segment that has a key file, readable or not. So a readable one is complete, and
-//! one that is missing or damaged costs only time: the segment is read instead. Not here: when they are made (`store`).
+//! Invariant: nothing is appended to a segment that has a key file, readable or not. So a readable
+//! key file is complete, and a missing or corrupt one only costs time, because recovery reads the
+//! segment instead. Not here: when key files are written (`store`).
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -33,26 +36,27 @@ use crate::storage::files::notes::MetaFiles;
 use crate::storage::{Body, LogEnd, ValuePointer};
 
 const FORMAT: u16 = 2;
-/// Its records take at most this part of a segment's bytes once more, so that the disk's use has a bound. With longer keys or
-/// shorter values the segment itself is read.
+/// The records of a key file may take at most the segment's used bytes divided by this, which
+/// bounds disk use. If they would take more (long keys or small values), recovery reads the
+/// segment.
 const MAX_SIZE_DIVISOR: usize = 4;
-/// So many bytes of records are never too many.
+/// Records up to this total size are always included.
 const ALWAYS_ALLOWED_BYTES: usize = 64 << 10;
 
-/// A record as [`Stretch::read`] finds it.
+/// A record that [`SegmentSpan::read`] found.
 pub(in crate::storage) enum ScannedRecord<'a> {
-    /// A usual one, whose value lies in the same segment.
+    /// A record of a single value that is stored in the same segment.
     Short(SimpleRecord<'a>, ValuePointer),
     Other(Record),
 }
 
-/// The part of the log that a segment has.
+/// The range of batches in one segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) struct SegmentSpan {
     pub(in crate::storage) segment: u32,
-    /// The end of the log before it.
+    /// The end of the log before the segment.
     pub(in crate::storage) before: LogEnd,
-    /// The end of the log with it.
+    /// The end of the log after the segment.
     pub(in crate::storage) last: LogEnd,
 }
 
@@ -83,7 +87,8 @@ impl<'a> KeyFile<'a> {
         }
         let (segment, tail, end) = (reader.u32_le()?, reader.u32_le()?, reader.u32_le()?);
         let (before, last) = (LogEnd::read(&mut reader)?, LogEnd::read(&mut reader)?);
-        // Readers count on from both numbers.
+        // Recovery adds one to the segment number and subtracts the batch numbers, so refuse values
+        // that would overflow.
         if segment == u32::MAX || last.batch <= before.batch {
             return Err(Malformed("a part of the log that cannot be"));
         }
@@ -100,11 +105,12 @@ impl<'a> KeyFile<'a> {
     }
 }
 
-/// Records on their way into a key file.
+/// Collects the records of a key file.
 #[derive(Default)]
 struct KeyFileBuilder {
     bytes: Vec<u8>,
-    /// For each one its slot's number and one more, or 0, and where it begins.
+    /// For each record, its sort key (the slot number plus one, or 0 without a slot) and its offset
+    /// in `bytes`.
     order: Vec<(u16, usize)>,
     /// The actors of short records, and their numbers.
     actors: BTreeMap<Actor, usize>,
@@ -144,7 +150,7 @@ impl KeyFileBuilder {
         });
     }
 
-    /// Appends the actors and all records, in order.
+    /// Appends the list of actors, then the records sorted by slot.
     fn write(self, out: &mut Vec<u8>) {
         let mut actors = Vec::from_iter(self.actors);
         actors.sort_unstable_by_key(|(_, number)| *number);
@@ -153,6 +159,7 @@ impl KeyFileBuilder {
         let ends = self.order.iter().skip(1).map(|(_, start)| *start).chain([self.bytes.len()]);
         let rows = self.order.iter().zip(ends).map(|((rank, start), end)| (*rank, *start, end));
         let mut rows: Vec<(u16, usize, usize)> = rows.collect();
+        // The sort must be stable, because later records of a slot replace earlier ones.
         rows.sort_by_key(|(rank, _, _)| *rank);
         out.reserve(self.bytes.len());
         rows.into_iter().for_each(|(_, start, end)| out.extend_from_slice(&self.bytes[start..end]));
@@ -164,7 +171,8 @@ fn kept(stored: Stored) -> Body {
 }
 
 impl SegmentSpan {
-    /// Visits all records in the segment's bytes. Returns where its last batch begins and ends, or an error if it is damaged.
+    /// Visits all records in the segment's bytes. Returns the offsets at which its last batch
+    /// begins and ends, or an error if the segment is damaged.
     pub(in crate::storage) fn read<'a>(
         &self,
         bytes: &'a [u8],
@@ -186,6 +194,8 @@ impl SegmentSpan {
             }
             (tail, end) = ((at, header.end()), at + header.stride());
         }
+        // The chain stops silently at a corrupt batch. Acting on only a prefix of the records would
+        // lose the rest.
         if tail.1 != self.last {
             let why = format!("{} ends before batch {}", self.segment, self.last.batch.0);
             return Err(invalid(format!("segment {why}, which was synced")));
@@ -195,7 +205,7 @@ impl SegmentSpan {
 }
 
 impl Extract for SegmentSpan {
-    /// The key file for a segment's bytes.
+    /// Builds the key file from a segment's bytes.
     fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
         let mut rows = KeyFileBuilder::default();
         let (tail, end) = self.read(bytes, |met| match met {

@@ -1,8 +1,12 @@
-//! What is in the files of a log, byte by byte, and the data on their way there.
+//! The on-disk format of the write-ahead log, and the buffers in front of it.
 //!
-//! `staging` fills the open batch, and keeps the last ones in `tail`. It uses `segment`, which uses `keys`, the key
-//! files; these use `record` and `batch`. A `checkpoint` stands for segments that are `removed`, and `damage` describes an
-//! unreadable batch. Not here: when something is written (`store`).
+//! - A `segment` is a file of `batch`es, and a batch holds `record`s.
+//! - A `key_file` repeats a segment's records without the values.
+//! - The `checkpoint` replaces the segments that compaction has `removed`.
+//! - `staging` buffers batches until they are appended, and `tail` caches the latest ones.
+//! - `damage` describes a corrupt batch.
+//!
+//! Not here: when something is written (`store`).
 
 pub(super) mod batch;
 pub(super) mod checkpoint;

@@ -1,29 +1,31 @@
-//! The segments that compactions have removed from a log, and how its chain of batches goes on across them.
+//! The segments that compaction has removed from a log, and how the chain of batches continues
+//! across them.
 //!
-//! Invariant: any other missing segment or batch is damage. Not here: the bytes in which this is saved (`checkpoint`).
+//! Invariant: any other missing segment or batch is damage. Not here: the encoding of this list
+//! (`checkpoint`).
 
 use super::key_file::SegmentSpan;
 use crate::storage::LogEnd;
 
-/// Removed segments that followed each other.
+/// A run of consecutive removed segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) struct RemovedRun {
-    /// The first of them.
+    /// The first segment of the run.
     pub(in crate::storage) from: u32,
-    /// The segment behind the last one.
+    /// The segment after the run.
     pub(in crate::storage) next: u32,
-    /// The end of the log before them, ...
+    /// The end of the log before the run.
     pub(in crate::storage) before: LogEnd,
-    /// ... and with them.
+    /// The end of the log after the run.
     pub(in crate::storage) last: LogEnd,
 }
 
-/// All removed segments: runs, ascending, with at least one segment between two of them.
+/// All removed segments, as ascending runs with at least one remaining segment between any two.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::storage) struct RemovedSegments(Vec<RemovedRun>);
 
 impl RemovedSegments {
-    /// `None` unless a log can have these runs.
+    /// Validates decoded runs. Returns `None` if no log can have them.
     pub(in crate::storage) fn of(runs: Vec<RemovedRun>) -> Option<Self> {
         let can_be = |run: &RemovedRun| {
             (1..run.next).contains(&run.from)
@@ -34,7 +36,7 @@ impl RemovedSegments {
         (in_order && runs.iter().all(can_be)).then_some(RemovedSegments(runs))
     }
 
-    /// These and more segments.
+    /// Returns this set with `more` segments added.
     pub(in crate::storage) fn and(&self, more: impl Iterator<Item = SegmentSpan>) -> Self {
         let run = |SegmentSpan { segment, before, last }| RemovedRun {
             from: segment,
@@ -59,18 +61,18 @@ impl RemovedSegments {
         self.around(1).map_or((1, LogEnd::default()), |run| (run.next, run.last))
     }
 
-    /// The runs behind the first segment.
+    /// The runs after the log's first segment, which are the holes in the log.
     pub(in crate::storage) fn inner(&self) -> &[RemovedRun] {
         &self.0[usize::from(self.contains(1))..]
     }
 
-    /// The run that has this segment.
+    /// The run that contains this segment.
     pub(in crate::storage) fn around(&self, segment: u32) -> Option<RemovedRun> {
         let run = self.0.get(self.0.partition_point(|run| run.next <= segment));
         run.filter(|run| run.from <= segment).copied()
     }
 
-    /// The run between this segment and an earlier one, if there is one.
+    /// The run that ends just before this segment, unless it is the run at the start of the log.
     pub(in crate::storage) fn before(&self, segment: u32) -> Option<RemovedRun> {
         self.around(segment.saturating_sub(1)).filter(|run| run.from > 1)
     }
@@ -79,12 +81,13 @@ impl RemovedSegments {
         self.around(segment).is_some()
     }
 
-    /// Their number, which each compaction raises.
+    /// The number of removed segments, which every compaction increases.
     pub(in crate::storage) fn count(&self) -> u32 {
         self.0.iter().map(|run| run.next - run.from).sum()
     }
 
-    /// The segments that a log must have if this is the last one that is there. One follows the last run in any case.
+    /// The segments that a log must have if `last` is the highest one on disk. The segment after
+    /// the last run is always among them.
     pub(in crate::storage) fn remaining(
         &self,
         last: Option<u32>,

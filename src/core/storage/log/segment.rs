@@ -1,12 +1,14 @@
-//! The files of a log, and the list of those that are not synced yet.
+//! The segments of a log, and which of them have unsynced data.
 //!
-//! A segment is a file `NNNNNNNN.seg`, numbered in decimal from 1. The checkpoint names those that a compaction has
-//! removed. A segment is created full of zeros and filled with
-//! batches from its start; it has no header of its own. The bytes after its last batch are zeros. A log that grows gets
-//! longer ones ([`next_len`]), and a record that is too large for a segment gets one of its own length.
+//! A segment is a file `NNNNNNNN.seg`, numbered in decimal from 1. The checkpoint lists the
+//! segments that compaction has removed. A segment has no header. It is preallocated with zeros and
+//! filled with batches from its start, so the bytes after its last batch are zeros. Segments get
+//! longer as the log grows ([`next_len`]), and a record that is too large for a segment gets one of
+//! its own size.
 //!
-//! Invariant: batches follow each other in number across segments; a batch begins where the last one ended or at the
-//! start of a later segment. Not here: the contents of a batch (`batch`, `record`), and reading a log back (`recover`).
+//! Invariant: batch numbers are consecutive across segments. A batch begins where the previous one
+//! ended, or at the start of a later segment. Not here: the contents of a batch (`batch`,
+//! `record`), and recovery (`recover`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -16,14 +18,15 @@ use super::removed::RemovedSegments;
 use crate::storage::files::names::{file_name, key_file, key_number, segment_number};
 use crate::storage::{Batch, Disk, FileName, LogEnd, StoreError, VictimSegments};
 
-/// The length of the first two segments, and of those that are made on a full disk. A log with little data takes little space.
+/// The length of the first two segments, so that a log with little data takes little space, and of
+/// segments that are created on a full disk.
 pub(in crate::storage) const LEN_MIN: u32 = 1 << 20;
-/// The least length of later ones: each costs a few syncs.
+/// The minimum length of later segments, because creating one costs a few fsyncs.
 const LEN_COMMON: u32 = 4 << 20;
-/// The share of the log that one segment has, at most.
+/// Above the minimum length, a segment is at most the log's size divided by this.
 const LOG_DIVISOR: u64 = 16;
 
-/// The length of a segment, at most `max`, when the log has so many bytes.
+/// The length of segment `number` in a log of `log_bytes`, limited to `max`.
 fn next_len(number: u32, log_bytes: u64, max: u32) -> u32 {
     let least = if number <= 2 { LEN_MIN } else { LEN_COMMON };
     let share = (log_bytes / LOG_DIVISOR / 2).next_power_of_two().min(max.into()) as u32;
@@ -36,11 +39,11 @@ pub(in crate::storage) struct SegmentFile {
     pub(in crate::storage) number: u32,
     pub(in crate::storage) name: FileName,
     pub(in crate::storage) len: u32,
-    /// Whether it has a key file. Then nothing may be appended to it.
+    /// Whether the segment has a key file. Nothing may be appended to such a segment.
     pub(in crate::storage) keyed: bool,
-    /// Its last batch. `None` while it has none.
+    /// The segment's last batch, or `None` while it is empty.
     end: Option<LogEnd>,
-    /// Whether it must stay as long as an older one does.
+    /// Whether compaction must keep the segment as long as an older one exists.
     pub(in crate::storage) is_pinned: bool,
 }
 
@@ -53,21 +56,24 @@ impl SegmentFile {
 /// The segments that exist, by number.
 #[derive(Debug)]
 pub(in crate::storage) struct Segments {
-    /// Ascending. The last one is never removed.
+    /// The files in ascending order. The last one is never removed.
     files: Vec<SegmentFile>,
     removed: RemovedSegments,
-    /// The length of all of them together.
+    /// The total length of all segments.
     bytes: u64,
-    /// The length of the next one, once it is fixed, whichever thread makes it.
+    /// The length of the next segment, once chosen. The shard's thread and the background thread
+    /// may both create it, and must agree on its length.
     next_len: Option<u32>,
     /// The first segment that may still get a key file.
     unkeyed: u32,
-    /// Segments with bytes that are not known to be synced, and the last batch that waits for them; batches ascend.
+    /// The segments with possibly unsynced bytes, each with the last batch that depends on those
+    /// bytes, in ascending order of batches.
     dirty: VecDeque<(u32, Batch)>,
 }
 
 impl Segments {
-    /// The segments in a directory, and the names of removed files that are left over.
+    /// Lists the segments in a directory. Also returns the names of files that the checkpoint lists
+    /// as removed but that still exist.
     pub(in crate::storage) fn list<D: Disk>(
         disk: &mut D,
         removed: RemovedSegments,
@@ -76,6 +82,7 @@ impl Segments {
         let keyed: BTreeSet<u32> = names.iter().filter_map(|name| key_number(name)).collect();
         let mut numbers: Vec<u32> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
+        // A crash after saving a checkpoint can leave the segments that it replaces.
         let (left, numbers): (Vec<u32>, Vec<u32>) =
             numbers.into_iter().partition(|number| removed.contains(*number));
         let left_keys = keyed.iter().copied().filter(|number| removed.contains(*number));
@@ -103,17 +110,17 @@ impl Segments {
         Ok((Segments { files, removed, bytes, next_len, unkeyed: 0, dirty }, left))
     }
 
-    /// All of them, ascending.
+    /// All segments in ascending order.
     pub(in crate::storage) fn all(&self) -> &[SegmentFile] {
         &self.files
     }
 
-    /// Those before this one.
+    /// The segments before this one.
     pub(in crate::storage) fn before(&self, segment: u32) -> &[SegmentFile] {
         &self.files[..self.files.partition_point(|file| file.number < segment)]
     }
 
-    /// The number of the last one; 0 when there is none.
+    /// The number of the last segment, or 0 if there is none.
     pub(in crate::storage) fn last(&self) -> u32 {
         self.files.last().map_or(0, |file| file.number)
     }
@@ -129,7 +136,8 @@ impl Segments {
 
     #[inline]
     fn position(&self, segment: u32) -> Option<usize> {
-        // Each write asks for one of the last ones, between which none is removed.
+        // Every write looks up one of the last segments. None between them is removed, so counting
+        // back from the end avoids the binary search.
         let behind = self.last().checked_sub(segment)? as usize;
         let guess = self.files.len().saturating_sub(behind + 1);
         if self.files.get(guess)?.number == segment {
@@ -138,22 +146,23 @@ impl Segments {
         self.files.binary_search_by_key(&segment, |file| file.number).ok()
     }
 
-    /// The length of all of them together.
+    /// The total length of all segments.
     pub(in crate::storage) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The part of the log that a segment has.
+    /// The range of batches in a segment.
     pub(in crate::storage) fn span(&self, segment: u32) -> SegmentSpan {
         let end = |one: u32| {
             self.get(one)
                 .map_or_else(|| self.removed.around(one).map(|run| run.last), |file| file.end)
         };
+        // A segment can be empty, because a large record skips segments that are too short.
         let before = (1..segment).rev().find_map(end).unwrap_or_default();
         SegmentSpan { segment, before, last: end(segment).unwrap_or(before) }
     }
 
-    /// All that will be removed once these are.
+    /// The set of removed segments as it will be once these victims are removed, too.
     pub(in crate::storage) fn removed_with(&self, going: &VictimSegments) -> RemovedSegments {
         self.removed.and(going.0.iter().map(|segment| self.span(*segment)))
     }
@@ -165,56 +174,60 @@ impl Segments {
         self.removed = removed;
     }
 
-    /// A segment must stay as long as an older one does.
+    /// Keeps a segment from being compacted as long as an older one exists.
     pub(in crate::storage) fn pin(&mut self, segment: u32) {
         self.get_mut(segment).expect("it was chosen among them").is_pinned = true;
+        // The segment got no key file while it was a victim. It stays, so it needs one now.
         self.unkeyed = self.unkeyed.min(segment);
     }
 
-    /// The length that a segment has or will have. `None` while that is open.
+    /// The length that a segment has or will have, or `None` if that is not decided yet.
     pub(in crate::storage) fn planned_len(&self, segment: u32) -> Option<u32> {
         let made = self.get(segment).map(|file| file.len);
         made.or_else(|| self.next_len.filter(|_| segment == self.last() + 1))
     }
 
-    /// The space that new values must leave free on the disk, for deletes and for emptying old segments.
+    /// The space that new values must leave free on the disk, for deletes and for emptying old
+    /// segments.
     pub(in crate::storage) fn kept_free(&self, max: u32) -> u64 {
         self.emptied_at_once(max) + u64::from(next_len(self.last() + 1, self.bytes(), max))
     }
 
-    /// The space that deletes must leave free, too. The oldest segment can be emptied with it, and that makes room for all
-    /// others: what lives in a segment is written again before it goes.
+    /// The space that even deletes must leave free. Compaction rewrites live data before it frees
+    /// anything, and this is enough to compact the oldest segment, which then makes room for the
+    /// others.
     pub(in crate::storage) fn kept_to_empty(&self, max: u32) -> u64 {
         u64::from(LEN_MIN.min(max)) + self.files.first().map_or(0, |file| u64::from(file.len))
     }
 
-    /// How many bytes of segments are emptied at a time when the disk is full.
+    /// The total size of the victims of one compaction pass when the disk is full.
     pub(in crate::storage) fn emptied_at_once(&self, max: u32) -> u64 {
         let first = self.files.first().map_or(0, |file| file.len);
         next_len(self.last() + 1, self.bytes(), max).max(first).into()
     }
 
-    /// Fixes the length of the next segment, unless it is fixed already, and returns its name and length. It has `least`
-    /// bytes, and otherwise as many as suit the log, up to `max`.
+    /// Returns the name and length of the next segment, and chooses the length if that was not done
+    /// yet. The length suits the log's size, up to `max`, but is never below `least`.
     pub(in crate::storage) fn next(&mut self, least: u32, max: u32) -> (FileName, u32) {
         let number = self.last() + 1;
         let len = next_len(number, self.bytes(), max).max(least);
         (file_name(number), *self.next_len.get_or_insert(len))
     }
 
-    /// There is no room for the next segment. A shorter one may fit, as long as it has `least` bytes.
+    /// Shortens the next segment, down to `least` bytes, after there was no room for it.
     pub(in crate::storage) fn shorten_next(&mut self, least: u32) {
         self.next_len = self.next_len.map(|len| len.min(LEN_MIN).max(least));
     }
 
-    /// Adds the next segment, which was made.
+    /// Adds the next segment, whose file has been created.
     pub(in crate::storage) fn on_created(&mut self) {
         let len = self.next_len.take().expect("a segment's length is settled before it is made");
         self.files.push(SegmentFile::new(self.last() + 1, len, false));
         self.bytes += u64::from(len);
     }
 
-    /// The first segment before `open` that needs a key file, if it is synced. Those that `may_go` need none.
+    /// The first segment before `open` that needs a key file, if it is synced. Segments that
+    /// compaction is about to remove (`may_go`) need none.
     pub(in crate::storage) fn next_unkeyed(
         &mut self,
         may_go: impl Fn(&SegmentFile) -> bool,
@@ -228,10 +241,12 @@ impl Segments {
         let next = files.iter().find(|file| !file.keyed && file.end.is_some() && !may_go(file));
         let next = next.map(|file| self.span(file.number));
         self.unkeyed = next.map_or(open, |next| next.segment);
+        // Recovery takes a key file as proof that its segment was synced.
         next.filter(|next| next.last.batch <= synced)
     }
 
-    /// A segment got a key file, or will not get one before the next start.
+    /// Records whether a segment's key file was written. A failure is not retried before the next
+    /// start.
     pub(in crate::storage) fn on_key_file(&mut self, segment: u32, on_key_file: bool) {
         self.unkeyed = self.unkeyed.max(segment + 1);
         if let Some(file) = self.get_mut(segment) {
@@ -239,18 +254,19 @@ impl Segments {
         }
     }
 
-    /// The key file of a segment is unreadable, and will be written again.
+    /// Records that a segment's key file is missing or unreadable, so that it is written again.
     pub(in crate::storage) fn lacks_keys(&mut self, segment: u32) {
         self.get_mut(segment).expect("it was read just now").keyed = false;
     }
 
-    /// A batch was written at the end of a segment, which must be synced before the batch is durable.
+    /// Records that a batch was appended to a segment. The batch is durable once that segment is
+    /// synced.
     pub(in crate::storage) fn wrote(&mut self, segment: u32, end: LogEnd) {
         self.set_end(segment, end);
         self.mark_dirty(segment, end.batch);
     }
 
-    /// Bytes of a segment were written, and must be synced before this batch is durable.
+    /// Records that a segment was written to, and must be synced before `batch` counts as durable.
     pub(in crate::storage) fn mark_dirty(&mut self, segment: u32, batch: Batch) {
         match self.dirty.back_mut() {
             Some(last) if last.0 == segment => last.1 = batch,
@@ -258,20 +274,21 @@ impl Segments {
         }
     }
 
-    /// The last batch of a segment is this one.
+    /// Sets the last batch of a segment.
     pub(in crate::storage) fn set_end(&mut self, segment: u32, end: LogEnd) {
         self.get_mut(segment).expect("a batch lies in it").end = Some(end);
     }
 
-    /// All batches up to this one are synced.
+    /// Records that all batches up to `upto` are synced.
     pub(in crate::storage) fn synced(&mut self, upto: Batch) {
         while self.dirty.front().is_some_and(|(_, last)| *last <= upto) {
             self.dirty.pop_front();
         }
     }
 
-    /// The handles that must be synced to make all written batches durable. They include every segment with an unsynced
-    /// batch each time, so that a syncer may skip all jobs but the newest.
+    /// The handles that must be synced to make all appended batches durable. They always include
+    /// every segment with an unsynced batch, so that the syncer may skip all jobs but the newest
+    /// (group commit).
     pub(in crate::storage) fn sync_handles<D: Disk>(
         &self,
         disk: &mut D,

@@ -1,11 +1,12 @@
-//! Staged data that are not written yet: the open batch, and those that were sealed before it.
+//! The write buffer: the open batch, and closed batches that are not appended yet.
 //!
-//! A record is encoded once, into the open batch's bytes, and its values have their final places from then on. So the
-//! open batch has its place in the log from its first record. A record that does not fit into the rest of the segment
-//! closes the batch, and opens one in the next segment.
+//! A record is encoded once, directly into the open batch, and its values have their final pointers
+//! from then on. So the position of a batch in the log is fixed by its first record. A record that
+//! does not fit into the rest of the segment closes the batch and opens a new one in the next
+//! segment.
 //!
-//! Invariant: [`crate::storage::Store::flush`] writes the bytes to the places that were returned; batches are written in the
-//! order of their numbers. Not here: the contents of records.
+//! Invariant: [`crate::storage::Store::flush`] writes values exactly where the returned pointers
+//! say, and writes batches in the order of their numbers. Not here: the contents of records.
 
 use super::batch::{self, ALIGNMENT, HEADER_BYTES, Header};
 use super::record::{RecordWriter, ValueSpan};
@@ -34,13 +35,13 @@ impl StagedBatch {
         StagedBatch { batch, segment, offset, records: 0, bytes }
     }
 
-    /// The segment length that it needs.
+    /// The offset in the segment at which the batch ends, including its padding.
     pub(in crate::storage) fn end(&self) -> usize {
         self.offset as usize + self.bytes.len().next_multiple_of(ALIGNMENT)
     }
 
-    /// Fills in the header, for a batch that follows the one with the link `previous`. After that the bytes are ready
-    /// to be written. Returns the link for the next batch.
+    /// Fills in the header, for a batch that follows the one with the link `previous`. After that
+    /// the bytes are ready to be written. Returns the link for the next batch.
     pub(in crate::storage) fn seal(&mut self, synced: Batch, previous: u32) -> u32 {
         let StagedBatch { batch, segment, records, .. } = *self;
         let unknown = 0;
@@ -59,20 +60,20 @@ impl StagedBatch {
 /// The batches that wait to be written.
 #[derive(Debug)]
 pub(in crate::storage) struct Staging {
-    /// Full ones, in order, all before `open`.
+    /// The closed batches in order, all before `open`.
     sealed: Vec<StagedBatch>,
     open: StagedBatch,
-    /// Those that were written last.
+    /// The cache of the most recently appended batches.
     pub(in crate::storage) tail: TailCache,
     spots: Vec<ValueSpan>,
     places: Vec<ValuePointer>,
     segment_bytes: u32,
-    /// The bytes of all records that were staged.
+    /// The total size of all records staged since the log was opened.
     pub(in crate::storage) added: u64,
 }
 
 impl Staging {
-    /// Starts with the next batch at this place in the log.
+    /// Starts with an empty batch of this number, at this position in the log.
     pub(in crate::storage) fn new(
         batch: Batch,
         segment: u32,
@@ -95,7 +96,7 @@ impl Staging {
         self.open.batch
     }
 
-    /// Adds the record that `write` writes. Returns the places of its new values, in order.
+    /// Adds the record that `write` encodes. Returns the pointers to its new values, in order.
     pub(in crate::storage) fn add(
         &mut self,
         segments: &Segments,
@@ -104,7 +105,7 @@ impl Staging {
         let mut start = self.open.bytes.len();
         write(RecordWriter::new(&mut self.open.bytes, &mut self.spots));
         self.added += (self.open.bytes.len() - start) as u64;
-        // The next segment may exist already, and be too short.
+        // This is a loop because the next segment may already exist and be too short, too.
         while !self.open_fits(segments) {
             start = self.move_last_record(start);
         }
@@ -119,8 +120,9 @@ impl Staging {
         &self.places
     }
 
-    /// Whether the open batch, with the record that is being staged, fits into its place. A record that is alone at the
-    /// start of a segment that does not exist yet gets a segment of its size.
+    /// Whether the open batch, including the record that is being staged, fits into its segment. A
+    /// record that is alone at the start of a segment without a length yet always fits, because
+    /// that segment will be made large enough.
     #[inline]
     fn open_fits(&self, segments: &Segments) -> bool {
         let alone = self.open.records == 0 && self.open.offset == 0;
@@ -130,15 +132,17 @@ impl Staging {
         }
     }
 
-    /// Begins a batch in a later segment unless `bytes` more fit into the open one at its place.
+    /// Starts a batch in a later segment unless `bytes` more fit into the open batch.
     pub(in crate::storage) fn keep_together(&mut self, segments: &Segments, bytes: u64) {
         let room = |segment: u32| segments.planned_len(segment).unwrap_or(self.segment_bytes);
         let fits =
             |end: usize, segment: u32| (end + ALIGNMENT) as u64 + bytes <= u64::from(room(segment));
+        // Segment `u32::MAX` stands for a new one of full length. If even that is too short, moving
+        // on gains nothing.
         if fits(self.open.end(), self.open.segment) || !fits(HEADER_BYTES, u32::MAX) {
             return;
         }
-        // Segments that exist already may be too short. The one after them will be long enough.
+        // Segments that already exist may be too short. The first new one will be long enough.
         let next = self.open.segment + 1;
         let long = (next..).find(|segment| fits(HEADER_BYTES, *segment)).unwrap_or(next);
         while self.open.segment < long {
@@ -146,8 +150,8 @@ impl Staging {
         }
     }
 
-    /// Moves the record that begins at `start` from the open batch into a new one at the start of the next segment.
-    /// Returns its new start.
+    /// Moves the record that begins at `start` from the open batch into a new one at the start of
+    /// the next segment. Returns its new start.
     fn move_last_record(&mut self, start: usize) -> usize {
         if self.open.records == 0 {
             // The batch has no other record, so all of it moves.
@@ -208,8 +212,8 @@ impl Staging {
         (self.open.segment, self.open.offset + self.open.bytes.len() as u32)
     }
 
-    /// Whether the next segment must be made now: there is none after the one that is being filled, and that one is
-    /// half full.
+    /// Whether the next segment should be created now, because the active segment is the last one
+    /// and is half full.
     pub(in crate::storage) fn wants_segment(&self, segments: &Segments) -> bool {
         let Some(file) = segments.get(self.open.segment) else { return true };
         segments.get(self.open.segment + 1).is_none() && self.open.end() > file.len as usize / 2
@@ -229,7 +233,8 @@ impl Staging {
         self.sealed.is_empty() && self.open.records == 0
     }
 
-    /// Removes the first `count` closed batches, which are written. Their largest buffer is reused.
+    /// Removes the first `count` closed batches, which have been appended, and reuses the largest
+    /// of their buffers.
     pub(in crate::storage) fn written(&mut self, count: usize) {
         let tail = &mut self.tail;
         let buffers = self.sealed.drain(..count).map(|staged| {
@@ -244,7 +249,7 @@ impl Staging {
         }
     }
 
-    /// The bytes at a place that is not written yet.
+    /// The bytes of a value that is staged but not appended yet.
     pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
         let open = self.open.bytes_at(place);
         open.or_else(|| self.sealed.iter().find_map(|staged| staged.bytes_at(place)))

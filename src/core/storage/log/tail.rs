@@ -1,23 +1,24 @@
-//! The end of the log, kept in memory after it was written: values that were written lately are read from there.
+//! A cache of the end of the log, from which recently written values are read.
 //!
-//! Invariant: it has the bytes that were written, so it is no evidence of what the disk holds. Only usual reads use it; all
-//! others, and the search for values that have rotted, read the disk. Not here: data that are not written yet (`staging`).
+//! Invariant: the cache has the bytes that were written, so it says nothing about what the disk
+//! holds now. Only fast-path reads use it. All other reads, including the scrubber's, go to the
+//! disk. Not here: data that are not appended yet (`staging`).
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::storage::ValuePointer;
 
-/// The last batches of the log, one behind the other in a ring.
+/// The last batches of the log, in a ring buffer.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct TailCache {
     ring: Vec<u8>,
-    /// Where the next one goes.
+    /// The position in the ring buffer for the next batch.
     next: usize,
-    /// The runs of bytes that follow each other in the log and in the ring, oldest first. There are a few, however small the
-    /// batches are.
+    /// The runs of bytes that are contiguous both in the log and in the ring buffer, oldest first.
+    /// Adjacent batches are merged, so there are few runs however small the batches are.
     runs: VecDeque<CachedRun>,
-    /// The most bytes that it keeps. None, unless the store is told otherwise.
+    /// The capacity in bytes. It is 0 unless the store is configured otherwise.
     most: usize,
 }
 
@@ -30,24 +31,25 @@ struct CachedRun {
 }
 
 impl CachedRun {
-    /// The place of the byte behind it: segment, offset, and place in the ring.
+    /// The position after the run: its segment, its offset, and its position in the ring buffer.
     fn end(&self) -> (u32, u32, usize) {
         (self.segment, self.offset + self.len as u32, self.at + self.len)
     }
 }
 
 impl TailCache {
-    /// Keeps at most so many bytes from now on.
+    /// Empties the cache and sets its capacity in bytes.
     pub(in crate::storage) fn keep(&mut self, most: usize) {
         *self = TailCache { most, ..TailCache::default() };
     }
 
-    /// Copies a batch that was written at this place.
+    /// Caches a batch that was appended at this position.
     pub(in crate::storage) fn push(&mut self, segment: u32, offset: u32, batch: &[u8]) {
         let len = batch.len();
         if len > self.most {
             return;
         }
+        // A batch never wraps around, so that every value is one contiguous slice.
         if self.next + len > self.most {
             self.forget(self.next..self.most);
             self.next = 0;
@@ -64,7 +66,7 @@ impl TailCache {
         }
     }
 
-    /// Forgets the bytes in this part of the ring, which are the oldest.
+    /// Evicts the bytes in this part of the ring buffer, which are the oldest.
     fn forget(&mut self, part: Range<usize>) {
         while let Some(oldest) = self.runs.front_mut().filter(|run| part.contains(&run.at)) {
             let gone = part.end - oldest.at;
@@ -77,7 +79,7 @@ impl TailCache {
         }
     }
 
-    /// The bytes at a place, if it is near enough to the end.
+    /// The bytes of a value, if they are cached.
     #[inline]
     pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
         let before =

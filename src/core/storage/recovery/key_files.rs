@@ -1,7 +1,7 @@
-//! Reading key files, several side by side, and making sure that they belong to their segments.
+//! Reads key files in parallel, and verifies that they belong to their segments.
 //!
-//! Invariant: one that is missing, damaged or of another segment is left out. Not here: their form (`keys`), and applying their
-//! records (`replay`).
+//! Invariant: a key file that is missing, corrupt or from another segment is ignored. Not here: the
+//! format (`log::key_file`), and applying the records (`replay`).
 
 use crate::storage::files::disk::FileRead;
 use crate::storage::files::names::{file_name, key_file};
@@ -10,10 +10,12 @@ use crate::storage::log::key_file::{KeyFile, SegmentSpan};
 use crate::storage::log::segment::SegmentFile;
 use crate::storage::{Disk, MetaFiles};
 
-/// The bytes of key files that are read together. More of them would cost more memory than they save time.
+/// The total size of the key files that are read as one group. A larger group would cost more
+/// memory than it saves time.
 const MAX_GROUP_BYTES: usize = 64 << 20;
 
-/// Reads the key files of the first of these segments into `buffer`, at least one. Returns them in their order.
+/// Reads the key files of a non-empty prefix of `segments` into `buffer`. Returns one item for each
+/// segment of that prefix, which is `None` if it has no usable key file.
 pub(super) fn read<'a, D: Disk>(
     disk: &mut D,
     segments: &[SegmentFile],
@@ -46,6 +48,8 @@ pub(super) fn read<'a, D: Disk>(
 /// Whether the segment has the first and the last batch that a key file names.
 fn belongs_to<D: Disk>(disk: &mut D, keys: &KeyFile<'_>, file: &SegmentFile) -> bool {
     let SegmentSpan { segment, before, last } = keys.span;
+    // Two header reads are enough to notice a key file from another copy of the log: each link
+    // depends on all batches before it.
     let mut header = |at: u32| {
         let bytes = disk.read_now(&file_name(segment), at.into(), HEADER_BYTES as u32).ok()?;
         batch::read_header(&bytes).ok().filter(|header| header.segment == segment)

@@ -1,8 +1,9 @@
-//! The counters that the previous process had reached, for a process that continues under its actor ID.
+//! Recovers the dot counters of the previous process, for a process that keeps its actor ID.
 //!
-//! Invariant: they are at least as high as every dot of that actor ID in any record of the log. That includes hints
-//! that were delivered and removed since, which no clock and no index names any more. (So a checkpoint keeps these
-//! numbers.) Not here: whether a process may continue under an old actor ID (`detection`).
+//! Invariant: the counters are at least as high as every dot of that actor in any record of the
+//! log. That includes delivered hints, whose dots are in no clock and no longer in the index. For
+//! this reason the checkpoint stores the counters, too. Not here: whether a process may keep the
+//! actor ID (`restore_guard`).
 
 use std::collections::BTreeMap;
 
@@ -15,12 +16,13 @@ use crate::storage::log::record::Record;
 #[derive(Debug)]
 pub(in crate::storage) struct MintedCounters {
     actor_nonce: Option<u64>,
-    /// By slot number; 0 without any. Every record of an opened log comes by here.
+    /// The highest counter by slot number, or 0. It is an array because every replayed record
+    /// updates it.
     highest: Vec<u64>,
 }
 
 impl MintedCounters {
-    /// No counters yet for this actor ID.
+    /// Starts to track the actor with this nonce, with no counters yet.
     pub(in crate::storage) fn of(actor_nonce: Option<u64>) -> Self {
         MintedCounters { actor_nonce, highest: vec![0; usize::from(SLOTS)] }
     }
@@ -64,7 +66,7 @@ impl MintedCounters {
         *highest = counter.max(*highest);
     }
 
-    /// The counters of this actor ID: none unless it is the one that was given at the start.
+    /// The counters of the actor with this nonce. Empty unless that is the tracked actor.
     pub(in crate::storage) fn by(&self, actor_nonce: u64) -> BTreeMap<Slot, u64> {
         if self.actor_nonce != Some(actor_nonce) {
             return BTreeMap::new();

@@ -1,7 +1,9 @@
-//! Opening a log, and recovery after a crash.
+//! Crash recovery: opens a log by replaying it.
 //!
-//! `recover` has `reading` go through the segments, or their `key_files`, up to the log's end, and `mending` repair that end. `reading` gives the records
-//! to `replay`, which applies them to the index and to `minted`, the counters of the previous process. Not here: logs too damaged to be opened (`repair`).
+//! `recover` drives the process. `reader` goes through the segments, or their `key_files`, and
+//! finds the end of the log. `replay` applies the records to the index and to the previous
+//! process's counters (`minted`). Then `tail_repair` repairs the log's tail. Not here: logs that
+//! are too damaged to open (`repair`).
 
 mod key_files;
 pub(super) mod minted;

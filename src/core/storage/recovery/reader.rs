@@ -1,6 +1,7 @@
-//! Reading the segments of a log in their order, up to its end and behind it.
+//! Reads the segments of a log in order, finds the log's end, and examines the bytes after it.
 //!
-//! Invariant: nothing is modified. A batch of a later format is an error. Not here: what follows from the end (`recover`).
+//! Invariant: nothing is modified. A batch of a newer format is an error. Not here: deciding
+//! between a torn tail and damage (`recover`).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,34 +24,34 @@ pub(super) struct End {
     pub(super) why: BatchError,
 }
 
-/// The state after reading some of the segments.
+/// The state of recovery between two segments.
 pub(super) struct LogReader {
-    /// The first segment behind those that were removed.
+    /// The first segment after the last run of removed segments that was passed.
     first: u32,
     pub(super) replay: Replay,
     pub(super) last: Batch,
     pub(super) link: u32,
-    /// The highest batch that a header says is synced.
+    /// The highest batch that a header, a key file or the checkpoint shows to be synced.
     pub(super) known_synced: Batch,
     pub(super) end: End,
-    /// The bytes behind the last batch of each segment.
+    /// The number of unused bytes after the last batch of each segment.
     pub(super) free: BTreeMap<u32, u32>,
     /// The last batch of each segment that has any.
     pub(super) ends: BTreeMap<u32, LogEnd>,
-    /// Batches above `vouched`.
+    /// The batches after `known_synced`, which may not be durable.
     pub(super) maybe_unsynced: VecDeque<(Batch, Extent)>,
-    /// Bytes behind the end that are not zero.
+    /// The non-zero bytes after the end of the log.
     pub(super) torn: Vec<Extent>,
-    /// A batch behind the end whose header says that the missing one was synced.
+    /// A batch after the end whose header says that the missing batch was synced.
     pub(super) damage_witness: Option<Batch>,
-    /// The missing batch: where it was found, and the facts that are still readable.
+    /// The location of the missing batch and what is still readable of it, if its header is intact.
     pub(super) lost: Option<(End, LostBatch)>,
-    /// The number of later batches behind the end that are intact.
+    /// The number of intact later batches after the end.
     pub(super) intact_after_end: u64,
 }
 
 impl LogReader {
-    /// Begins behind a checkpoint.
+    /// Starts with the state in a checkpoint, at the log's first segment.
     pub(super) fn after(
         start: &Checkpoint,
         last_actor_nonce: Option<u64>,
@@ -81,18 +82,20 @@ impl LogReader {
         LogEnd { batch: self.last, link: self.link }
     }
 
-    /// Goes on behind a segment of `len` bytes that has a key file. The last batch ends at `end`.
+    /// Moves past a segment of `len` bytes that has a key file. Its last batch ends at `end`.
     pub(super) fn keys(&mut self, stretch: SegmentSpan, end: u32, len: u32) {
         let SegmentSpan { segment, before, last } = stretch;
         self.replay.index.add_batches(segment, last.batch.0 - before.batch.0);
         self.ends.insert(segment, last);
         self.free.insert(segment, len - end);
-        // It was written after all of this was synced.
+        // A key file is written only after its whole segment is synced.
         self.synced_to(last, segment, end);
     }
 
-    /// Goes on behind removed segments.
+    /// Moves past a run of removed segments.
     pub(super) fn skip(&mut self, run: RemovedRun) -> Result<(), StoreError> {
+        // Everything before a removed segment was synced, so a log that does not reach the run is
+        // damaged.
         if self.at_end() != run.before {
             return Err(self.damage("the checkpoint"));
         }
@@ -108,8 +111,9 @@ impl LogReader {
         self.ends_at(End { segment, offset, why: BatchError::Nothing });
     }
 
-    /// A segment has the next batches, and after these it ends.
+    /// Sets the end of the log after a segment that continued the chain.
     fn ends_at(&mut self, end: End) {
+        // The chain went on, so what looked like a tail in earlier segments was not the log's end.
         self.torn.clear();
         self.damage_witness = None;
         self.intact_after_end = 0;
@@ -140,15 +144,19 @@ impl LogReader {
                     offset += header.stride();
                 }
                 Ok((header, _)) => break BatchError::Stray(header),
+                // Do not take a newer format for a torn write: the repair would erase it.
                 Err(BatchError::Format(format)) => return Err(foreign(file, offset, format)),
                 Err(stop) => break stop,
             }
         };
         let head = &bytes[..bytes.len().min(batch::HEADER_BYTES)];
+        // A torn first write leaves zeros or the magic bytes. Anything else is corruption or
+        // another program's file, and must not be zeroed.
         if offset == 0 && !head.starts_with(&batch::MAGIC) && !is_torn_magic(head) {
             return Err(without_magic(segment, file, bytes));
         }
-        // A segment that lacks the next batch, behind another one that lacks it, is not the end of the log.
+        // A segment that adds no batch does not move the end: it may be preallocated, or hold only
+        // a torn tail.
         if offset > 0 || segment == self.first {
             self.ends_at(End { segment, offset: offset as u32, why: stop.clone() });
         }
@@ -162,7 +170,8 @@ impl LogReader {
         self.scan_tail(segment, file, bytes, offset)
     }
 
-    /// The error for a log that ends before a batch that was synced, as a later header or the checkpoint says.
+    /// The error for a log that ends before a synced batch. `vouching` names the evidence that the
+    /// batch was synced.
     pub(super) fn damage(&self, vouching: &str) -> StoreError {
         let (at, lost) = match &self.lost {
             Some((at, lost)) => (at, format!("; {lost}")),
@@ -206,6 +215,8 @@ impl LogReader {
         (self.last, self.link) = (header.batch, header.link);
         self.ends.insert(header.segment, header.end());
         self.known_synced = self.known_synced.max(header.synced);
+        // A header says which batches were synced when it was written. Only the later ones need
+        // rewriting during the tail repair.
         let bytes = offset as usize..offset as usize + header.stride();
         while self.maybe_unsynced.front().is_some_and(|(batch, _)| *batch <= self.known_synced) {
             self.maybe_unsynced.pop_front();
@@ -214,7 +225,8 @@ impl LogReader {
         Ok(())
     }
 
-    /// Searches the bytes behind the last batch of a segment.
+    /// Records the non-zero bytes after a segment's last batch as torn, and searches them for a
+    /// header that proves damage.
     fn scan_tail(
         &mut self,
         segment: u32,
@@ -232,11 +244,13 @@ impl LogReader {
                 Ok(header) if header.segment == segment => {
                     if header.batch > self.last {
                         self.intact_after_end += u64::from(batch::read(&bytes[offset..]).is_ok());
+                        // The batch was written after the missing one had been synced, so no torn
+                        // write explains the hole.
                         if header.synced > self.last {
                             self.damage_witness = Some(header.batch);
                         }
                     }
-                    // The search skips the inside of a batch, because a client's value may look like a batch.
+                    // Skip the batch's body, because a client's value may look like a batch.
                     offset += header.stride();
                 }
                 Err(BatchError::Format(format)) => return Err(foreign(file, offset, format)),
@@ -247,14 +261,15 @@ impl LogReader {
     }
 }
 
-/// Whether a segment begins like a batch, except for bytes that are zero: a failed append leaves that, or an unfinished
-/// overwrite with zeros.
+/// Whether each of a segment's first bytes is either the magic byte or zero. A failed append leaves
+/// such bytes, and so does an interrupted overwrite with zeros.
 fn is_torn_magic(head: &[u8]) -> bool {
     head.iter().zip(batch::MAGIC).all(|(byte, magic)| *byte == 0 || *byte == magic)
 }
 
-/// The error for a file that does not begin like a batch. It is a damaged segment if its first header is intact but for
-/// the magic bytes, or if an intact header of this segment follows. Any other file may be somebody else's.
+/// The error for a file that does not start with the magic bytes. It is a damaged segment if its
+/// first header is otherwise intact, or if an intact header of this segment follows. Any other file
+/// may belong to another program.
 fn without_magic(segment: u32, file: &str, bytes: &[u8]) -> StoreError {
     let after_magic = bytes.get(batch::MAGIC.len()..batch::HEADER_BYTES).unwrap_or_default();
     let first = [&batch::MAGIC, after_magic].concat();
@@ -263,7 +278,7 @@ fn without_magic(segment: u32, file: &str, bytes: &[u8]) -> StoreError {
         match batch::read_header(if offset == 0 { &first } else { &bytes[offset..] }) {
             Ok(header) if header.segment == segment => {
                 is_ours = true;
-                // The search skips the inside of a batch, because a client's value may look like a batch.
+                // Skip the batch's body, because a client's value may look like a batch.
                 offset += header.stride();
             }
             Err(BatchError::Format(format)) => return foreign(file, offset, format),

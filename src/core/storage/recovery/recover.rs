@@ -1,21 +1,24 @@
-//! Reading a log back, and finding its end.
+//! Replays a log, finds its end, and tells a torn write from damage.
 //!
-//! The log ends at the first place where the next batch, by number, is not intact. Behind it is the *torn tail*:
-//! batches that no sync had covered yet, of which the disk kept some sectors and lost others. But if one of the headers
-//! there says that the missing batch was synced, it is *damage*. No later header covers the very last batches, so
-//! only the caller can tell their damage from a torn tail, if it has recorded how far the log was synced.
+//! The log ends where the next batch, by number and link, is not intact. What follows is the *torn
+//! tail*: batches that no fsync had covered, of which the disk kept some sectors and lost others.
+//! But if a header in the tail says that the missing batch was synced, the hole is *damage*. No
+//! later header covers the very last batches. Damage to them can be told from a torn write only if
+//! the caller has recorded how far the log was synced.
 //!
-//! Repair comes after everything was read. The tail is overwritten with zeros. Batches that no later header calls
-//! synced are written once more and synced, because after a failed sync the system may hold them in memory and believe
-//! them written (Rebello et al., *Can Applications Recover from fsync Failures?*, USENIX ATC 2020). For the same reason
-//! the zeros may not last if an earlier opening failed to sync them: only the batches' links ensure that an old batch
-//! never follows a new one.
+//! The tail is repaired after everything was read. Torn bytes are overwritten with zeros. Batches
+//! that no later header calls synced are rewritten and fsynced, because after a failed fsync the
+//! kernel may keep them in the page cache and consider them written (Rebello et al., *Can
+//! Applications Recover from fsync Failures?*, USENIX ATC 2020). For the same reason the zeros may
+//! not last if an earlier recovery failed to fsync them. Only the links between batches guarantee
+//! that an old batch never follows a new one.
 //!
-//! A full copy-on-write disk has no room to overwrite anything. Then the log is read all the same, and repaired before
-//! the first append.
+//! A full copy-on-write file system has no room even to overwrite data. The log then opens anyway,
+//! and its tail is repaired before the first append.
 //!
-//! Invariant: damage and formats of later releases are errors, and then nothing is modified. Everything in the index is
-//! durable once the log is repaired. Opening again gives the same index.
+//! Invariant: damage and formats of later releases are errors, and then nothing is modified.
+//! Everything in the index is durable once the tail is repaired. Opening the log again gives the
+//! same index.
 
 use super::key_files;
 use super::minted::MintedCounters;
@@ -28,13 +31,13 @@ use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::segment::Segments;
 use crate::storage::{Batch, Disk, MakeHandle, StoreError, lacks_room};
 
-/// The result of reading a log.
+/// The result of recovering a log.
 pub(in crate::storage) struct Recovered {
     pub(in crate::storage) index: Index,
     pub(in crate::storage) segments: Segments,
     /// The last batch.
     pub(in crate::storage) last: Batch,
-    /// Its link.
+    /// The link of the last batch.
     pub(in crate::storage) link: u32,
     /// The segment of the next batch.
     pub(in crate::storage) segment: u32,
@@ -46,11 +49,11 @@ pub(in crate::storage) struct Recovered {
     pub(in crate::storage) minted: MintedCounters,
     /// The highest batch that is certainly durable.
     pub(in crate::storage) synced: Batch,
-    /// The repairs for which the disk had no room.
+    /// The tail repair, if the disk had no room for it.
     pub(in crate::storage) pending_repair: Option<TailRepair>,
 }
 
-/// Reads a log, and repairs its end. No batch up to `known_synced` is cut off as a torn tail.
+/// Replays a log and repairs its tail. No batch up to `known_synced` is cut off as a torn tail.
 pub(in crate::storage) fn recover<D: Disk>(
     disk: &mut D,
     last_actor_nonce: Option<u64>,
@@ -60,18 +63,24 @@ pub(in crate::storage) fn recover<D: Disk>(
     let (mut segments, left) = Segments::list(disk, start.removed.clone())?;
     let mut reading = LogReader::after(&start, last_actor_nonce)?;
     let unkeyed = read_all(disk, &segments, &start, &mut reading)?;
+    // Look for damage before modifying anything. Cutting off a synced batch would silently drop
+    // acknowledged writes, and salvage needs the log as it is.
     if let Some(vouching) = reading.damage_witness {
         return Err(reading.damage(&format!("batch {}", vouching.0)));
     }
+    // A checkpoint is saved only after the batches that it describes are synced.
     if reading.last < start.made_after {
         return Err(reading.damage("the checkpoint"));
     }
-    // A log that ends early with nothing behind it is an older copy, or was removed on purpose: there is nothing to cut.
+    // A log that ends early with only zeros after it is not damaged: it is an older copy, or was
+    // removed on purpose. There is nothing to cut off.
     if reading.last < known_synced && !reading.torn.is_empty() {
         return Err(reading.damage("node.note"));
     }
     reading.ends.iter().for_each(|(segment, end)| segments.set_end(*segment, *end));
     let torn_bytes = reading.torn.iter().map(|torn| torn.bytes.len() as u64).sum();
+    // The next recovery would read only the key file and miss anything appended to its segment, so
+    // continue in a new segment.
     let is_full = |segment| segments.get(segment).is_some_and(|file| file.keyed);
     let (segment, offset) = match &reading.end {
         End { segment, .. } if is_full(*segment) && holds(Rule::KeyedIsFull) => (segment + 1, 0),
@@ -79,20 +88,26 @@ pub(in crate::storage) fn recover<D: Disk>(
     };
     unkeyed.into_iter().for_each(|segment| segments.lacks_keys(segment));
     let Replay { mut index, minted, .. } = reading.replay;
+    // Count the unused ends of sealed segments as garbage, as the running store does.
     for (segment, free) in reading.free.range(..segment) {
         let len = segments.get(*segment).map_or(0, |file| file.len);
         index.seal_segment(*segment, *free, len);
     }
-    // Records of values that were moved since name places in segments that are gone.
+    // Replay has charged garbage to removed segments, because old records point to values that were
+    // moved since.
     index.on_segments_removed(&start.removed);
     let (last, link) = (reading.last, reading.link);
     let doubtful = reading.maybe_unsynced.into_iter().map(|(_, extent)| extent).collect();
     let mending = TailRepair { maybe_unsynced: doubtful, torn: reading.torn };
     let (synced, unmended) = match mending.run(disk, &segments) {
         Ok(()) => (last, None),
+        // Open anyway, so that a node on a full disk can serve reads. The batches that could not be
+        // rewritten do not count as durable yet.
         Err(error) if lacks_room(&error) => (reading.known_synced.min(last), Some(mending)),
         Err(error) => return Err(error.into()),
     };
+    // Finish an interrupted compaction: save both copies of the checkpoint and remove leftover
+    // segments. The log is valid without this, so a failure is not fatal.
     if (differ || !left.is_empty())
         && let Err(error) = disk.trim_handle(start.files(), left).make()
     {
@@ -112,28 +127,33 @@ pub(in crate::storage) fn recover<D: Disk>(
     })
 }
 
-/// Reads each segment's key file, or else the segment. Returns the segments that have no readable key file.
+/// Replays each segment from its key file, or else from the segment itself. Returns the segments
+/// that have no usable key file.
 fn read_all<D: Disk>(
     disk: &mut D,
     segments: &Segments,
     start: &Checkpoint,
     reading: &mut LogReader,
 ) -> Result<Vec<u32>, StoreError> {
-    // The same buffers for all, because the process would keep the memory of many.
+    // Reuse two buffers, because the allocator would not return the memory of many to the system.
     let (mut key_bytes, mut bytes) = (Vec::new(), Vec::new());
     let (mut rest, mut unkeyed) = (segments.all(), Vec::new());
     while !rest.is_empty() {
+        // Consecutive key files are replayed together, slot by slot, which is faster.
         let mut waiting = Vec::new();
         for keys in key_files::read(disk, rest, &mut key_bytes) {
             let file = rest.split_off_first().expect("each is that of a segment");
             if let Some(run) = start.removed.before(file.number) {
                 reading.skip(run)?;
-                // Older records may have undone a part of it: a slot started over, or a delete is in the delete log again.
+                // Apply the checkpoint again after the last hole. Older records may have undone
+                // parts of it, by resetting a slot or by putting a trimmed delete back into the
+                // delete log.
                 if start.removed.inner().last() == Some(&run) {
                     reading.replay.key_files(std::mem::take(&mut waiting))?;
                     reading.replay.checkpoint(start)?;
                 }
             }
+            // A key file that does not continue the chain must not hide a hole before it.
             let keys = keys.filter(|keys| keys.span.before == reading.at_end());
             unkeyed.extend(keys.is_none().then_some(file.number));
             if let Some(keys) = keys
@@ -143,6 +163,7 @@ fn read_all<D: Disk>(
                 waiting.push((file.number, records));
                 continue;
             }
+            // Records must be applied in log order, so the waiting key files come first.
             reading.replay.key_files(std::mem::take(&mut waiting))?;
             bytes.resize(file.len as usize, 0);
             disk.fill(&file.name, 0, &mut bytes)?;

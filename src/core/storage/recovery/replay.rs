@@ -1,7 +1,7 @@
-//! Applying a log's records to the index, in their order.
+//! Applies a log's records to the index, in order.
 //!
-//! Invariant: a record that contradicts those before it is an error, and says so. Not here: where the records come from
-//! (`recover`), and their effect on the index (`index`).
+//! Invariant: a record that contradicts earlier ones is an error that names the contradiction. Not
+//! here: where the records come from (`recover`), and their effect on the index (`index`).
 
 use super::minted::MintedCounters;
 use crate::causality::Resolve;
@@ -12,20 +12,20 @@ use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{BadRecord, Record, Records, SimpleRecord};
 use crate::storage::{Batch, HintHead, StoreError, ValuePointer};
 
-/// The number of records that are read before the first of them is applied.
+/// The number of records whose index entries are prefetched together.
 const PREFETCH_RECORDS: usize = 32;
 
 /// The reason why a run of records cannot be applied.
 #[derive(Debug)]
 pub(in crate::storage) enum ReplayError {
-    /// One is malformed, or contradicts those before it.
+    /// A record is malformed, or contradicts earlier ones.
     Damaged(String),
-    /// A later release wrote one.
+    /// A later release wrote a record.
     Foreign(String),
 }
 
 impl ReplayError {
-    /// The error for a file.
+    /// Converts the error into one that names a file and an offset.
     pub(in crate::storage) fn at(self, file: &str, offset: u64) -> StoreError {
         let file = file.to_owned();
         match self {
@@ -34,7 +34,7 @@ impl ReplayError {
         }
     }
 
-    /// The same for a batch at an offset.
+    /// Like [`ReplayError::at`], but also names the batch.
     pub(in crate::storage) fn in_batch(self, batch: Batch, file: &str, offset: u32) -> StoreError {
         let named = match self {
             ReplayError::Damaged(why) => ReplayError::Damaged(format!("batch {}: {why}", batch.0)),
@@ -48,12 +48,12 @@ impl ReplayError {
 pub(in crate::storage) struct Replay {
     pub(in crate::storage) index: Index,
     pub(in crate::storage) minted: MintedCounters,
-    /// Room for the bytes of a key.
+    /// A reusable buffer for the bytes of a key.
     key: Vec<u8>,
 }
 
 impl Replay {
-    /// Begins with an empty index. It will find the counters of the actor ID with this random part.
+    /// Starts with an empty index, and tracks the counters of the actor with this nonce.
     pub(in crate::storage) fn new(last_actor_nonce: Option<u64>) -> Self {
         Replay {
             index: Index::new(),
@@ -62,14 +62,15 @@ impl Replay {
         }
     }
 
-    /// Applies the records of a checkpoint, which lie in no segment.
+    /// Applies the records of a checkpoint.
     pub(in crate::storage) fn checkpoint(&mut self, start: &Checkpoint) -> Result<(), StoreError> {
+        // These records are in no segment, so their bytes are charged to segment 0.
         self.index.record_in(0);
         let applied = self.apply(start.records(), u32::MAX);
         applied.map(drop).map_err(|refused| refused.at("the checkpoint", 0))
     }
 
-    /// Applies records, but at most the first `most`. Returns how many there are.
+    /// Applies at most the first `most` records. Returns the total number of records.
     pub(in crate::storage) fn apply(
         &mut self,
         mut records: Records<'_>,
@@ -78,6 +79,7 @@ impl Replay {
         let (mut count, mut ahead) = (0, Vec::with_capacity(PREFETCH_RECORDS));
         loop {
             let room = (most - count).min(PREFETCH_RECORDS as u32) as usize;
+            // Collect a run of short records first, so that their cache misses overlap.
             while ahead.len() < room
                 && let Some(simple) = records.next_short()
             {
@@ -98,8 +100,8 @@ impl Replay {
         }
     }
 
-    /// Applies the records of key files, slot by slot, and within a slot file by file. So a slot's memory is fetched and
-    /// made only once.
+    /// Applies the records of several key files slot by slot, and within a slot file by file. This
+    /// way each slot's table is allocated and brought into the cache only once.
     pub(in crate::storage) fn key_files(
         &mut self,
         mut files: Vec<(u32, Records<'_>)>,
@@ -107,12 +109,15 @@ impl Replay {
         let mut done = None;
         while let Some(part) = files.iter().filter_map(|(_, records)| records.part()).min() {
             let has_part = |(_, records): &&(u32, Records<'_>)| records.part() == Some(part);
+            // The merge keeps the order of a slot's records only if every file is sorted by slot.
             if Some(part) <= done {
                 let (segment, _) = files.iter().find(has_part).expect("it is the least of all");
                 let why = "its records are not in the order of their slots".to_owned();
                 return Err(ReplayError::Damaged(why).at(&key_file(*segment), 0));
             }
             if let Some(slot) = part {
+                // The count includes overwrites, so the table may be too large, and is shrunk
+                // below.
                 let count = files.iter().map(|(_, records)| records.count_of(part)).sum();
                 self.index.reserve_keys(slot, count);
             }
@@ -148,7 +153,7 @@ impl Replay {
         Ok(true)
     }
 
-    /// Applies records, and empties the list. The processor fetches the memory for all of them together.
+    /// Applies and drains a run of short records, after prefetching their index entries.
     fn apply_short_records(&mut self, records: &mut Vec<(SimpleRecord<'_>, ValuePointer)>) {
         let mut tokens = [Token(0); PREFETCH_RECORDS];
         for (token, (simple, _)) in tokens.iter_mut().zip(records.iter()) {
@@ -176,6 +181,8 @@ impl Replay {
     fn record(&mut self, mut record: Record) -> Result<(), String> {
         self.minted.note(&record);
         let index = &mut self.index;
+        // A dot set refers to retired actors by their count, so it needs the list as replayed so
+        // far.
         record.resolve(index.retired()).map_err(|why| why.to_string())?;
         match record {
             Record::Entry { slot, token, key, dots, deletes, expiries, entry } => {
@@ -191,11 +198,12 @@ impl Replay {
             Record::HintDone { id } => index.remove_hint(id),
             Record::Mark { slot, mark } => index.raise_mark(slot, &mark),
             Record::Recovering { recovering } => index.set_recovering(recovering),
-            // The checkpoint lists them already, because it describes a later moment.
+            // The checkpoint lists these actors already, because it describes a later moment.
             Record::Retired { before, actors } if index.retired().continues(before, &actors) => {
                 index.set_retired(index.retired().clone());
             }
             Record::Retired { before, actors } => {
+                // Dot sets depend on the positions in the list, so it must have no gap.
                 if before != index.retired().count() {
                     let listed = index.retired().count();
                     let why = format!("{before} retired actors should be listed, and {listed} are");

@@ -1,6 +1,7 @@
-//! The repair of a log's end, once all of it was read.
+//! Repairs the tail of a log after recovery has read all of it.
 //!
-//! Invariant: a repair can be done again after an error. Not here: what must be repaired, and why (`recover`).
+//! Invariant: the repair can be repeated after an error. Not here: deciding what must be repaired
+//! (`recover`).
 
 use std::io;
 use std::ops::Range;
@@ -9,14 +10,14 @@ use crate::storage::files::zeros::ZEROS;
 use crate::storage::log::segment::Segments;
 use crate::storage::{Disk, SyncHandle};
 
-/// A run of bytes in a segment.
+/// A range of bytes in a segment.
 #[derive(Debug)]
 pub(super) struct Extent {
     pub(super) segment: u32,
     pub(super) bytes: Range<usize>,
 }
 
-/// The remaining repairs that make all batches in the index durable, and the torn tail zero.
+/// The writes that make all replayed batches durable and erase the torn tail.
 #[derive(Debug)]
 pub(in crate::storage) struct TailRepair {
     pub(super) maybe_unsynced: Vec<Extent>,
@@ -34,6 +35,8 @@ impl TailRepair {
             segments.get(extent.segment).expect("it was read from there").name.as_str()
         };
         let mut touched: Vec<&str> = Vec::new();
+        // Write these batches again, because an fsync alone is not enough: after a failed fsync the
+        // kernel may keep their pages cached and marked clean.
         for run in self.maybe_unsynced.chunk_by(|a, b| a.segment == b.segment) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
             let (from, len) = (first.bytes.start, last.bytes.end - first.bytes.start);
@@ -41,6 +44,7 @@ impl TailRepair {
             disk.write(name(first), from as u64, &bytes)?;
             touched.push(name(first));
         }
+        // Zero the torn tail, so that its remains are not read as batches after later appends.
         for extent in &self.torn {
             for from in extent.bytes.clone().step_by(ZEROS.len()) {
                 let len = ZEROS.len().min(extent.bytes.end - from);

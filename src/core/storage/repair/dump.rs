@@ -1,8 +1,8 @@
-//! Prints a log's file for people: every batch and record with the names of its fields.
+//! Prints a log's file in readable form: every batch and record, with the names of the fields.
 //!
-//! Invariant: all bytes are accounted for, whatever they are: as a batch, as zeros, or as an invalid batch with the
-//! reason. Only data with a valid checksum are trusted. Not here: whether a log is in order across its segments
-//! (`recover`).
+//! Invariant: every byte is accounted for, as a batch, as zeros, or as an invalid batch with the
+//! reason. Only data with a valid checksum are trusted. Not here: whether a log is consistent
+//! across its segments (`recover`).
 
 use std::fmt::{self, Display};
 use std::io::{self, Write};
@@ -21,10 +21,10 @@ use crate::storage::log::damage::describe;
 use crate::storage::log::key_file::{KeyFile, SegmentSpan};
 use crate::storage::log::record::{BadRecord, Record, Records, Stored, decode_value};
 
-/// The most bytes of a value that are shown.
+/// The maximum number of bytes that are shown of a value.
 const SHOWN_BYTES: usize = 32;
 
-/// Prints the file of this name: a segment, a key file, a checkpoint or another note.
+/// Prints the file of this name: a segment, a key file, a checkpoint or another meta file.
 pub fn dump(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
     if names::key_number(name).is_some() || name.ends_with(NOTE) {
         return dump_note(name, bytes, out);
@@ -244,7 +244,7 @@ fn print_gap(
     let next = (at + ALIGNMENT..bytes.len()).step_by(ALIGNMENT).find(is_batch);
     let end = at + written.map_or(0, |written| written.end);
     let next = next.unwrap_or(end.next_multiple_of(ALIGNMENT).min(bytes.len())).max(at + 1);
-    // Less than a header counts as nothing, whatever its bytes are.
+    // A rest shorter than a header is reported as `Nothing` even if it is not all zeros.
     let no_batch = if *no_batch == BatchError::Nothing { &BatchError::Header } else { no_batch };
     writeln!(out, "@{at} {} bytes that are not a batch: {}", next - at, describe(no_batch))?;
     Ok(next)

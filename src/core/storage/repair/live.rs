@@ -1,9 +1,10 @@
-//! The live records of a log: those that something still refers to, and which a compaction would have to keep.
+//! Lists the live records of a log: those that something still refers to, and that compaction must
+//! keep.
 //!
-//! A record is live if it is the last one of a key that still exists, if it has the bytes of a value that an entry or a
-//! hint still refers to, if it has a delete that the delete log names, or if it is a hint not yet delivered. All others
-//! may be dropped. Clocks, marks and the lists of actors do not count: they name no key, and one checkpoint replaces
-//! all records of them.
+//! A record is live if it is the last record of an existing key, if it holds a value that an entry
+//! or a hint refers to, if it holds a delete that is in the delete log, or if it is an undelivered
+//! hint. All other records are garbage. Clocks, low-water marks and lists of actors are not listed,
+//! because they name no key and one checkpoint replaces all their records.
 //!
 //! Invariant: the log is only read. Not here: compaction itself (`compact`).
 
@@ -20,9 +21,9 @@ use crate::storage::{Disk, HintId, Store, StoreError};
 /// A live record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveRecord {
-    /// The key that it names.
+    /// The key that the record names.
     pub key: Key,
-    /// The kind of reference to it.
+    /// What refers to the record.
     pub kept_for: &'static str,
 }
 
@@ -32,7 +33,7 @@ struct KeyRecord {
     key: Key,
     values: Vec<(Dot, Stored)>,
     deletes: Vec<Dot>,
-    /// `None` for a key's entry.
+    /// The hint's ID, or `None` if the record is a key's entry.
     hint: Option<HintId>,
 }
 
@@ -59,8 +60,9 @@ impl KeyRecord {
 }
 
 impl<D: Disk> Store<D> {
-    /// The live records of the log, oldest first. Reads all of it, and blocks: for checking a store, not for serving
-    /// from it. Staged data that are not appended yet are not included.
+    /// The live records of the log, oldest first, without data that are staged but not appended.
+    /// This blocks while it reads the whole log, so it is for checking a store and not for serving
+    /// requests.
     pub fn live(&mut self) -> Result<Vec<LiveRecord>, StoreError> {
         let records = self.named()?;
         let entries = records.iter().enumerate().filter(|(_, record)| record.hint.is_none());
@@ -73,7 +75,7 @@ impl<D: Disk> Store<D> {
         Ok(live.collect())
     }
 
-    /// The kind of reference to a record, if there is one.
+    /// What refers to a record, if anything does.
     fn kept_for(&self, record: &KeyRecord, is_last: bool) -> Option<&'static str> {
         let entry = self.entry(record.slot, &record.key);
         let held = |(dot, stored): &(Dot, Stored)| match stored {
@@ -103,7 +105,8 @@ impl<D: Disk> Store<D> {
             let stretch = self.segments.span(segment);
             let (mut last, mut offset) = (stretch.before, 0);
             for (at, header, body) in batch::run(&bytes, last) {
-                // These batches were written here, or checked when the log was opened: all their records are valid.
+                // These batches were written here, or checked when the log was opened: all their
+                // records are valid.
                 let records = Records::new(body, segment, (at + HEADER_BYTES) as u32);
                 named.extend(records.flatten().filter_map(KeyRecord::of));
                 (last, offset) = (header.end(), (at + header.stride()) as u64);

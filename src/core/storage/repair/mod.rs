@@ -1,7 +1,8 @@
-//! Looking into a log, and saving what a damaged one still has.
+//! Tools to inspect a log and to salvage a damaged one.
 //!
-//! `dump` prints any file, `live` names the records that still count, and `salvage` copies whatever is whole into a new
-//! log. None uses another. Not here: a single value that has rotted, which another replica has (`store`).
+//! `dump` prints any file, `live` lists the records that are not garbage, and `salvage` copies
+//! everything intact into a new log. They do not depend on each other. Not here: repairing a single
+//! corrupt value from another replica (`store`).
 
 pub(super) mod dump;
 pub(super) mod live;

@@ -1,18 +1,25 @@
-//! Salvages a damaged log: every record that is still intact goes into a new log.
+//! Salvages a damaged log by copying every intact record into a new log.
 //!
-//! A lost batch may have held anything: newer entries, deletes, clocks. So the rest of a slot is true but incomplete.
-//! Its clock must be dropped, or it would claim to have replaced the lost data; the new clock has only the dots of the
-//! remaining values. But the dots that each key had seen are still valid: the clock at the time of the key's own last
-//! record joins the key's residual context, and so do the contexts of its values, so that no replaced value comes back.
-//! It must be the clock of *that time*: a later one may cover a newer value of the same key whose record is lost. For
-//! the same reason a key with an unreadable value is dropped completely: the dots that it had seen cover the value.
+//! A lost batch may have held anything: newer entries, deletes or clocks. So what remains of a slot
+//! is correct but incomplete.
 //!
-//! The delete log and the mark are dropped with the clock. Keys that the log named stay, without a value and with all
-//! dots that they had seen: the shard announces them again under a dot of its own, because peers could not be told once
-//! clocks are equal (`shard::recovery`). The copy catches up with other replicas before it counts for reads.
+//! - The slot's clock is dropped, because it would claim that the lost values were overwritten. The
+//!   new clock has only the dots of the remaining values.
+//! - The dots that each key had seen are still valid. So the slot's clock and the contexts of the
+//!   key's values are joined into the key's residual context, which keeps overwritten values from
+//!   coming back. It must be the clock from *before the next gap*, because a later clock may cover
+//!   a newer value of the same key whose record is lost.
+//! - For the same reason a key with an unreadable value is dropped completely: the dots that it had
+//!   seen cover that value.
+//! - The delete log and the low-water mark are dropped with the clock. Keys that were in the delete
+//!   log stay, without a value and with all dots that they had seen. The shard announces them again
+//!   under a new dot, because anti-entropy does not compare slots whose clocks are equal
+//!   (`shard::recovery`).
 //!
-//! Invariant: the damaged log is only read. Not here: detecting damage (`recover`), and replacing the old log by the
-//! new one ([`RealDisk`](crate::storage::RealDisk)).
+//! The salvaged replica catches up with the other replicas before it counts for reads.
+//!
+//! Invariant: the damaged log is only read. Not here: detecting damage (`recover`), and replacing
+//! the old log by the new one ([`RealDisk`](crate::storage::RealDisk)).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,25 +38,25 @@ use crate::storage::{
     Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Store, StoreError, ValuePointer,
 };
 
-/// The steps in which a segment is read: an unreadable one is left out.
+/// The size of the chunks in which a segment is read. An unreadable chunk is skipped.
 const STEP_BYTES: u32 = 64 << 10;
-/// Entries written in one batch.
+/// The number of entries that are written in one batch.
 const ENTRIES_PER_BATCH: usize = 1024;
 
 /// The counts of salvaged and lost data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SalvageReport {
-    /// Whole batches found.
+    /// The number of intact batches.
     pub batches: u64,
-    /// Places where at least one batch is missing.
+    /// The number of gaps, in each of which at least one batch is missing.
     pub gaps: u64,
-    /// Keys saved that have a value.
+    /// The number of saved keys that have a value.
     pub keys: u64,
-    /// Keys left out, because one of their values cannot be read.
+    /// The number of keys that were dropped because one of their values is unreadable.
     pub keys_lost: u64,
-    /// Hints saved.
+    /// The number of saved hints.
     pub hints: u64,
-    /// Hints left out, because one of their values cannot be read.
+    /// The number of hints that were dropped because one of their values is unreadable.
     pub hints_lost: u64,
 }
 
@@ -68,17 +75,19 @@ impl fmt::Display for SalvageReport {
 /// A key's state after its last intact record.
 struct SalvagedKey {
     entry: Entry<ValuePointer>,
-    /// The slot's clock at a time when the key was in this state. `None` while nothing was lost since.
+    /// The slot's clock at a time when the key was certainly in this state. `None` until the next
+    /// gap or the end of the log.
     clock_then: Option<Rc<DotSet>>,
 }
 
 type KeyId = (Slot, Token, Key);
 
-/// The data that were read so far.
+/// The state that salvage has rebuilt so far.
 #[derive(Default)]
 struct SalvageState {
-    /// The last batch before the checkpoint was made, and the checkpoint's clocks and marks until it is reached.
+    /// The last batch before the checkpoint was made.
     made_after: Batch,
+    /// The checkpoint's clocks and low-water marks, held back until `made_after` is reached.
     later: Vec<Record>,
     last: Batch,
     link: u32,
@@ -86,7 +95,8 @@ struct SalvageState {
     keys: BTreeMap<KeyId, SalvagedKey>,
     /// Keys with a record since the last gap.
     fresh: BTreeSet<KeyId>,
-    /// Those of them that removed segments followed. Their state may be out of date until the checkpoint is reached.
+    /// Keys whose last record came before removed segments. Their state may be out of date until
+    /// the checkpoint's moment is reached.
     doubted: BTreeSet<KeyId>,
     /// The key of each delete in the delete log.
     deletes: BTreeMap<(Slot, Dot), KeyId>,
@@ -102,7 +112,8 @@ pub fn salvage<D: Disk>(
     into: D,
     options: Options,
 ) -> Result<SalvageReport, StoreError> {
-    // Without a readable checkpoint, clocks and actors are known only as far as the segments name them.
+    // Without a readable checkpoint, clocks and actors are known only as far as the segments name
+    // them.
     let start = match Checkpoint::load(from) {
         Ok(found) => found.map(|(start, _)| start).unwrap_or_default(),
         Err(StoreError::Damaged { .. }) => Checkpoint::default(),
@@ -111,6 +122,7 @@ pub fn salvage<D: Disk>(
     let mut pieces = SalvageState::after(&start);
     let mut segments: Vec<u32> =
         from.list()?.iter().filter_map(|name| segment_number(name)).collect();
+    // Leftover segments are ignored, as in recovery: their live data were moved.
     segments.retain(|segment| !start.removed.contains(*segment));
     segments.sort_unstable();
     let mut runs = start.removed.inner().iter().peekable();
@@ -122,6 +134,7 @@ pub fn salvage<D: Disk>(
         pieces.segment(segment, &bytes)?;
     }
     pieces.reached(pieces.last);
+    // Treat the end like a gap, so that the last keys get their clock, too.
     pieces.bind_to_clocks();
     write(from, into, options, pieces)
 }
@@ -143,12 +156,14 @@ fn read_skipping_errors<D: Disk>(disk: &mut D, segment: u32) -> Result<Vec<u8>, 
 }
 
 impl SalvageState {
-    /// Begins behind a checkpoint. Its clocks are of a later time than the first records, so they join only then.
+    /// Starts with the state in a checkpoint.
     fn after(start: &Checkpoint) -> Self {
         let LogEnd { batch: last, link } = start.removed.start().1;
         let mut pieces =
             SalvageState { last, link, made_after: start.made_after, ..SalvageState::default() };
         for record in start.records().flatten() {
+            // The checkpoint's clocks are newer than the first records. Applied now, they could
+            // cover a value whose record is lost further on.
             if matches!(record, Record::Clock { .. } | Record::Mark { .. }) {
                 pieces.later.push(record);
             } else {
@@ -158,19 +173,24 @@ impl SalvageState {
         pieces
     }
 
-    /// Goes on behind segments that a compaction removed. They may have had newer records of any key so far.
+    /// Continues after segments that compaction removed.
     fn skip(&mut self, run: &RemovedRun) {
         if (self.last, self.link) != (run.before.batch, run.before.link) {
             self.gap();
         }
+        // The removed segments may have held newer records of any key so far. Bind the keys to the
+        // present clocks, in case a gap swallows the rewritten records.
         self.doubted.extend(self.fresh.iter().cloned());
         self.bind_to_clocks();
         (self.last, self.link) = (run.last.batch, run.last.link);
     }
 
-    /// The log goes on after this batch. Once that is behind the checkpoint, its clocks hold.
+    /// Notes that the log was read up to `batch`, and applies the checkpoint's clocks once their
+    /// moment is reached.
     fn reached(&mut self, batch: Batch) {
         if batch >= self.made_after {
+            // No gap came in between, so compaction's rewrites were all read, and these keys are up
+            // to date.
             self.fresh.extend(std::mem::take(&mut self.doubted));
             for record in std::mem::take(&mut self.later) {
                 self.record(record);
@@ -183,7 +203,8 @@ impl SalvageState {
         while offset < bytes.len() {
             match batch::read(&bytes[offset..]) {
                 Ok((header, body)) => {
-                    // One with an earlier number is from a tail that was abandoned after a crash.
+                    // A batch with an earlier number is from a tail that was abandoned after a
+                    // crash.
                     if header.segment == segment && header.batch > self.last {
                         let first = (offset + batch::HEADER_BYTES) as u32;
                         let next = header.batch.0 == self.last.0 + 1;
@@ -196,11 +217,12 @@ impl SalvageState {
                     }
                     offset += header.stride();
                 }
-                // The search skips the inside of a batch, because a client's value may look like a batch.
+                // Skip the batch's body, because a client's value may look like a batch.
                 Err(BatchError::Body(header) | BatchError::Stray(header)) => {
                     offset += header.stride()
                 }
                 Err(BatchError::Format(format)) => {
+                    // A later release may be able to read this log, so do not salvage around it.
                     let what = format!("a batch of format {format}");
                     return Err(foreign(segment, offset, what));
                 }
@@ -211,6 +233,7 @@ impl SalvageState {
     }
 
     fn batch(&mut self, body: &[u8], segment: u32, first: u32) -> Result<(), StoreError> {
+        // Decode all records first, so that a malformed batch is not applied in part.
         let records: Result<Vec<Record>, BadRecord> = Records::new(body, segment, first).collect();
         match records {
             Ok(records) => {
@@ -231,7 +254,8 @@ impl SalvageState {
         Ok(())
     }
 
-    /// Applies a record. `false` when it counts retired actors whose list was lost in a gap.
+    /// Applies a record. Returns `false` if it refers to retired actors whose listing was lost in a
+    /// gap.
     fn record(&mut self, mut record: Record) -> bool {
         if record.resolve(&self.retired).is_err() {
             return false;
@@ -255,6 +279,8 @@ impl SalvageState {
             Record::HintDone { id } => {
                 self.hints.remove(&id);
             }
+            // The mark itself is not kept, but the deletes that it trimmed need no new
+            // announcement.
             Record::Mark { slot, mark } => {
                 self.deletes.retain(|(other, dot), _| *other != slot || !mark.contains(*dot));
             }
@@ -267,6 +293,7 @@ impl SalvageState {
                 self.refused.insert(actor);
             }
             Record::SlotReset { slot } => self.reset_slot(slot),
+            // The new log is marked as recovering in any case.
             Record::Recovering { .. } => {}
         }
         true
@@ -282,11 +309,14 @@ impl SalvageState {
 
     fn gap(&mut self) {
         self.salvaged.gaps += 1;
+        // The gap may have held the rewritten records of these keys, so they keep their earlier
+        // clocks.
         self.doubted.clear();
         self.bind_to_clocks();
     }
 
-    /// Binds all keys with a record since the last gap to the present clocks, under which their state is valid.
+    /// Binds each key with a record since the last gap to its slot's current clock, under which the
+    /// key's state is known to be valid.
     fn bind_to_clocks(&mut self) {
         let mut clocks: BTreeMap<Slot, Rc<DotSet>> = BTreeMap::new();
         for at in std::mem::take(&mut self.fresh) {
@@ -311,7 +341,9 @@ fn write<D: Disk>(
     let deleted: BTreeSet<KeyId> = deletes.into_values().collect();
     let (mut store, opened) = Store::open(into, options)?;
     assert_eq!(opened.batches, 0, "what is saved goes into an empty directory");
+    // Synced data are missing, so this replica must not count for reads before it has caught up.
     store.stage_recovering(true);
+    // The list comes before the entries, whose dot sets refer to it.
     if !dead.is_empty() {
         store.stage_retired(dead.actors());
     }
@@ -319,10 +351,14 @@ fn write<D: Disk>(
         store.stage_refused(actor);
     }
     for (count, (at, piece)) in keys.into_iter().enumerate() {
+        // A deleted key is kept only if the delete log names it: other replicas may not have seen
+        // that delete.
         if piece.entry.is_empty() && !deleted.contains(&at) {
             continue;
         }
         let (slot, _, key) = at;
+        // Drop the whole key. Its residual context would cover the unreadable value, and so delete
+        // that value on the other replicas.
         let Some(values) = values(from, &dead, piece.entry.values()) else {
             salvaged.keys_lost += 1;
             continue;
@@ -331,10 +367,13 @@ fn write<D: Disk>(
         let mut residual = piece.entry.residual().clone();
         if holds(Rule::SalvageSeen) {
             residual.union(piece.clock_then.as_deref().unwrap_or(&DotSet::EMPTY));
-            // The records of the clock may be lost, too. But a value replaced everything that its writer had seen.
+            // The records of the clock may be lost, too. But a value replaced everything that its
+            // writer had seen.
             values.iter().for_each(|(_, value)| residual.union(&value.meta.context));
         }
         let renewals = piece.entry.renewals().clone();
+        // The new clock gets only the dots that are really here, so that anti-entropy brings back
+        // all the others.
         let dots: Vec<_> = values.iter().map(|(dot, _)| *dot).chain(renewals.dots()).collect();
         let values = values.into_iter().map(|(dot, value)| (dot, Body::New(value))).collect();
         store.stage_entry(
@@ -345,6 +384,7 @@ fn write<D: Disk>(
             Entry::from_parts(values, residual).with_renewals(renewals),
         );
         if count % ENTRIES_PER_BATCH == 0 {
+            // Flush now and then, so that the new log is not buffered in memory as a whole.
             store.make_durable()?;
         }
     }
@@ -366,7 +406,8 @@ fn write<D: Disk>(
     Ok(salvaged)
 }
 
-/// The values at these places, if all of them can be read with this list of retired actors.
+/// Reads the values at these pointers. Returns `None` if any of them is unreadable, or needs
+/// retired actors that are not listed.
 fn values<D: Disk>(
     disk: &mut D,
     dead: &RetiredActors,

@@ -1,11 +1,14 @@
-//! The restore-detection file: the last process's record of a directory's state, kept outside of the directory.
+//! The restore-detection file: the last process's record of a data directory's state, kept outside
+//! that directory.
 //!
-//! An old copy of a directory looks like one that a killed process left. So a start may continue under the previous
-//! process's actor ID (its random part is the *life*) only if something that is not copied along confirms that the logs
-//! end where that process ended them. That is this file: it is in memory (on tmpfs), is lost at a reboot, and names the
-//! very last batch of each shard's log. A driver rewrites its line after every append, before anything from the append
-//! leaves the process. The same holds for the control state, which has votes: the file names the state on the disk and
-//! the one that is about to replace it.
+//! A restored copy of a directory looks just like one that a killed process left. A node may
+//! therefore keep its previous actor ID only if something that was not copied along confirms that
+//! no log has lost its tail. This file is that confirmation. It is on tmpfs, so it disappears at a
+//! reboot, and it names the very last batch of each shard's log. A driver rewrites its shard's line
+//! after every append, before any message that depends on the append leaves the process.
+//!
+//! The control state, which holds Paxos votes, is protected in the same way: the file has the
+//! checksums of the state on disk and of the state that is about to replace it.
 //!
 //! | offset | form | what |
 //! |---|---|---|
@@ -14,10 +17,10 @@
 //! | 6 | u16 | number of shards |
 //! | 8 | u128 | the directory's ID |
 //! | 24 | 16 bytes | the boot in which it was written |
-//! | 40 | u64 | the random part of the process's actor ID |
+//! | 40 | u64 | the actor nonce (the random part of the process's actor ID) |
 //! | 48 | u32 | crc32c of bytes 0..48 |
-//! | 52 | u32 | crc32c of the control state before the last |
-//! | 56 | u32 | crc32c of the last, which may not be on the disk |
+//! | 52 | u32 | crc32c of the previous control state |
+//! | 56 | u32 | crc32c of the latest control state, which may not be on disk yet |
 //! | 60 | u32 | crc32c of bytes 0..48 and the eight bytes before |
 //! | 64 + 32 k | u64 | shard k: the last batch of its log |
 //! | 72 + 32 k | u32 | its link |
@@ -26,12 +29,14 @@
 //! | 4100 | u32 | its crc32c |
 //! | 4104 | | its bytes |
 //!
-//! Integers are little-endian. A line of zeros means that the end of that log is in doubt. The copy of the control
-//! state tells a directory that went back in time which rings its node knew; earlier releases kept none.
+//! Integers are little-endian. A line of zeros means that the end of that log is unknown. The copy
+//! of the control state tells a rolled-back directory which rings its node knew. Files of earlier
+//! releases lack this copy.
 //!
-//! Invariant: one process at a time locks the file of a directory ID, so a directory and its copy never run side by
-//! side. Any other contents than those described here count as no file: then the past is in doubt, which is always
-//! safe. Not here: when a message leaves (`server::drivers`).
+//! Invariant: only one process at a time can lock the file of a directory ID, so a directory and
+//! its copy never run side by side on one machine. A file with any other contents counts as
+//! missing. The node then draws a new actor ID, which is always safe. Not here: when a message
+//! leaves the process (`server::drivers`).
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
@@ -53,33 +58,36 @@ const LINES_AT: usize = 64;
 const LINE_BYTES: usize = 32;
 /// The bytes of a line that are used.
 const LINE_USED: usize = 16;
-/// The offset of the control state's copy: behind the lines of the largest possible number of shards.
+/// The offset of the control state's copy, which leaves room for the lines of the maximum number of
+/// shards.
 const STATE_AT: u64 = 4096;
-/// The longest copy that is read back: as long as the frame that carries a ring.
+/// The maximum size of a copy that is read back: the size limit of the frame that carries a ring.
 const STATE_MAX: usize = 16 << 20;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// The file's record of the process that held it last.
+/// What the restore-detection file says about the last process that held it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreviousRun {
-    /// The random part of its actor ID.
+    /// The random part of the process's actor ID.
     pub actor_nonce: u64,
-    /// The ends of its logs, by shard.
+    /// The ends of the process's logs, by shard.
     pub ends: Vec<LogEnd>,
 }
 
-/// The random part of the actor ID under which a process continues.
+/// The actor nonce (the random part of the actor ID) that a starting process uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NonceChoice {
-    /// The previous process's: none of its data are missing, so the same actor continues.
+    /// The previous process's nonce. No data are missing, so the same actor continues.
     Kept(u64),
-    /// A new one, because the past is in doubt. It must be saved durably before anything is written under it.
+    /// A new nonce, because data may be missing. It must be durable before anything is written
+    /// under it.
     Drawn(u64),
 }
 
 impl NonceChoice {
-    /// Chooses it: `last` is the value in the directory, `page` the contents of its restore-detection file, `ends` the
-    /// present ends of its logs, and `draw` returns 48 random bits.
+    /// Chooses the nonce. `last` is the nonce saved in the data directory, the second argument is
+    /// the record in the restore-detection file, `ends` are the current ends of the logs, and
+    /// `draw` returns at least 48 random bits.
     pub fn after(
         last: Option<u64>,
         restore_file: Option<&PreviousRun>,
@@ -88,6 +96,8 @@ impl NonceChoice {
     ) -> NonceChoice {
         let whole = |actor_nonce: &u64| {
             restore_file.is_some_and(|restore_file| {
+                // If even one batch is missing, peers may hold dots that this node would mint again
+                // for other writes.
                 restore_file.actor_nonce == *actor_nonce && restore_file.ends == ends
             })
         };
@@ -96,11 +106,13 @@ impl NonceChoice {
                 NonceChoice::Kept(actor_nonce)
             }
             Some(actor_nonce) if !holds(Rule::FreshActor) => NonceChoice::Drawn(actor_nonce + 1),
+            // The nonce is random, not counted up: two restores of one backup would count up to the
+            // same value.
             Some(_) | None => NonceChoice::Drawn(draw() & ((1 << Actor::NONCE_BITS) - 1)),
         }
     }
 
-    /// The value, kept or drawn.
+    /// The nonce, whether kept or drawn.
     pub fn actor_nonce(self) -> u64 {
         match self {
             NonceChoice::Kept(actor_nonce) | NonceChoice::Drawn(actor_nonce) => actor_nonce,
@@ -109,23 +121,24 @@ impl NonceChoice {
 }
 
 impl PreviousRun {
-    /// Whether synced data may be missing from logs with these ends: one of them is shorter than it was when the
-    /// process that wrote the file had last written to it.
+    /// Whether logs with these ends may lack synced data, because one of them is shorter than the
+    /// previous process left it.
     pub fn reaches_beyond(&self, ends: &[LogEnd]) -> bool {
         self.ends.iter().zip(ends).any(|(written, end)| written.batch > end.batch)
     }
 }
 
-/// The reason why there is no file.
+/// The reason why the restore-detection file cannot be opened.
 #[derive(Debug)]
 pub enum RestoreFileError {
-    /// Another process holds it.
+    /// Another process has locked the file.
     InUse(PathBuf),
-    /// It cannot be kept here: the system has no such directory, or returned an error.
+    /// The file's directory does not exist, or the system returned another error.
     Io(PathBuf, io::Error),
 }
 
-/// The restore-detection file of a directory, locked by this process until the last clone is dropped.
+/// The restore-detection file of a directory, locked by this process until the last clone is
+/// dropped.
 #[derive(Debug, Clone)]
 pub struct RestoreFile {
     file: Arc<LockedFile>,
@@ -137,14 +150,16 @@ pub struct RestoreFile {
 }
 
 impl RestoreFile {
-    /// Opens and locks the file of a directory ID in the directory `pages`; makes it if it does not exist.
+    /// Opens and locks the file for a data directory's ID, in the directory given first. Creates
+    /// the file if it does not exist.
     pub fn open(pages: &Path, directory: u128) -> Result<Self, RestoreFileError> {
         let path = pages.join(format!("ringdove-{directory:032x}.page"));
         let failed = |why| RestoreFileError::Io(path.clone(), why);
         let boot = boot_id().map_err(failed)?;
         let mut options = OpenOptions::new();
         let options = options.truncate(false).read(true).write(true).mode(0o600);
-        // In a shared directory a system may forbid `O_CREAT` on another user's file, but allow to open it.
+        // In a shared directory the system may forbid `O_CREAT` on another user's file while it
+        // allows a plain open, so try that first.
         let file = match options.open(&path) {
             Err(why) if why.kind() == io::ErrorKind::NotFound => options.create(true).open(&path),
             opened => opened,
@@ -159,8 +174,8 @@ impl RestoreFile {
         Ok(RestoreFile { file: Arc::new(file), path, directory, boot, header })
     }
 
-    /// The record of the previous process, if it ran in this boot with this number of shards, and left nothing in
-    /// doubt.
+    /// The record of the previous process, if that process ran since the last reboot, had this
+    /// number of shards, and recorded the end of every log.
     pub fn written(&self, shards: u16) -> io::Result<Option<PreviousRun>> {
         let len = LINES_AT + LINE_BYTES * usize::from(shards);
         let mut bytes = vec![0; len];
@@ -169,6 +184,8 @@ impl RestoreFile {
             read => read?,
         }
         let actor_nonce = u64::from_le_bytes(bytes[40..48].try_into().expect("eight bytes"));
+        // Comparing with the expected header checks the format, the shard count, the directory ID
+        // and the boot ID at once.
         let header = self.header_of(shards, actor_nonce);
         if bytes[..HEADER_BYTES] != header
             || bytes[HEADER_BYTES..HEADER_BYTES + 4] != crc32c::crc32c(&header).to_le_bytes()
@@ -187,7 +204,8 @@ impl RestoreFile {
         Ok(ends.map(|ends| PreviousRun { actor_nonce, ends }))
     }
 
-    /// The checksums of the control states that the last process may have left, if it noted them in this boot.
+    /// The checksums of the two control states that the previous process may have left on disk, if
+    /// it recorded them since the last reboot.
     pub fn control(&self, shards: u16) -> io::Result<Option<[u32; 2]>> {
         let mut bytes = [0; LINES_AT];
         match self.file.read_exact_at(&mut bytes, 0) {
@@ -205,7 +223,8 @@ impl RestoreFile {
         Ok(Some([state(0), state(4)]))
     }
 
-    /// The evidence from the previous process, if it ran in this boot with this number of shards.
+    /// The evidence left by the previous process, if it ran since the last reboot with this number
+    /// of shards.
     pub fn witness(&self, shards: u16) -> io::Result<Option<Witness>> {
         let Some(actor_nonce) = self.actor_nonce(shards)? else { return Ok(None) };
         let ends = self.written(shards)?.map(|written| written.ends);
@@ -253,7 +272,8 @@ impl RestoreFile {
         Ok((crc32c::crc32c(&state) == number(4)).then_some(state))
     }
 
-    /// Notes that the state with the second checksum will replace that with the first. After an error it must not.
+    /// Records that the control state with the checksum `next` is about to replace the one with the
+    /// checksum `before`. If this fails, the state must not be replaced.
     pub fn record_control(&self, before: u32, next: u32) -> io::Result<()> {
         let mut said = Vec::with_capacity(LINES_AT - CONTROL_AT);
         said.put_u32_le(before);
@@ -265,7 +285,8 @@ impl RestoreFile {
     /// Starts this process's record.
     pub fn begin(&mut self, actor_nonce: u64, ends: &[LogEnd]) -> io::Result<()> {
         let shards = u16::try_from(ends.len()).expect("a node has at most 64 shards");
-        // In doubt until all of it is written.
+        // Clear the header first and write it last, so that a crash in between leaves an invalid
+        // file.
         self.file.write_all_at(&[0; LINES_AT], 0)?;
         let len = (LINES_AT + LINE_BYTES * ends.len()) as u64;
         if self.file.metadata()?.len() < len {
@@ -280,8 +301,8 @@ impl RestoreFile {
         self.file.write_all_at(&header, 0)
     }
 
-    /// Records the present end of a shard's log. `None` means that data that left the process may not be in the log.
-    /// After an error nothing may leave.
+    /// Records the current end of a shard's log. `None` means that the process has sent data that
+    /// may not be in the log. If this fails, no more messages may be sent.
     pub fn record_log_end(&self, shard: u16, end: Option<LogEnd>) -> io::Result<()> {
         let mut line = Vec::with_capacity(LINE_USED);
         match end {
@@ -296,7 +317,7 @@ impl RestoreFile {
         self.file.write_all_at(&line, at as u64)
     }
 
-    /// Its path.
+    /// The path of the file.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -317,8 +338,8 @@ fn line_crc(header: &[u8], said: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(header), said)
 }
 
-/// Identifies the present boot. Without it, a file on a real disk could outlive the tail of a log that a power loss
-/// removed.
+/// The kernel's ID of the current boot. Without it, a file that is not on tmpfs could survive a
+/// power loss that removed the tail of a log.
 fn boot_id() -> io::Result<[u8; 16]> {
     let text = fs::read_to_string(BOOT_ID)?;
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();

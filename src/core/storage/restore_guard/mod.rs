@@ -1,7 +1,7 @@
-//! Detecting that a directory is an old copy.
+//! Detects that a data directory was rolled back, for example restored from a backup or a snapshot.
 //!
-//! `file` is the record outside of the directory, and `past` decides what it proves. Not here: what a node does then
-//! (`server`).
+//! `file` is the record kept outside the directory, and `rollback` decides what that record proves.
+//! Not here: how a node reacts (`server`).
 
 pub(super) mod file;
 pub(super) mod rollback;

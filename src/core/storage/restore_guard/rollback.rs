@@ -1,20 +1,24 @@
-//! Decides whether a directory went back in time, or its restore-detection file is merely old.
+//! Decides whether a data directory was rolled back, or whether its restore-detection file is
+//! merely stale.
 //!
-//! The file stays on the machine while the directory may be started elsewhere: in a container with its own `/dev/shm`,
-//! by a user who cannot open the file, on another machine. Then the file describes an earlier process. So a directory
-//! notes how the last process of each actor ID left it, as the next process found it. If the file's process ended in
-//! that state, everything in the file came first, and nothing is missing.
+//! The file stays on one machine, but the directory may be started where the file is out of reach:
+//! in a container with its own `/dev/shm`, by a user who cannot open the file, or on another
+//! machine. The file then describes an earlier process. To recognise this, the directory records
+//! the state in which each actor ID ended, as the next process found it. If that state includes
+//! everything that the file's process wrote, nothing is missing.
 //!
-//! Invariant: a loss is detected whenever the file can prove it. A loss of data that a start elsewhere had added is not
-//! detected, because no file on this machine knows them, as after a reboot. Not here: reading the file (`file`).
+//! Invariant: a loss is detected whenever the file can prove it. The loss of data that were written
+//! elsewhere is not detected, because no file on this machine knows of them; the same is true after
+//! a reboot. Not here: reading the file (`file`).
 
 use serde::{Deserialize, Serialize};
 
 use crate::storage::LogEnd;
 
-/// The most batch numbers that a directory keeps for earlier actor IDs: the oldest IDs are dropped first.
+/// The maximum number of log ends, over all shards, that a directory keeps for earlier actor IDs.
+/// The oldest IDs are dropped first.
 const MAX_KEPT_LOG_ENDS: usize = 4096;
-/// The least number of earlier actor IDs that it keeps, however many shards it has.
+/// The minimum number of earlier actor IDs that a directory keeps, however many shards it has.
 const MAX_RUNS_KEPT: usize = 256;
 
 /// The state in which the last process with some actor ID left a directory.
@@ -34,26 +38,30 @@ pub struct RunEnd {
 pub struct Witness {
     /// The random part of the process's actor ID.
     pub actor_nonce: u64,
-    /// The checksums of the control states that it may have left; `None` when that is in doubt.
+    /// The checksums of the control states that the process may have left, or `None` if unknown.
     pub control: Option<[u32; 2]>,
-    /// The ends of its logs, by shard; `None` when that is in doubt.
+    /// The ends of the process's logs by shard, or `None` if unknown.
     pub ends: Option<Vec<LogEnd>>,
 }
 
 impl Witness {
-    /// Whether a directory that is in the state `now` went back in time; `before` has its earlier states.
+    /// Whether a directory in the state `now` was rolled back. `before` has the end states of its
+    /// earlier actor IDs.
     pub fn sees_loss(&self, now: &RunEnd, logs: &[LogEnd], before: &[RunEnd]) -> bool {
         if self.actor_nonce == now.actor_nonce {
             return !self.came_before(now);
         }
         match before.iter().rev().find(|end| end.actor_nonce == self.actor_nonce) {
+            // The directory ran elsewhere afterwards, so compare with the state at that time.
             Some(then) => !self.came_before(then),
-            // The directory does not know that process: nothing is missing only if it wrote nothing.
+            // The directory has no record of that process, so nothing is missing only if the
+            // process wrote nothing.
             None => !self.came_before(now) || self.ends.as_ref().is_some_and(|ends| ends != logs),
         }
     }
 
-    /// Whether the directory went on elsewhere from a state in `before`: then the file proves nothing.
+    /// Whether the directory has run elsewhere since the file was written. Such a file proves
+    /// nothing.
     pub fn is_old(&self, now: &RunEnd, logs: &[LogEnd], before: &[RunEnd]) -> bool {
         self.actor_nonce != now.actor_nonce && !self.sees_loss(now, logs, before)
     }
@@ -66,7 +74,7 @@ impl Witness {
     }
 }
 
-/// Notes the end of an actor ID, and drops the oldest ones when there are too many.
+/// Records the end state of an actor ID, and drops the oldest records when there are too many.
 pub fn note_end(ends: &mut Vec<RunEnd>, end: RunEnd) {
     let most = (MAX_KEPT_LOG_ENDS / end.ends.len().max(1)).max(MAX_RUNS_KEPT);
     ends.retain(|other| other.actor_nonce != end.actor_nonce);
@@ -81,7 +89,7 @@ mod tests {
     use super::*;
     use crate::storage::Batch;
 
-    /// A directory: its data, and its notes.
+    /// A model of a data directory: its data and its meta files.
     #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
     struct Directory {
         /// Votes and writes, each with a number that is never used twice.
@@ -94,7 +102,8 @@ mod tests {
     }
 
     impl Directory {
-        /// The checksum of the control state depends on its boot counter and its votes, which are the odd numbers.
+        /// The checksum of the control state depends on its boot counter and its votes, which are
+        /// the odd numbers.
         fn end(&self) -> RunEnd {
             let votes = self.held.iter().filter(|number| *number % 2 == 1);
             let control = votes.fold(self.boot, |sum, vote| sum.wrapping_mul(0x0100_0193) ^ vote);
@@ -129,7 +138,7 @@ mod tests {
         }
     }
 
-    /// All possible events for one directory, and for its file on this machine.
+    /// The state of the model: one directory, a backup of it, and its file on this machine.
     #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
     struct World {
         directory: Directory,
@@ -141,7 +150,8 @@ mod tests {
         next: u32,
     }
 
-    /// Whether a directory's file is taken as proof of a loss; `notes`: whether the directory's notes are read.
+    /// Whether the file is taken as proof of a loss. `notes` says whether the recorded end states
+    /// of earlier actor IDs are used.
     fn sees_loss(file: &Directory, directory: &Directory, notes: bool) -> bool {
         let RunEnd { actor_nonce, control, .. } = file.end();
         let witness = Witness { actor_nonce, control: Some([control; 2]), ends: Some(file.logs()) };
@@ -201,7 +211,7 @@ mod tests {
         }
     }
 
-    /// The first story, breadth first, with a false report of a loss, or without one that the file proves.
+    /// The shortest history in which a loss is reported falsely, or a provable loss is missed.
     fn wrong(notes: bool) -> Option<Vec<&'static str>> {
         let directory = Directory {
             held: Vec::new(),

@@ -1,7 +1,7 @@
-//! Appending: staged batches are written to the log, and become durable.
+//! The append path: writes staged batches to the log, and tracks which are durable.
 //!
-//! Invariant: batches are written in their order, each with one write; after an error other than a lack of room nothing
-//! more is written. Not here: making the segments ahead of need (`changes`).
+//! Invariant: batches are written in order, each with a single write. After any error other than a
+//! lack of space, nothing more is written. Not here: preallocating segments (`file_jobs`).
 
 use std::io;
 
@@ -10,7 +10,8 @@ use crate::storage::error::StoreError;
 use crate::storage::{Batch, Disk, LogEnd, MakeHandle, SyncJob, lacks_room};
 
 impl<D: Disk> Store<D> {
-    /// Records durably that synced data are missing, before anything is served. Blocks.
+    /// Records durably that synced data are missing. It blocks, so call it only before serving
+    /// requests.
     pub fn begin_recovering(&mut self) -> Result<(), StoreError> {
         if self.recovering() {
             return Ok(());
@@ -19,9 +20,11 @@ impl<D: Disk> Store<D> {
         self.make_durable()
     }
 
-    /// Appends all staged data and makes them durable, before anything is served. Blocks.
+    /// Appends and fsyncs all staged data. It blocks, so call it only before serving requests.
     pub fn make_durable(&mut self) -> Result<(), StoreError> {
         let job = self.flush()?;
+        // `flush` does not report a lack of space as an error, but these callers cannot wait for
+        // space.
         if self.unwritten() {
             let why = self
                 .append_blocked
@@ -38,10 +41,12 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
-    /// Appends all staged data, each batch with one write: one batch, or several if the data reach into another
-    /// segment. `None` when nothing is staged or the disk has no room. Data without room stay staged
-    /// ([`Store::unwritten`]), and the first flush that finds room appends them. On any other error the store is
-    /// poisoned.
+    /// Appends all staged data, and returns the fsync that will make them durable. The data form
+    /// one batch, or several if they reach into another segment.
+    ///
+    /// Returns `None` if nothing is staged or the disk is full. Data without room stay staged
+    /// ([`Store::unwritten`]), and the first flush that finds room appends them. Any other error
+    /// poisons the store.
     pub fn flush(&mut self) -> Result<Option<SyncJob<D::Sync>>, StoreError> {
         if let Some(why) = &self.poisoned {
             return Err(StoreError::Poisoned(why.clone()));
@@ -51,17 +56,24 @@ impl<D: Disk> Store<D> {
         }
         self.append_blocked = None;
         let flushed = self.repair_tail().and_then(|mended| {
+            // No append before the tail repair is done, because the repair would zero the new
+            // batches.
             let job = if self.pending_repair.is_none() { self.append()? } else { None };
             let upto = self.appended;
+            // The repair has fsynced the replayed batches. A job without handles lets the caller
+            // learn that they are durable.
             Ok(job.or_else(|| mended.then(|| SyncJob { upto, handles: Vec::new() })))
         });
         flushed.map_err(|error| {
+            // It is unknown what reached the disk, so only recovery can establish the log's end
+            // again.
             self.poison(format!("appending to the log: {error}"));
             StoreError::Io(error)
         })
     }
 
-    /// Does the repairs for which there was no room at the start. Blocks. Returns whether it did any.
+    /// Does the tail repair for which there was no room at startup. Blocks. Returns whether this
+    /// call completed it.
     fn repair_tail(&mut self) -> io::Result<bool> {
         let Some(mending) = &self.pending_repair else { return Ok(false) };
         match mending.run(&mut self.disk, &self.segments) {
@@ -76,20 +88,24 @@ impl<D: Disk> Store<D> {
         let (mut written, mut upto) = (0, self.synced);
         let last = self.staging.last_closed();
         while self.segments.last() < last && self.segment_error.is_none() {
-            // The append came before the thread that makes segments ahead.
+            // Writes have outrun the thread that preallocates segments, so create the segment here.
             match self.next_segment().make() {
                 Ok(()) => self.segments.on_created(),
                 Err(error) => self.on_segment_failure(&error),
             }
         }
         for staged in self.staging.closed_mut() {
+            // Without its segment this batch stays staged, and so do all later ones.
             let Some(file) = self.segments.get(staged.segment) else { break };
             let body_end = staged.bytes.len();
+            // The header records the last synced batch, which lets recovery tell damage from a torn
+            // write.
             let link = staged.seal(self.synced, self.link);
             match self.disk.write(&file.name, u64::from(staged.offset), &staged.bytes) {
                 Ok(()) => self.link = link,
                 Err(error) if lacks_room(&error) => {
-                    // The whole batch is written again later; until then the log ends before it.
+                    // The whole batch is written again later, and until then the log ends before
+                    // it. Remove the padding, so that it can be sealed again.
                     staged.bytes.truncate(body_end);
                     self.append_blocked = Some(error.to_string());
                     break;
@@ -98,6 +114,7 @@ impl<D: Disk> Store<D> {
             }
             self.segments.wrote(staged.segment, LogEnd { batch: staged.batch, link });
             self.index.add_batches(staged.segment, 1);
+            // Moving on seals the earlier segments, and their unused ends become garbage.
             for left in self.written.0..staged.segment {
                 let len = self.segments.get(left).map_or(0, |file| file.len);
                 self.index.seal_segment(left, len - std::mem::take(&mut self.written.1), len);
@@ -114,7 +131,7 @@ impl<D: Disk> Store<D> {
         Ok(Some(SyncJob { upto, handles }))
     }
 
-    /// Whether anything is staged that is not appended.
+    /// Whether any staged data are not appended yet.
     pub fn unwritten(&self) -> bool {
         !self.staging.is_empty()
     }

@@ -1,7 +1,8 @@
-//! The usual write and read: a key with one value, found with one look-up and staged without a copy of its entry.
+//! The fast path of the store: a key with a single value is found with one look-up, and staged
+//! without copying its entry.
 //!
-//! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here: whether a write is usual,
-//! apart from the state of its key.
+//! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here:
+//! whether a request qualifies for the fast path, apart from the state of its key.
 
 use crate::causality::{Dot, Renewals, ValueRef, is_live, show_deadline};
 use crate::ring::{Slot, Token};
@@ -10,31 +11,31 @@ use crate::storage::index::ordered::Lookup;
 use crate::storage::log::record;
 use crate::storage::{Disk, Store, ValuePointer};
 
-/// The bytes that a processor fetches together, ...
+/// The size of a CPU cache line.
 const CACHE_LINE: usize = 64;
-/// ... and how many of these it must be told of before it fetches the following ones by itself.
+/// The number of cache lines to load before the hardware prefetcher takes over.
 const LINES_AHEAD: usize = 4;
 
-/// A key that has one value or none, until the store changes.
+/// The result of looking up a key that has one value or none. It is valid until the store changes.
 #[derive(Debug, Clone, Copy)]
 pub struct FoundKey {
     spot: Lookup,
-    /// Its value.
+    /// The dot of the key's value and the pointer to it.
     pub value: Option<(Dot, ValuePointer)>,
-    /// Whether that has renewals.
+    /// Whether the value has renewals.
     pub renewed: bool,
 }
 
 impl<D: Disk> Store<D> {
-    /// Has the processor fetch the memory that requests for these tokens will need. It waits for all of them together, and
-    /// otherwise would for each.
+    /// Prefetches the index entries for `tokens`, so that the cache misses overlap.
     pub fn prefetch(&self, tokens: &[Token]) {
         std::hint::black_box(self.index.prefetch(tokens));
     }
 
-    /// The same for values that will be copied soon, if they are in memory. All are found first, because the processor looks
-    /// only a few instructions ahead while it waits.
+    /// Prefetches values that will be copied soon, if they are in the tail cache.
     pub fn prefetch_values<const N: usize>(&self, places: &[Option<ValuePointer>; N]) {
+        // Find all values before loading any. The CPU looks only a few instructions ahead during a
+        // cache miss, so the loads overlap only in a tight loop.
         let mut values: [&[u8]; N] = [&[]; N];
         let found = places.iter().flatten().filter_map(|place| self.staging.tail.bytes_at(*place));
         let count = values.iter_mut().zip(found).map(|(value, bytes)| *value = bytes).count();
@@ -47,7 +48,8 @@ impl<D: Disk> Store<D> {
         std::hint::black_box(sum);
     }
 
-    /// Finds a key. `None` if it has several values or a residual context, or if its slot was never written to.
+    /// Looks up a key. Returns `None` if the key needs the slow path, because it has several values
+    /// or a residual context, or because its slot was never written to.
     pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
@@ -88,19 +90,21 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Keeps so many bytes of the log's end in memory, for [`Store::copy_value`].
+    /// Sets the size of the cache of the log's end, which [`Store::copy_value`] reads from.
     pub fn keep_tail(&mut self, bytes: usize) {
         self.staging.tail.keep(bytes);
     }
 
-    /// Appends the value at a place to `out`, as [`UsualValue`] has it. `false` if it has expired, or cannot be had at once:
-    /// [`Store::read`] tells why.
+    /// Appends the encoded value at a pointer to `out`. Returns `false` if the value has expired,
+    /// is corrupt or cannot be read synchronously. The caller then uses [`Store::read`], which
+    /// gives the reason.
     pub fn copy_value(&mut self, place: ValuePointer, now_ms: u64, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         self.copy_stored(place, out) && is_live(&out[start..], now_ms)
     }
 
-    /// The same for a value whose renewals give it this deadline. The copy tells that deadline instead of its own.
+    /// Like [`Store::copy_value`], for a value whose renewals give it this deadline. The copy shows
+    /// that deadline instead of the value's own.
     #[cold]
     pub fn copy_renewed(
         &mut self,
@@ -115,7 +119,8 @@ impl<D: Disk> Store<D> {
             && show_deadline(out, start, deadline).is_ok()
     }
 
-    /// Appends the value at a place to `out`, if it can be had at once and matches its checksum.
+    /// Appends the value at a pointer to `out`, if it can be read synchronously and matches its
+    /// checksum.
     #[inline(always)]
     fn copy_stored(&mut self, place: ValuePointer, out: &mut Vec<u8>) -> bool {
         let start = out.len();

@@ -1,6 +1,7 @@
-//! Changes to the log's files that another thread makes: new segments, key files, and the removal of old ones.
+//! Schedules background work on the log's files: preallocating segments, writing key files, and
+//! removing compacted segments.
 //!
-//! Invariant: at most one is under way. Not here: which segments go (`compact`).
+//! Invariant: at most one job is in flight. Not here: which segments are compacted (`compact`).
 
 use std::io;
 use std::sync::Arc;
@@ -13,18 +14,21 @@ use crate::storage::log::segment::{LEN_MIN, SegmentFile};
 use crate::storage::{Disk, SegmentJob, SegmentJobResult, lacks_room};
 
 impl<D: Disk> Store<D> {
-    /// The next change to the log's files, when it is time for one; once, until [`Store::on_segment`] reports the outcome.
-    /// A segment is made before it is needed, so that no append waits for it.
+    /// The next background job, if one is needed. There is no further job until
+    /// [`Store::on_segment`] reports the outcome. Segments are created ahead of time, so that no
+    /// append waits for one.
     pub fn segment_job(&mut self) -> Option<SegmentJob<D::Make>> {
         if self.job_in_flight || self.poisoned.is_some() {
             return None;
         }
-        // First, or a fast load would fill the disk before anybody looks.
+        // Check the free space first, or a fast bulk load would fill the disk before any check
+        // runs.
         if self.must_check_space {
             return Some(self.space_check_job());
         }
         let wanted = self.staging.wants_segment(&self.segments);
-        // On a full disk the removal comes first, because it makes room.
+        // A new segment normally comes first, because appends would wait for it. On a full disk
+        // compaction does, because it frees space.
         if (!wanted || self.lacks_space())
             && let Some(job) = self.compaction_job()
         {
@@ -32,6 +36,7 @@ impl<D: Disk> Store<D> {
         }
         if !wanted {
             return match (&self.low_space, self.key_files_paused) {
+                // Keep checking while space is low: nothing else reports that it was freed.
                 (Some(_), _) => Some(self.space_check_job()),
                 (None, false) => self.key_job(),
                 (None, true) => None,
@@ -40,12 +45,13 @@ impl<D: Disk> Store<D> {
         Some(self.make_job())
     }
 
-    /// Whether key files are written. A segment that is overwritten soon needs none.
+    /// Resumes or pauses the writing of key files. A segment whose data are overwritten soon needs
+    /// none.
     pub fn write_keys(&mut self, now: bool) {
         self.key_files_paused = !now;
     }
 
-    /// Makes the next segment.
+    /// The job that creates the next segment.
     fn make_job(&mut self) -> SegmentJob<D::Make> {
         self.job_in_flight = true;
         SegmentJob {
@@ -54,23 +60,26 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The handle that makes the next segment. On a full disk it is short, and leaves the space free that is needed to empty
-    /// the oldest one, unless that is going on.
+    /// The handle that creates the next segment. On a full disk that segment is short.
     pub(super) fn next_segment(&mut self) -> D::Make {
         let most = self.segment_bytes;
         let max = if self.lacks_space() { LEN_MIN.min(most) } else { most };
+        // Compaction may use all free space, because it gives space back. Deletes must leave enough
+        // to compact the oldest segment, and new values must leave more.
         let spare = match (&self.compaction, &self.low_space) {
             (Compaction::Moving(..), _) => 0,
             (_, Some(_)) => self.segments.kept_to_empty(most),
             (_, None) => self.segments.kept_free(most),
         };
+        // Batches that are already staged have their final positions, so the segment must hold
+        // them.
         let least = self.staging.len_of(self.segments.last() + 1);
         let (name, len) = self.segments.next(least, max);
         self.disk.make_handle(&name, len.into(), spare)
     }
 
-    /// The next segment could not be made. After that no new values are taken, and deletes may use some of the space that
-    /// was kept free.
+    /// Handles a failure to create the next segment. If space ran out, new values are refused from
+    /// now on, and deletes may use some of the space that was kept free.
     pub(super) fn on_segment_failure(&mut self, error: &io::Error) {
         let why = error.to_string();
         if lacks_room(error) {
@@ -80,15 +89,18 @@ impl<D: Disk> Store<D> {
         self.segment_error = Some(why);
     }
 
-    /// Looks whether there is enough free space, after a change and as long as there is too little.
+    /// The job that checks the free space. It runs after segments were created or removed, and
+    /// repeatedly while space is low.
     fn space_check_job(&mut self) -> SegmentJob<D::Make> {
         (self.job_in_flight, self.must_check_space) = (true, false);
         let handle = self.disk.room_handle(self.segments.kept_free(self.segment_bytes));
         SegmentJob { change: JobKind::CheckSpace, handle }
     }
 
-    /// Writes the key file of a full segment. On a full disk it would take space that others need more.
+    /// The job that writes the next key file of a sealed segment.
     fn key_job(&mut self) -> Option<SegmentJob<D::Make>> {
+        // A key file only speeds up recovery, so it must not take scarce space. A pending tail
+        // repair means that the disk is full, too.
         if self.lacks_space() || self.pending_repair.is_some() {
             return None;
         }
@@ -101,8 +113,8 @@ impl<D: Disk> Store<D> {
         Some(SegmentJob { change: JobKind::WriteKeyFile(stretch.segment), handle })
     }
 
-    /// What a compaction needs: to read old segments ahead, or to remove them, or a segment on a disk that is nearly full.
-    /// `None` while something else is under way.
+    /// The next job that compaction needs: reading its victims ahead, removing them, or creating a
+    /// segment on a nearly full disk. `None` while another job is in flight.
     pub fn compaction_job(&mut self) -> Option<SegmentJob<D::Make>> {
         if self.job_in_flight || self.poisoned.is_some() {
             return None;
@@ -121,12 +133,12 @@ impl<D: Disk> Store<D> {
         Some(SegmentJob { change, handle })
     }
 
-    /// Handles the outcome of a change to the log's files. After a failure the same one can be requested again, and until
-    /// a segment exists the store accepts only data that fit into the existing ones.
+    /// Handles the outcome of a background job. A failed job can be requested again. Until the next
+    /// segment exists, the store accepts only data that fit into the existing ones.
     pub fn on_segment(&mut self, made: SegmentJobResult) {
         self.job_in_flight = false;
         match (made.change, made.result) {
-            // If they cannot be read, moving their values tells which ones.
+            // An error is ignored here. Moving the values will show which of them are unreadable.
             (JobKind::ReadAhead, _) => self.on_victims_read(),
             (JobKind::WriteKeyFile(segment), result) => {
                 self.segments.on_key_file(segment, result.is_ok())
@@ -138,8 +150,9 @@ impl<D: Disk> Store<D> {
             (JobKind::CheckSpace, result) => {
                 self.low_space = result.err().map(|why| why.to_string())
             }
+            // The compaction keeps its state, so the removal is tried again.
             (JobKind::Remove, Err(_)) => {}
-            // An append could not wait for it, and made it.
+            // An append could not wait for this job, and created the segment itself.
             (JobKind::Create(number), _) if number <= self.segments.last() => {}
             (JobKind::Create(_), Ok(())) => {
                 self.segments.on_created();

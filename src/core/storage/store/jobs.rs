@@ -1,6 +1,8 @@
-//! Work on files that waits for the disk, for other threads than the shard's: syncs, new segments, and segments that go.
+//! Blocking disk work that the shard hands to other threads: fsyncs, and creating and removing
+//! files.
 //!
-//! Invariant: a store hands out one job of a kind at a time, and is told its outcome. Not here: the threads (`server`).
+//! Invariant: a store hands out one job of a kind at a time, and is told its outcome. Not here: the
+//! threads (`server`).
 
 use std::io;
 
@@ -12,13 +14,15 @@ use crate::storage::{Batch, MakeHandle, SyncHandle};
 pub struct SyncJob<S> {
     /// The last batch that the job makes durable.
     pub upto: Batch,
-    /// All of these must be synced.
+    /// The files to fsync.
     pub handles: Vec<S>,
 }
 
 impl<S: SyncHandle> SyncJob<S> {
-    /// Syncs all of them. Blocks. A failed sync is never retried: the system may have dropped the data that it could
-    /// not write, and then report success for the next sync.
+    /// Fsyncs all the files. Blocks.
+    ///
+    /// A failed fsync is never retried: the kernel may have dropped the data that it could not
+    /// write, and then report success for the next fsync.
     pub fn run(&self) -> io::Result<()> {
         self.handles.iter().try_for_each(|handle| match handle.sync() {
             Err(_) if !holds(Rule::SyncOnce) => handle.sync(),
@@ -27,35 +31,36 @@ impl<S: SyncHandle> SyncJob<S> {
     }
 }
 
-/// The next change to the files of a log, to be made on any thread: another segment, or the removal of old ones.
+/// Background work on the files of a log, such as creating or removing segments. It can run on any
+/// thread.
 #[derive(Debug)]
 pub struct SegmentJob<M> {
     pub(in crate::storage) change: JobKind,
     pub(in crate::storage) handle: M,
 }
 
-/// A change to the files of a log.
+/// The kind of a [`SegmentJob`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) enum JobKind {
-    /// This segment is made.
+    /// Creates this segment.
     Create(u32),
-    /// The disk has the space that is kept free for deletes and compaction, or not.
+    /// Checks that the disk has the space that is kept free for deletes and compaction.
     CheckSpace,
-    /// The segments that go are read, so that the system has them in memory.
+    /// Reads the victim segments into the page cache.
     ReadAhead,
-    /// The key file of this segment is written.
+    /// Writes the key file of this segment.
     WriteKeyFile(u32),
-    /// The emptied segments are removed.
+    /// Saves the checkpoint and removes the victim segments.
     Remove,
 }
 
 impl<M: MakeHandle> SegmentJob<M> {
-    /// Whether it writes a key file.
+    /// Whether the job writes a key file.
     pub fn writes_keys(&self) -> bool {
         matches!(self.change, JobKind::WriteKeyFile(_))
     }
 
-    /// Makes the change. Blocks until it is durable.
+    /// Runs the job. Blocks until it is done.
     pub fn run(self) -> SegmentJobResult {
         SegmentJobResult { change: self.change, result: self.handle.make() }
     }
@@ -65,7 +70,7 @@ impl<M: MakeHandle> SegmentJob<M> {
 #[derive(Debug)]
 pub struct SegmentJobResult {
     pub(in crate::storage) change: JobKind,
-    /// The reason why the change failed, if it did. Nothing is left of a segment that could not be made.
+    /// The error, if the job failed. A segment that could not be created leaves no partial file.
     pub result: io::Result<()>,
 }
 
@@ -75,7 +80,7 @@ impl SegmentJobResult {
         matches!(self.change, JobKind::Remove)
     }
 
-    /// The job, for a message that it failed.
+    /// What the job was to do, in words for an error message.
     pub fn purpose(&self) -> &'static str {
         match self.change {
             JobKind::Create(_) => "make the log's next segment",
@@ -86,12 +91,12 @@ impl SegmentJobResult {
         }
     }
 
-    /// Whether the job was to see whether there is enough free space.
+    /// Whether the job was to check the free space.
     pub fn checks_space(&self) -> bool {
         matches!(self.change, JobKind::CheckSpace)
     }
 
-    /// Whether the job was to make a segment.
+    /// Whether the job was to create a segment.
     pub fn makes(&self) -> bool {
         matches!(self.change, JobKind::Create(_))
     }

@@ -1,4 +1,5 @@
-//! Keys as the index has them, for lists: nothing is copied of a key that the list leaves out.
+//! Borrowed access to the keys in the index, so that a key listing copies nothing of the keys that
+//! it skips.
 //!
 //! Not here: which keys are listed (`shard`).
 
@@ -13,14 +14,14 @@ use crate::storage::{Disk, Store, ValuePointer};
 
 /// A key in the index.
 pub struct IndexedKey<'a> {
-    /// Its token.
+    /// The key's token.
     pub token: Token,
     key: &'a PackedKey,
     held: &'a IndexEntry,
 }
 
 impl IndexedKey<'_> {
-    /// The same bytes as [`Key::as_bytes`].
+    /// The key's bytes, as [`Key::as_bytes`] returns them.
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         self.key.to_bytes()
     }
@@ -30,7 +31,7 @@ impl IndexedKey<'_> {
         self.key.unpack()
     }
 
-    /// Its entry without the values.
+    /// The key's entry without the values.
     pub fn dots(&self) -> Entry<()> {
         self.held.entry().map(|_, _| ())
     }
@@ -49,7 +50,7 @@ impl<D: Disk> Store<D> {
 
     /// The keys of a slot in (token, key) order, from a token on.
     pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = IndexedKey<'_>> {
-        // No key is as short as this one, so it comes before all others of its token.
+        // No key is empty, so this position is before all keys with the token.
         let keys = self.index.keys(slot).map(|keys| keys.walk(Some((from, &[]))));
         keys.into_iter().flatten().map(|(token, key, held)| IndexedKey { token, key, held })
     }

@@ -1,9 +1,14 @@
-//! The store of one shard: its state, and what can be done with it.
+//! The store of one shard: its state and its operations.
 //!
-//! `changes` has other threads make and remove files, as `jobs`. `compact` empties old segments, and notes in `moved`
-//! where data went. `append` writes what `stage` has put into the open batch. `read` has all questions, and `room`
-//! knows what the disk still takes. Each of these calls only the ones after it. Beside them are the short way of writes
-//! and reads (`usual`), lists of keys (`listed`), and the repair of a value that has rotted (`mend`).
+//! Each of these modules calls only those after it:
+//!
+//! - `file_jobs` schedules the `jobs` with which other threads create and remove files.
+//! - `compact` reclaims garbage, and records in `moved` where old data went.
+//! - `append` writes the batches that `stage` has filled.
+//! - `read` answers queries, and `capacity` knows how much the disk still takes.
+//!
+//! Beside them are the `fast_path` for writes and reads, borrowed access for key listings
+//! (`listed`), and the repair of a corrupt value (`repair_value`).
 
 mod append;
 mod capacity;
@@ -35,10 +40,11 @@ use crate::storage::{Batch, Disk, LogEnd, ValuePointer};
 /// Options for opening the store.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// The most bytes of a segment. A small log has shorter ones.
+    /// The maximum length of a segment in bytes. A small log has shorter segments.
     pub segment_bytes: u32,
-    /// The random part of the previous process's actor ID, if it is known: opening finds the counters that it reached,
-    /// so that this process can continue them ([`Store::minted_by`]).
+    /// The nonce (random part) of the previous process's actor ID, if it is known. Recovery finds
+    /// the counters that this actor reached, so that this process can continue them
+    /// ([`Store::minted_by`]).
     pub last_actor_nonce: Option<u64>,
 }
 
@@ -51,11 +57,11 @@ impl Default for Options {
 /// Facts about the opened log.
 #[derive(Debug, Clone, Default)]
 pub struct Opened {
-    /// Batches read.
+    /// The number of the last batch.
     pub batches: u64,
-    /// Bytes of unsynced, incomplete batches cut off at the end.
+    /// The number of bytes in the torn tail that was cut off.
     pub torn_bytes: u64,
-    /// How long it took, by the caller's clock; filled in by the caller.
+    /// How long opening took. The caller fills this in, because the store has no clock.
     pub took: Duration,
 }
 
@@ -71,43 +77,46 @@ pub struct Store<D: Disk> {
     pub(in crate::storage) moved: MovedRanges,
     pub(in crate::storage) compaction: Compaction,
     pub(in crate::storage) unreadable: Unreadable,
-    /// The bytes of the records that it has written again.
+    /// The total size of the records that compaction has rewritten.
     pub(in crate::storage) moved_bytes: u64,
-    /// The bytes of all other records, when the compaction took its last step.
+    /// The total size of all other records at the time of the last compaction step.
     written_at_step: u64,
     /// The link of the last sealed batch.
     link: u32,
-    /// The last batch that was appended, and where it ends: a segment and an offset.
+    /// The last batch that was appended.
     appended: Batch,
+    /// The segment and offset at which that batch ends.
     written: (u32, u32),
     minted: MintedCounters,
     synced: Batch,
     poisoned: Option<String>,
-    /// Whether the next segment is being made on another thread.
+    /// Whether a [`SegmentJob`](crate::storage::SegmentJob) is running on another thread.
     job_in_flight: bool,
-    /// The reason why the last try to make the next segment failed.
+    /// The reason why the last attempt to create the next segment failed.
     segment_error: Option<String>,
-    /// The reason why no new values are taken although there is room: the rest is kept for deletes and compaction.
+    /// The reason why new values are refused although there is room: the remaining space is kept
+    /// for deletes and compaction.
     low_space: Option<String>,
-    /// Whether the free space must be looked at, because segments were made or removed.
+    /// Whether the free space must be checked, because segments were created or removed.
     must_check_space: bool,
-    /// Whether key files are not written for now.
+    /// Whether the writing of key files is paused.
     key_files_paused: bool,
-    /// The reason why the last append found no room although its segment exists. A copy-on-write file system needs new
-    /// blocks even to overwrite data.
+    /// The reason why the last append found no room although its segment exists. A copy-on-write
+    /// file system needs new blocks even to overwrite data.
     append_blocked: Option<String>,
-    /// Repairs that must be done before the first append, because there was no room for them at the start.
+    /// The tail repair that must precede the first append, because there was no room for it at
+    /// startup.
     pending_repair: Option<TailRepair>,
 }
 
 impl<D: Disk> Store<D> {
-    /// Opens a directory, new or used, and reads all of it. Cuts a torn tail; refuses damage.
+    /// Opens a new or existing log and replays it. A torn tail is cut off, and damage is an error.
     pub fn open(disk: D, options: Options) -> Result<(Self, Opened), StoreError> {
         Self::open_synced_to(disk, options, Batch(0))
     }
 
-    /// Like [`Store::open`], for a log that the node note says was synced up to a batch. A broken batch up to that one is
-    /// damage, even if it is the last.
+    /// Like [`Store::open`], for a log that `node.note` says was synced up to the batch `synced`. A
+    /// bad batch up to that one is damage and not a torn write, even if it is the last.
     pub fn open_synced_to(
         mut disk: D,
         options: Options,
@@ -146,23 +155,24 @@ impl<D: Disk> Store<D> {
         Ok((store, Opened { batches: last.0, torn_bytes, took: Duration::ZERO }))
     }
 
-    /// The length of the log's files, and about how many of these bytes count.
+    /// The total size of the log's segments, and an estimate of the live bytes in them.
     pub fn log_bytes(&self) -> (u64, u64) {
         (self.segments.bytes(), self.index.space().live())
     }
 
-    /// How many bytes were written to the log since it was opened, and how many of these were there before.
+    /// The bytes written to the log since it was opened, and how many of them compaction has
+    /// rewritten. Together they give the write amplification.
     pub fn written_bytes(&self) -> (u64, u64) {
         (self.staging.added, self.moved_bytes)
     }
 
-    /// Whether writes are refused until a restart.
+    /// The reason why writes are refused until a restart, if they are.
     pub fn poisoned(&self) -> Option<&str> {
         self.poisoned.as_deref()
     }
 
-    /// The batch of the last staged record. Ask after staging: a record that does not fit into the rest of a segment
-    /// opens another batch.
+    /// The batch of the last staged record. Call this after staging, because a record that does not
+    /// fit into the rest of a segment opens another batch.
     pub fn open_batch(&self) -> Batch {
         self.staging.open_batch()
     }
@@ -177,18 +187,19 @@ impl<D: Disk> Store<D> {
         LogEnd { batch: self.appended, link: self.link }
     }
 
-    /// Whether a value was stored since the log was opened.
+    /// Whether a value was first stored after the log was opened. Moving it does not count.
     pub fn is_new(&self, place: ValuePointer) -> bool {
         place >= self.end_at_open && !self.moved.contains(place)
     }
 
-    /// The highest counter that actors with this random part had reached in each slot when the log was opened, whether
-    /// or not their writes are still there. Empty unless it is [`Options::last_life`].
+    /// The highest counter that actors with this random part had reached in each slot when the log
+    /// was opened, whether or not their writes are still there. Empty unless it is
+    /// [`Options::last_actor_nonce`].
     pub fn minted_by(&self, actor_nonce: u64) -> BTreeMap<Slot, u64> {
         self.minted.by(actor_nonce)
     }
 
-    /// Refuses writes from now on, because an append or a sync failed. The first reason stays.
+    /// Refuses writes from now on, because an append or an fsync failed. The first reason is kept.
     pub fn poison(&mut self, why: String) {
         self.poisoned.get_or_insert(why);
     }

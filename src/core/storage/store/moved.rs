@@ -1,7 +1,10 @@
-//! Places behind the beginning of this process's log that have older values: a compaction moved them there.
+//! Tracks where compaction has put values that were stored before this process started.
 //!
-//! Where a slot starts over, the data that came since the process began are applied again, and older ones must not be
-//! (`shard::start_over`). Invariant: nothing but values that were stored before the process began is in a run.
+//! After a slot reset, the data that arrived since the process started are applied again, and older
+//! data must not be (`shard::slot_reset`). A value's position in the log tells which it is, unless
+//! compaction has moved it.
+//!
+//! Invariant: the ranges contain only values that were stored before the process started.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +13,20 @@ use crate::storage::{ValuePointer, VictimSegments};
 /// A byte in the log: its segment and offset.
 type LogOffset = (u32, u32);
 
-/// Runs of bytes that have older values only.
+/// The ranges of the log that hold only values from before this process started.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct MovedRanges {
-    /// By the first byte: the offset after the last one, in the same segment.
+    /// Maps the first byte of each range to its end offset in the same segment.
     runs: BTreeMap<LogOffset, u32>,
-    /// The first byte of the last run, and the end of the staged data when it was noted.
+    /// The first byte of the latest range, and the end of the staged data when it was last
+    /// extended.
     last: Option<(LogOffset, LogOffset)>,
 }
 
 impl MovedRanges {
-    /// A record was staged with older values at these places, and with others if not `all` of its values are older. The
-    /// staged data ended at `before` and end at `after` now.
+    /// Records that a record was staged with old values at these pointers. `all` is false if it has
+    /// newer values, too. `before` and `after` are the ends of the staged data before and after the
+    /// record.
     pub(in crate::storage) fn note(
         &mut self,
         before: LogOffset,
@@ -33,7 +38,8 @@ impl MovedRanges {
             let at = (place.segment, place.offset);
             let end = place.offset + place.len;
             match self.last.filter(|_| all) {
-                // Nothing was staged in between.
+                // Nothing else was staged in between, so extend the range, which keeps the map
+                // small.
                 Some((run, ended)) if ended == before && run.0 == place.segment => {
                     self.runs.insert(run, end);
                 }
@@ -46,13 +52,13 @@ impl MovedRanges {
         self.last = self.last.filter(|_| all).map(|(run, _)| (run, after));
     }
 
-    /// Whether a value at this place is older than the process.
+    /// Whether the value at this pointer is in one of the ranges.
     pub(in crate::storage) fn contains(&self, place: ValuePointer) -> bool {
         let run = self.runs.range(..=(place.segment, place.offset)).next_back();
         run.is_some_and(|((segment, _), end)| *segment == place.segment && place.offset < *end)
     }
 
-    /// These segments are gone.
+    /// Forgets the ranges in segments that were removed.
     pub(in crate::storage) fn removed(&mut self, gone: &VictimSegments) {
         self.runs.retain(|(segment, _), _| !gone.has(*segment));
     }

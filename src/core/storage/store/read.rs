@@ -1,6 +1,6 @@
-//! Reading: questions to the index, and the values that the log holds.
+//! Queries of the index, and reading values from the log.
 //!
-//! Not here: the usual read (`usual`).
+//! Not here: reads on the fast path (`fast_path`).
 
 use super::Store;
 use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
@@ -20,12 +20,13 @@ impl<D: Disk> Store<D> {
         self.index.clock(slot)
     }
 
-    /// A fingerprint of a slot's clock ([`DotSet::fingerprint`], kept until the clock changes). 0 when empty.
+    /// The fingerprint of a slot's clock ([`DotSet::fingerprint`]), or 0 for an empty clock. It is
+    /// cached until the clock changes.
     pub fn clock_fingerprint(&self, slot: Slot) -> u64 {
         self.index.clock_fingerprint(slot)
     }
 
-    /// Computes the fingerprints of all clocks that have changed, which is faster than one by one.
+    /// Recomputes the fingerprints of all changed clocks, which is faster than doing so one by one.
     pub fn refresh_fingerprints(&self) {
         self.index.refresh_fingerprints();
     }
@@ -54,12 +55,13 @@ impl<D: Disk> Store<D> {
         Box::new(self.index.occupied())
     }
 
-    /// The same from a slot on.
+    /// Like [`Store::occupied`], from the slot `first` on.
     pub fn occupied_from(&self, first: Slot) -> impl Iterator<Item = Slot> + '_ {
         self.index.touched_from(first).filter(|slot| self.index.is_occupied(*slot))
     }
 
-    /// The deletes of a slot that peers may not know: each one's dot and key, by dot.
+    /// A slot's delete log: the dot and key of each delete that other replicas may not have seen,
+    /// ordered by dot.
     pub fn deletes(&self, slot: Slot) -> Box<dyn Iterator<Item = (Dot, Key)> + '_> {
         Box::new(self.index.deletes(slot))
     }
@@ -69,8 +71,8 @@ impl<D: Disk> Store<D> {
         self.index.has_deletes(slot)
     }
 
-    /// Dots of a slot whose deletes may be missing from the delete log: a peer that lacks one of them must be sent the
-    /// whole list of the slot's entries.
+    /// A slot's low-water mark: the dots whose deletes may have been trimmed from the delete log. A
+    /// replica that lacks one of them must be sent the slot's full key list.
     pub fn mark(&self, slot: Slot) -> &DotSet {
         self.index.mark(slot)
     }
@@ -80,17 +82,17 @@ impl<D: Disk> Store<D> {
         self.index.delete_count()
     }
 
-    /// The slots with deletes in the log, ascending.
+    /// The slots whose delete log is not empty, ascending.
     pub fn slots_with_deletes(&self) -> Box<dyn Iterator<Item = Slot> + '_> {
         Box::new(self.slots_with_deletes_from(Slot::FIRST))
     }
 
-    /// The same from a slot on.
+    /// Like [`Store::slots_with_deletes`], from the slot `first` on.
     pub fn slots_with_deletes_from(&self, first: Slot) -> impl Iterator<Item = Slot> + '_ {
         self.index.slots_with_deletes(first)
     }
 
-    /// Whether synced data went missing from this log, and its copy has not caught up since.
+    /// Whether this log lost synced data, and has not caught up with the other replicas since.
     pub fn recovering(&self) -> bool {
         self.index.recovering()
     }
@@ -100,7 +102,7 @@ impl<D: Disk> Store<D> {
         self.index.key_count()
     }
 
-    /// The same in one slot.
+    /// The number of keys with at least one value in one slot.
     pub fn key_count_in(&self, slot: Slot) -> u64 {
         self.index.key_count_in(slot)
     }
@@ -110,12 +112,12 @@ impl<D: Disk> Store<D> {
         self.index.memory()
     }
 
-    /// When a live value expires, in milliseconds since 1970, if the log says that it does.
+    /// The expiry of a live value in milliseconds since 1970, if the log records one.
     pub fn expires(&self, token: Token, dot: Dot) -> Option<u64> {
         self.index.expiries().get(token, dot)
     }
 
-    /// The live values that expire, the earliest first, after a given one.
+    /// The live values with a TTL in order of expiry, after a given one.
     pub fn expiring(&self, after: Option<Expiry>) -> Box<dyn Iterator<Item = Expiry> + '_> {
         Box::new(self.index.expiries().after(after))
     }
@@ -130,17 +132,18 @@ impl<D: Disk> Store<D> {
         self.index.bytes(slot)
     }
 
-    /// The hints not removed yet, oldest first.
+    /// The undelivered hints, oldest first.
     pub fn hints(&self) -> Box<dyn Iterator<Item = (HintId, &HintHead)> + '_> {
         Box::new(self.index.hints())
     }
 
-    /// One hint.
+    /// The undelivered hint with this ID.
     pub fn hint(&self, id: HintId) -> Option<&HintHead> {
         self.index.hint(id)
     }
 
-    /// The value at a place. It can be read as soon as it is staged, synced or not.
+    /// Reads the value at a pointer. A value can be read as soon as it is staged, even before it is
+    /// synced.
     pub fn read(&mut self, place: ValuePointer) -> Result<ReadResult, StoreError> {
         if let Some(bytes) = self.staging.bytes_at(place) {
             return Ok(ReadResult::Now(self.decode(bytes)?));
@@ -163,12 +166,12 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Whether a value is in memory still, because its batch is open.
+    /// Whether a value is still in the write buffer, because its batch is not appended yet.
     pub fn is_staged(&self, place: ValuePointer) -> bool {
         self.staging.bytes_at(place).is_some()
     }
 
-    /// The value in the bytes of a completed read.
+    /// Verifies and decodes the bytes of a completed read.
     pub fn decode(&self, bytes: &[u8]) -> Result<Value, StoreError> {
         self.value(bytes).map_err(StoreError::Rotten)
     }

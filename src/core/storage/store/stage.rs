@@ -1,7 +1,7 @@
-//! Staging: each change goes into the open batch and the index at once.
+//! Staging: each change goes into the open batch and into the index at the same time.
 //!
-//! Invariant: reading the staged record back would change the index in the same way. Not here: the usual write
-//! (`usual`), and writing the batch (`append`).
+//! Invariant: replaying the staged record would change the index in the same way. Not here: writes
+//! on the fast path (`fast_path`), and appending the batch (`append`).
 
 use super::Store;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
@@ -11,15 +11,16 @@ use crate::storage::log::record::EntryDots;
 use crate::storage::{Body, Disk, HintHead, HintId};
 
 impl<D: Disk> Store<D> {
-    /// Makes sure that the next staged records, up to `bytes` in the log, share one batch. Without it, a record that
-    /// does not fit into the rest of a segment opens another batch. More than one segment can hold cannot be kept
-    /// together.
+    /// Makes the next staged records, up to `bytes` in total, share one batch, so that they survive
+    /// a crash together or not at all. Otherwise a record that does not fit into the rest of a
+    /// segment opens another batch. This has no effect if `bytes` exceed a segment.
     pub fn keep_together(&mut self, bytes: u64) {
         self.staging.keep_together(&self.segments, bytes);
     }
 
-    /// Replaces the key's entry, and adds `dots` to the slot's clock, in one record. An empty entry
-    /// removes the key. Those of the dots that are `deletes` go into the delete log, until a mark covers them.
+    /// Replaces the key's entry and adds `dots` to the slot's clock, in one record. An empty entry
+    /// removes the key. `deletes` are those of the dots that go into the delete log, where they
+    /// stay until the low-water mark covers them.
     pub fn stage_entry(
         &mut self,
         slot: Slot,
@@ -28,10 +29,12 @@ impl<D: Disk> Store<D> {
         deletes: &[Dot],
         entry: Entry<Body>,
     ) {
-        // Not in releases: a key that was deleted very often has long lists.
+        // Only in tests: the check is quadratic, and a key that was deleted very often has long
+        // lists.
         #[cfg(test)]
         assert!(deletes.iter().all(|dot| dots.contains(dot)), "a delete is a new dot");
         let token = Token::of(key);
+        // Look up the expiries first, because replacing the entry removes them from the index.
         let expiries = self.expiries_of(token, &entry);
         let named = EntryDots { added: dots, deletes, expiries: &expiries };
         let places = self.staging.add(&self.segments, |scribe| {
@@ -42,13 +45,14 @@ impl<D: Disk> Store<D> {
             Body::New(_) | Body::Moved(_) => new.next().expect("every new value was given a place"),
             Body::Kept(place) => place,
         });
+        // Ask for the segment only after staging, which may have moved on to the next one.
         self.index.record_in(self.staging.end().0);
         self.index.put_entry(slot, token, key.as_bytes(), dots, deletes, entry);
         self.index.expire(token, expiries);
     }
 
-    /// The values of an entry that expire, and when. The index need not remember the own deadline of a renewed value,
-    /// because a live value never loses its last renewal.
+    /// The expiry of each value in an entry that has a TTL. The index need not remember the
+    /// original deadline of a renewed value, because a live value never loses its last renewal.
     fn expiries_of(&self, token: Token, entry: &Entry<Body>) -> Vec<(Dot, u64)> {
         let at = |(dot, body): &(Dot, Body)| {
             let at = match body {
@@ -60,8 +64,8 @@ impl<D: Disk> Store<D> {
         entry.values().iter().filter_map(at).collect()
     }
 
-    /// A live value expires, as its own bytes say. A log of the first release does not tell: the next record of the key
-    /// will.
+    /// Registers an expiry that was found in a value's own bytes. Records of the first release have
+    /// no expiry field; the key's next record will have it.
     pub fn note_expiry(&mut self, token: Token, dot: Dot, at: u64) {
         self.index.expire(token, [(dot, at)]);
     }
@@ -73,20 +77,21 @@ impl<D: Disk> Store<D> {
         self.index.join_clock(slot, clock);
     }
 
-    /// Joins a set of dots into the slot's mark: the delete log may drop them.
+    /// Joins a dot set into the slot's low-water mark, which trims those dots from the delete log.
     pub fn stage_mark(&mut self, slot: Slot, mark: &DotSet) {
         self.staging.add(&self.segments, |scribe| scribe.mark(slot, mark));
         self.index.record_in(self.staging.end().0);
         self.index.raise_mark(slot, mark);
     }
 
-    /// Records that synced data are missing from this log, or that the copy has caught up with other replicas.
+    /// Records that this log lacks synced data, or that it has caught up with the other replicas.
     pub fn stage_recovering(&mut self, recovering: bool) {
         self.staging.add(&self.segments, |scribe| scribe.recovering(recovering));
         self.index.set_recovering(recovering);
     }
 
-    /// Adds these to the ring's list of retired actors. No set may cover more of them before.
+    /// Appends these actors to the ring's list of retired actors. This must come before any record
+    /// with a dot set that covers them as retired.
     ///
     /// # Panics
     /// When one of them is already listed.
@@ -104,13 +109,13 @@ impl<D: Disk> Store<D> {
         self.index.refuse(actor);
     }
 
-    /// Drops everything about a slot: its clock, entries, delete log and mark.
+    /// Drops all state of a slot: its clock, entries, delete log and low-water mark.
     pub fn stage_slot_reset(&mut self, slot: Slot) {
         self.staging.add(&self.segments, |scribe| scribe.slot_reset(slot));
         self.index.reset_slot(slot);
     }
 
-    /// Keeps a delta for an unreachable replica.
+    /// Stores a delta for hinted handoff to an unreachable replica.
     pub fn stage_hint(
         &mut self,
         owed_to: u16,
@@ -124,7 +129,7 @@ impl<D: Disk> Store<D> {
         id
     }
 
-    /// Writes a hint, for the first time or again.
+    /// Stages a new hint, or one that compaction is moving.
     pub(in crate::storage) fn record_hint(&mut self, id: HintId, head: HintHead<Body>) {
         let HintHead { owed_to, slot, key, delta } = head;
         let places =

@@ -1,7 +1,8 @@
-//! One change to the store, in bytes.
+//! The encoding of a record, which is one change to the store.
 //!
-//! The usual record has short forms (`short`). All others have the same head; integers are little-endian; `varint`, `run` (varint length, bytes) and dot sets are
-//! those of [`crate::fields`] and [`DotSet::encode`]:
+//! The common record of a single value has short forms (`short`). All other records have the header
+//! below. Integers are little-endian. `varint` and `run` (a varint length, then bytes) are defined
+//! in [`crate::fields`], and dot sets by [`DotSet::encode`].
 //!
 //! | offset | form | what |
 //! |---|---|---|
@@ -9,38 +10,50 @@
 //! | 1 | u32 | how many bytes follow |
 //! | 5 | | the fields of its kind |
 //!
-//! | kind | fields, in order |
-//! |---|---|
-//! | 1 entry | slot u16 · token u64 · key run · extras varint · dots · [deletes] · [expiries] · [renewals] · residual dot set · values |
-//! | 2 gone | slot u16 · token u64 · key run · extras varint · dots · [deletes] |
-//! | 3 clock | slot u16 · dot set, joined into the slot's clock |
-//! | 4 hint | id varint · owed to u16 · slot u16 · key run · extras varint · deleted (u8 0, or 1 and a dot) · a count of dots, always 0 · [replaced] · [renewals] · context dot set · values |
-//! | 5 hint done | id varint |
-//! | 6 mark | slot u16 · dot set, joined into the slot's mark; deletes in it leave the delete log |
-//! | 7 recovering | u8 1: synced data are missing, the copy is catching up; u8 0: it has |
-//! | 8 dead | listed before varint · actors: these are appended to the ring's list of retired actors |
-//! | 9 refused | actor u64: deltas with dots of it are refused from now on |
-//! | 10 start over | slot u16: its clock, entries, delete log and mark are gone |
-//! | 17, 18 policy | set aside, the latter for bucket policies; no release writes them yet |
+//! The kinds and their fields, in order, with optional fields in brackets:
 //!
-//! A *dot* is its actor u64 and counter varint. *Dots* are a varint count and that many dots. *Actors* are a varint
-//! count and that many u64. No set covers more retired actors than earlier records have listed. *Values* are a varint
-//! count, then for each its dot and the place of its bytes:
+//! - 1, entry: slot u16 · token u64 · key run · extras varint · dots · \[deletes\] · \[expiries\] ·
+//!   \[renewals\] · residual dot set · values
+//! - 2, gone: slot u16 · token u64 · key run · extras varint · dots · \[deletes\]
+//! - 3, clock: slot u16 · a dot set that is joined into the slot's clock
+//! - 4, hint: ID varint · target member u16 · slot u16 · key run · extras varint · deleted (u8 0,
+//!   or 1 and a dot) · a count of dots, always 0 · \[replaced\] · \[renewals\] · context dot set ·
+//!   values
+//! - 5, hint done: ID varint
+//! - 6, mark: slot u16 · a dot set that is joined into the slot's low-water mark; the deletes in it
+//!   leave the delete log
+//! - 7, recovering: u8 1 if synced data are missing and the replica is catching up, 0 once it has
+//!   caught up
+//! - 8, retired: the previous length of the ring's list of retired actors (varint) · the actors
+//!   that are appended to that list
+//! - 9, refused: actor u64; deltas with dots of this actor are refused from now on
+//! - 10, slot reset: slot u16; its clock, entries, delete log and low-water mark are dropped
+//! - 17 and 18: reserved for policies, 18 for those of buckets; no release writes them yet
 //!
-//! | form | what |
-//! |---|---|
-//! | u8 0, u32 length, `length` bytes | here: crc32c (u32) of the rest, then [`Value::encode`]; a [`Place`] names all of it |
-//! | u8 1, u32 segment, u32 offset, u32 length | there: stored before |
+//! A *dot* is an actor (u64) and a counter (varint). *Dots* are a varint count and that many dots.
+//! *Actors* are a varint count and that many u64. No dot set covers more retired actors than
+//! earlier records have listed. *Values* are a varint count, then for each value its dot and one of
+//! two forms:
 //!
-//! *extras* are bits that tell which further fields follow, in the order of the bits. Bit 0: *deletes*, those of the
-//! record's dots that are deletes, as dots. Bit 1: *replaced*, dots of older hints that a hint replaces, as dots. Bit 2:
-//! *expiries*, a varint count and for each value, in their order, a varint: when it expires, in milliseconds since 1970,
-//! or 0 if it does not; for a renewed value that is the deadline of its renewals. Bit 3: *renewals*, see
-//! [`Renewals::encode`](crate::causality::Renewals::encode).
+//! - Inline: u8 0, a length (u32) and that many bytes, which are a crc32c (u32) of the rest
+//!   followed by [`Value::encode`]. A [`ValuePointer`] covers both the checksum and the value.
+//! - A pointer to a value that was stored earlier: u8 1, then segment, offset and length (u32
+//!   each).
 //!
-//! Invariant: only bytes written by [`Scribe`] decode. An unknown kind or extra is refused by name, never skipped:
-//! skipping it would lose data that a later release wrote. Not here: which records share a batch, and their effect on
-//! the index. `write` has the code that writes records, `read` the code that reads them.
+//! *Extras* is a bit set that says which optional fields are present. They follow in the order of
+//! their bits:
+//!
+//! - Bit 0, *deletes*: those of the record's dots that are deletes, as dots.
+//! - Bit 1, *replaced*: the dots of older hints that this hint replaces, as dots.
+//! - Bit 2, *expiries*: a varint count, then a varint for each value in order, which is its expiry
+//!   in milliseconds since 1970, or 0 for none. For a renewed value it is the deadline of its
+//!   renewals.
+//! - Bit 3, *renewals*: see [`Renewals::encode`](crate::causality::Renewals::encode).
+//!
+//! Invariant: only bytes written by [`RecordWriter`] decode. An unknown kind or extra field is an
+//! error that names it. Skipping it would lose data that a later release wrote. Not here: which
+//! records share a batch, and their effect on the index. The encoder is in `write`, and the decoder
+//! in `read`.
 
 mod read;
 mod short;
@@ -71,9 +84,9 @@ const SLOT_RESET: u8 = 10;
 
 const HERE: u8 = 0;
 const THERE: u8 = 1;
-/// Kind and length.
+/// The size of a record's header: its kind and length.
 const HEAD_BYTES: usize = 5;
-/// The checksum before a value's bytes.
+/// The size of the checksum before a value's bytes.
 pub(in crate::storage) const VALUE_CRC_BYTES: usize = 4;
 /// The extra field with the dots that are deletes.
 const DELETES: u64 = 1;
@@ -84,12 +97,12 @@ const EXPIRIES: u64 = 4;
 /// The extra field with the renewals of an entry or a hint.
 const RENEWALS: u64 = 8;
 
-/// The place of a value's bytes, as a record gives it.
+/// Where a record says that a value's bytes are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) enum Stored {
     /// In this record.
     Here(ValuePointer),
-    /// In an earlier one.
+    /// In an earlier record.
     There(ValuePointer),
 }
 
@@ -104,8 +117,9 @@ impl Stored {
 /// A decoded record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::storage) enum Record {
-    /// Replaces the key's entry, and adds the dots to the clock. Without values, renewals and residual the key is gone. Of the
-    /// dots, `deletes` go into the delete log. `expiries` has the values that expire, and when.
+    /// Replaces the key's entry, and adds `dots` to the slot's clock. An entry without values,
+    /// renewals and residual context removes the key. `deletes` are those of the dots that go into
+    /// the delete log. `expiries` has the expiry of each value with a TTL.
     Entry {
         slot: Slot,
         token: Token,
@@ -117,15 +131,15 @@ pub(in crate::storage) enum Record {
     },
     /// Adds dots to the slot's clock.
     Clock { slot: Slot, clock: DotSet },
-    /// A delta is kept for an unreachable replica.
+    /// Stores a delta for hinted handoff to an unreachable replica.
     Hint { id: HintId, owed_to: u16, slot: Slot, key: Key, delta: Delta<Stored> },
     /// The hint was delivered.
     HintDone { id: HintId },
-    /// The slot's delete log may drop these dots.
+    /// Raises the slot's low-water mark, so that its delete log may drop these dots.
     Mark { slot: Slot, mark: DotSet },
-    /// Whether the copy is catching up after synced data went missing.
+    /// Says whether this replica is catching up after it lost synced data.
     Recovering { recovering: bool },
-    /// Appends these to the ring's list of retired actors, which had `before` actors until then.
+    /// Appends `actors` to the ring's list of retired actors, whose length was `before`.
     Retired { before: u32, actors: Vec<Actor> },
     /// All dots of this actor are refused from now on.
     Refused { actor: Actor },
@@ -134,7 +148,7 @@ pub(in crate::storage) enum Record {
 }
 
 impl Record {
-    /// The slot whose part of the index it changes, if it changes only that.
+    /// The slot that the record changes, or `None` if it changes state outside the slots.
     pub(in crate::storage) fn slot(&self) -> Option<Slot> {
         match self {
             Record::Entry { slot, .. }
@@ -176,9 +190,9 @@ impl Resolve for Stored {
 /// The reason why bytes are not a valid record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::storage) enum BadRecord {
-    /// They do not match the format.
+    /// The bytes do not match the format.
     Malformed(Malformed),
-    /// A later release wrote them.
+    /// A later release wrote the record.
     Unknown(String),
 }
 

@@ -1,7 +1,7 @@
-//! Reading records, from any source.
+//! Decodes records from segments, key files and checkpoints.
 //!
-//! Invariant: no input makes this panic, or use more memory than its own size. Not here: the format, which is at the
-//! top of `record`.
+//! Invariant: no input makes the decoder panic, or allocate out of proportion to the input's size.
+//! Not here: the format, which is described at the top of `record`.
 
 use super::short::{ShortKey, SimpleRecord, Source, is_short};
 use super::{
@@ -15,16 +15,16 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{HintId, ValuePointer};
 
-/// The kinds that change only the slot that they name first.
+/// The record kinds that change only one slot, which is their first field.
 const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET];
 
-/// Whether the bytes that a [`Place`] names match their checksum.
+/// Whether the bytes that a [`ValuePointer`] covers match their checksum.
 pub(in crate::storage) fn is_intact(bytes: &[u8]) -> bool {
     let (crc, rest) = bytes.split_at(VALUE_CRC_BYTES.min(bytes.len()));
     crc == crc32c::crc32c(rest).to_le_bytes()
 }
 
-/// The value in the bytes that a [`Place`] names.
+/// Verifies and decodes the bytes that a [`ValuePointer`] covers.
 pub(in crate::storage) fn decode_value(bytes: &[u8]) -> Result<Value, Malformed> {
     let mut reader = Reader::new(bytes);
     reader.u32_le()?;
@@ -36,7 +36,7 @@ pub(in crate::storage) fn decode_value(bytes: &[u8]) -> Result<Value, Malformed>
     Ok(value)
 }
 
-/// Reads the records of one batch's body, in order. After an error it ends.
+/// An iterator over the records of one batch's body. It ends after the first error.
 #[derive(Clone)]
 pub(in crate::storage) struct Records<'a> {
     reader: Reader<'a>,
@@ -51,18 +51,19 @@ impl<'a> Records<'a> {
         Records { reader: Reader::new(body), source, failed: false }
     }
 
-    /// The records in the key file of a segment, which lists these actors.
+    /// The records in the key file of a segment. `actors` is that file's list of actors.
     pub(in crate::storage) fn of_keys(bytes: &'a [u8], segment: u32, actors: &'a [u8]) -> Self {
         let source = Source { segment, end: u32::MAX, actors: Some(actors.as_chunks().0) };
         Records { reader: Reader::new(bytes), source, failed: false }
     }
 
-    /// The slot whose part of the index the next record changes, or `Some(None)` if it changes others. `None` at the end.
+    /// The part of the index that the next record changes: a slot, or `Some(None)` for state
+    /// outside the slots. `None` at the end.
     pub(in crate::storage) fn part(&self) -> Option<Option<Slot>> {
         part(self.reader.rest())
     }
 
-    /// The number of records from here on that change the same part.
+    /// The number of consecutive records, from here on, that change the part `wanted`.
     pub(in crate::storage) fn count_of(&self, wanted: Option<Slot>) -> usize {
         let (mut rest, mut count) = (self.clone(), 0);
         while rest.part() == Some(wanted) && rest.skip_record().is_ok() {
@@ -71,7 +72,8 @@ impl<'a> Records<'a> {
         count
     }
 
-    /// Goes past the next record, of which only the front must be readable. Returns its slot, if it names one.
+    /// Skips the next record, of which only the first fields must be readable. Returns its slot, if
+    /// it names one.
     pub(in crate::storage) fn skip_record(&mut self) -> Result<Option<Slot>, Malformed> {
         if self.is_short() {
             return SimpleRecord::read(&mut self.reader, self.source)
@@ -85,7 +87,9 @@ impl<'a> Records<'a> {
         (kind == HINT || OF_SLOT.contains(&kind)).then(|| fields.slot()).transpose()
     }
 
-    /// The next record and its value's place, if it is of the usual kind. Otherwise nothing is read, and the iterator gives it.
+    /// Reads the next record without allocating, if it has a single value in this segment and
+    /// nothing else. Otherwise nothing is consumed, and the iterator yields the record or its
+    /// error.
     pub(in crate::storage) fn next_short(&mut self) -> Option<(SimpleRecord<'a>, ValuePointer)> {
         let before = self.reader.clone();
         let simple = if self.is_short() {
@@ -104,7 +108,7 @@ impl<'a> Records<'a> {
         self.reader.rest().first().is_some_and(|kind| is_short(*kind))
     }
 
-    /// The entry record that says the same as the next one, which has a short form.
+    /// Reads a short-form record and expands it into the equivalent entry record.
     fn short(&mut self) -> Result<Record, Malformed> {
         let (simple, place) = SimpleRecord::read(&mut self.reader, self.source)?;
         let SimpleRecord { slot, dot, .. } = simple;
@@ -168,7 +172,7 @@ impl Iterator for Records<'_> {
     }
 }
 
-/// The part of the index that the first of these records changes, as [`Record::slot`] has it.
+/// The part of the index that the first of these records changes, like [`Record::slot`].
 fn part(records: &[u8]) -> Option<Option<Slot>> {
     let kind = records.first()?;
     let at = if is_short(*kind) { 1 } else { HEAD_BYTES };
@@ -185,7 +189,8 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// A usual record in the long form, as large values and earlier releases have it.
+    /// Reads a long-form record that a short form could express. Large values and the logs of
+    /// earlier releases have such records.
     fn as_short(mut self, kind: u8) -> Option<(SimpleRecord<'a>, ValuePointer)> {
         if kind != ENTRY {
             return None;
@@ -320,6 +325,7 @@ impl<'a> Fields<'a> {
                     offset: self.reader.u32_le()?,
                     len: self.reader.u32_le()?,
                 };
+                // A pointer can only lead backwards in the log.
                 let earlier = segment < self.segment
                     || segment == self.segment
                         && place.offset.checked_add(place.len).is_some_and(|end| end < self.end);

@@ -1,15 +1,18 @@
-//! The short forms of the usual record: a key has one value, which covers all that was there before.
+//! The short forms of the most common record: a key gets a single value that replaces all earlier
+//! ones.
 //!
-//! | kind | where | fields, in order |
-//! |---|---|---|
-//! | 128 + flags | segments | slot u16 · key run · counter varint · [expiry varint] · actor u64 · length u16 · the value's stored bytes |
-//! | 136 + flags | key files | slot u16 · key run · counter varint · [expiry varint] · number of the actor, offset and length: varints |
+//! Both forms start with: kind u8 · slot u16 · key run · counter varint · \[expiry varint\]. Then
+//! follow:
 //!
-//! Flag 1: the value's dot is new in the slot. Flag 2: the key is in the default bucket, whose name is left out. Flag 4: the
-//! value expires.
+//! - In segments (kind 128 + flags): actor u64 · length u16 · the value's stored bytes.
+//! - In key files (kind 136 + flags): the actor's number, the value's offset and its length, as
+//!   varints.
 //!
-//! Invariant: each says the same as an entry record. A log has millions of these, so reading them takes no memory of its own.
-//! Not here: the other records (`read`, `write`).
+//! Flag 1 means that the value's dot is new in the slot. Flag 2 means that the key is in the
+//! default bucket, whose name is left out. Flag 4 means that the value has a TTL.
+//!
+//! Invariant: each short record is equivalent to an entry record. A log has millions of them, so
+//! reading one does not allocate. Not here: the other records (`read`, `write`).
 
 use crate::causality::{Actor, Dot};
 use crate::fields::{Malformed, Reader, WriteFields};
@@ -43,7 +46,7 @@ impl<'a> ShortKey<'a> {
         ShortKey { in_default: rest.is_some(), rest: rest.unwrap_or(key) }
     }
 
-    /// Its [`Key::as_bytes`], which are put together in `room` if necessary.
+    /// The key's [`Key::as_bytes`], assembled in the buffer `room` if necessary.
     pub(in crate::storage) fn whole(self, room: &'a mut Vec<u8>) -> &'a [u8] {
         if !self.in_default {
             return self.rest;
@@ -63,7 +66,7 @@ impl<'a> ShortKey<'a> {
     }
 }
 
-/// The usual record, without its value.
+/// A short-form record without its value.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct SimpleRecord<'a> {
     pub(in crate::storage) slot: Slot,
@@ -79,7 +82,7 @@ pub(in crate::storage) struct SimpleRecord<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) segment: u32,
-    /// The offset in the segment of the last record's end. No value lies behind it.
+    /// The offset in the segment at which the last record ends. No value is beyond it.
     pub(super) end: u32,
     /// The actors of a key file; `None` in any other file.
     pub(super) actors: Option<&'a [[u8; 8]]>,
@@ -91,8 +94,8 @@ impl<'a> SimpleRecord<'a> {
         if self.is_new { std::slice::from_ref(&self.dot) } else { &[] }
     }
 
-    /// Appends the record with the stored bytes that `value` appends, and returns their number. `None`, with nothing appended,
-    /// if they are too many.
+    /// Appends the record, with the stored bytes that `value` appends, and returns the number of
+    /// those bytes. If they do not fit the u16 length, appends nothing and returns `None`.
     pub(super) fn write(&self, out: &mut Vec<u8>, value: impl FnOnce(&mut Vec<u8>)) -> Option<u16> {
         let start = out.len();
         self.write_front(out, VALUE);
@@ -108,7 +111,7 @@ impl<'a> SimpleRecord<'a> {
         len
     }
 
-    /// Appends the record for the key file of the value's segment, in which its actor has this number.
+    /// Appends the record in its key file form. `actor` is the actor's number in that file.
     pub(in crate::storage) fn write_to_key_file(
         &self,
         out: &mut Vec<u8>,
@@ -133,7 +136,7 @@ impl<'a> SimpleRecord<'a> {
         }
     }
 
-    /// Reads a record in a short form, and the place of its value.
+    /// Reads a short-form record and the pointer to its value.
     pub(super) fn read(
         reader: &mut Reader<'a>,
         Source { segment, end, actors }: Source<'_>,
@@ -167,7 +170,7 @@ impl<'a> SimpleRecord<'a> {
     }
 }
 
-/// The end of a key file's record: the actor, and the offset and length of the value.
+/// Reads the last fields of a key file's record: the actor, and the value's offset and length.
 fn read_key_file_fields(
     reader: &mut Reader<'_>,
     actors: &[[u8; 8]],

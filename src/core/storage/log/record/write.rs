@@ -1,6 +1,7 @@
-//! Writing records.
+//! Encodes records.
 //!
-//! Invariant: written records read back unchanged. Not here: the format, which is at the top of `record`.
+//! Invariant: written records read back unchanged. Not here: the format, which is described at the
+//! top of `record`.
 
 use super::short::ShortKey;
 use super::{
@@ -13,7 +14,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{Body, HintId, ValuePointer};
 
-/// The place of a value's stored bytes, counted from the first byte of their record.
+/// The range of a value's stored bytes, relative to the start of their record.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct ValueSpan {
     pub(in crate::storage) offset: u32,
@@ -23,15 +24,15 @@ pub(in crate::storage) struct ValueSpan {
 /// The dots that an entry's record names besides those of its values.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::storage) struct EntryDots<'a> {
-    /// The dots that it adds to the slot's clock.
+    /// The dots that the record adds to the slot's clock.
     pub(in crate::storage) added: &'a [Dot],
-    /// Those of them that are deletes.
+    /// The added dots that are deletes.
     pub(in crate::storage) deletes: &'a [Dot],
     /// The values that expire, and when.
     pub(in crate::storage) expiries: &'a [(Dot, u64)],
 }
 
-/// Writes one record at the end of a batch's bytes, and notes the places of its new values.
+/// Appends one record to a batch's bytes, and notes where its new values are.
 pub(in crate::storage) struct RecordWriter<'a> {
     out: &'a mut Vec<u8>,
     spots: &'a mut Vec<ValueSpan>,
@@ -39,7 +40,8 @@ pub(in crate::storage) struct RecordWriter<'a> {
 }
 
 impl<'a> RecordWriter<'a> {
-    /// Writes at the end of `out`. `spots` is emptied, then gets one spot for each new value, in order.
+    /// Writes at the end of `out`. `spots` is cleared, then gets the span of each new value, in
+    /// order.
     pub(in crate::storage) fn new(out: &'a mut Vec<u8>, spots: &'a mut Vec<ValueSpan>) -> Self {
         spots.clear();
         let start = out.len();
@@ -58,7 +60,7 @@ impl<'a> RecordWriter<'a> {
         }
     }
 
-    /// Writes the short form, if the entry has one.
+    /// Writes the short form if the entry has one, and returns whether it did.
     fn short_entry(
         &mut self,
         slot: Slot,
@@ -81,6 +83,7 @@ impl<'a> RecordWriter<'a> {
             Body::Moved(stored) => {
                 may_fit(stored) && self.short(&simple, |out| out.extend_from_slice(stored))
             }
+            // The short form in a segment has no way to point to an earlier value.
             Body::Kept(_) => false,
         }
     }
@@ -127,7 +130,7 @@ impl<'a> RecordWriter<'a> {
         self.end();
     }
 
-    /// The entry of a key whose only value this is.
+    /// Writes the entry of a key whose only value is this one, which is already encoded.
     pub(in crate::storage) fn value(
         mut self,
         slot: Slot,
@@ -146,6 +149,7 @@ impl<'a> RecordWriter<'a> {
         ) {
             return;
         }
+        // The value is too large for the short form's length field.
         let (mut stored, expiry) = (Vec::new(), expires.map(|at| (dot, at)));
         store(&mut stored);
         let named = EntryDots { added: &[dot], deletes: &[], expiries: expiry.as_slice() };
@@ -252,7 +256,7 @@ impl<'a> RecordWriter<'a> {
         }
     }
 
-    /// Stores the bytes that `write` appends.
+    /// Writes an inline value, whose stored bytes `write` appends.
     fn here(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         self.out.put_byte(HERE);
         let length_at = self.out.len();

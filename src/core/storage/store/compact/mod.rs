@@ -1,16 +1,18 @@
-//! Compaction: the deadest segments are emptied by moving their live data to the end of the log, and then removed.
+//! Compaction: copies the live data of the segments with the most garbage to the end of the log,
+//! then removes those segments.
 //!
-//! ```text
-//! much of the log is dead (`due`)
-//!   ▼ segments are chosen (`choice`)
-//!   ▼ on another thread: they are read ahead, and searched for records that older segments need (`cancels`)
-//!   ▼ a few at a time: these, and the keys, deletes and hints with data in the segments, are written again (`walk`)
-//! all of it is durable, and nobody reads from these segments any more
-//!   ▼ on another thread: the checkpoint is saved, the segments are removed
-//! ```
+//! One *pass* has these stages:
 //!
-//! Invariant: a crash at any moment leaves a log with the same contents. A moved value keeps its bytes, damaged or not.
-//! Not here: the form of the checkpoint (`checkpoint`).
+//! 1. The log has too much garbage (`pacing`), and victim segments are chosen (`victims`).
+//! 2. Another thread reads the victims into the page cache, and searches them for `tombstones` that
+//!    older segments still need.
+//! 3. In short *steps* between requests, the shard rewrites these tombstones and all keys, deletes
+//!    and hints with data in the victims (`walk`).
+//! 4. The pass waits until the rewritten data are durable and no request reads from the victims.
+//! 5. Another thread saves the checkpoint, then removes the victims.
+//!
+//! Invariant: a crash at any moment leaves a log with the same contents. A moved value keeps its
+//! bytes, even if they are corrupt. Not here: the format of the checkpoint (`checkpoint`).
 
 mod pacing;
 mod tombstones;
@@ -31,22 +33,24 @@ use crate::storage::log::checkpoint::{Checkpoint, Counters};
 use crate::storage::log::record::RecordWriter;
 use crate::storage::{Disk, FileName, HintId, Position, Store, VictimSegments};
 
-/// How far a compaction is.
+/// The stage of the current compaction pass.
 #[derive(Debug, Default)]
 pub(in crate::storage) enum Compaction {
-    /// There is none.
+    /// No pass is running.
     #[default]
     Idle,
-    /// The segments are read ahead, because values are moved on the shard's thread.
+    /// The victims are being read into the page cache, so that moving their values does not block
+    /// the shard's thread.
     Reading(VictimSegments, Arc<TombstoneSearch>),
-    /// They are being emptied.
+    /// The victims' live data are being moved.
     Moving(VictimSegments, Cursor),
-    /// They are empty, and can go once everything up to the checkpoint is durable.
+    /// The victims have no live data left. They can be removed once they are `released` and
+    /// everything up to the checkpoint is durable.
     Moved { victims: VictimSegments, checkpoint: Box<Checkpoint>, released: bool },
 }
 
 impl Compaction {
-    /// Whether it empties this segment.
+    /// Whether this segment is a victim of the current pass.
     pub(super) fn empties(&self, segment: u32) -> bool {
         match self {
             Compaction::Idle => false,
@@ -57,41 +61,42 @@ impl Compaction {
     }
 }
 
-/// Where the walk goes on.
+/// The position at which the next step continues.
 #[derive(Debug)]
 pub(in crate::storage) enum Cursor {
-    /// Each with the segment of its record.
+    /// The tombstones that remain to be rewritten, each with the segment of its record.
     Tombstones(BTreeMap<Tombstone, u32>),
     Keys(Slot, Option<Position>),
     Hints(HintId),
 }
 
-/// The progress of a step.
+/// The outcome of a compaction step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompactionProgress {
-    /// Data were moved or looked at, and there are more.
+    /// The step made progress, and there is more to do.
     More,
     /// There is no room to move anything.
     NoRoom,
-    /// The segments are empty: see [`Store::release`].
+    /// The victims have no live data left: see [`Store::release`].
     Emptied,
 }
 
-/// A value that cannot be read, and so not be moved.
+/// A value that compaction cannot move because it cannot be read.
 #[derive(Debug)]
 pub struct UnmovableValue {
-    /// Its slot.
+    /// The slot of the value's key.
     pub slot: Slot,
-    /// Its key.
+    /// The value's key.
     pub key: Key,
-    /// The hint that it belongs to, if that has rotted: no other node can repair it.
+    /// The hint that the value belongs to, if the value is corrupt. No other node can repair a
+    /// hint.
     pub corrupt_hint: Option<HintId>,
     /// The reason.
     pub why: std::io::Error,
 }
 
 impl<D: Disk> Store<D> {
-    /// Whether there is something to move now.
+    /// Whether [`Store::compact`] has work to do now.
     pub fn compacts(&self) -> bool {
         let writes = self.poisoned().is_none()
             && self.append_blocked().is_none()
@@ -104,17 +109,17 @@ impl<D: Disk> Store<D> {
             }
     }
 
-    /// Whether old segments are being emptied or removed, or should be.
+    /// Whether a pass is running or should start.
     pub fn is_compacting(&self) -> bool {
         !self.begins_pass() || self.needs_compaction()
     }
 
-    /// Whether the next step begins a pass.
+    /// Whether no pass is running, so that the next step would start one.
     pub fn begins_pass(&self) -> bool {
         matches!(self.compaction, Compaction::Idle)
     }
 
-    /// The segments that are empty and wait for [`Store::release`].
+    /// The victims, if they have no live data left and wait for [`Store::release`].
     pub fn emptied(&self) -> Option<&VictimSegments> {
         match &self.compaction {
             Compaction::Moved { victims: going, released: false, .. } => Some(going),
@@ -125,20 +130,22 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Whether emptied segments wait only for a sync.
+    /// Whether the emptied victims cannot be removed before the next fsync.
     pub fn waits_for_sync(&self) -> bool {
         let synced = self.synced();
         matches!(&self.compaction, Compaction::Moved { checkpoint, .. } if checkpoint.made_after > synced)
     }
 
-    /// Nobody will read from a place in the emptied segments any more.
+    /// Declares that no request holds a pointer into the emptied victims any more, so that they may
+    /// be removed.
     pub fn release(&mut self) {
         if let Compaction::Moved { released, .. } = &mut self.compaction {
             *released = true;
         }
     }
 
-    /// Moves some data out of the segments that go. `counters` gives those that this process's actor ID has reached.
+    /// Runs one step of compaction. `counters` returns the dot counters that this process's actor
+    /// has reached, for the checkpoint.
     pub fn compact(
         &mut self,
         counters: impl FnOnce() -> Counters,
@@ -152,6 +159,8 @@ impl<D: Disk> Store<D> {
                 let moved = self.move_some(&going, &mut cursor);
                 self.moved_bytes += self.staging.added - added;
                 if matches!(moved, Ok(CompactionProgress::Emptied)) {
+                    // The checkpoint is taken after the last move, so waiting until it is durable
+                    // also covers all moved data.
                     let checkpoint = Box::new(self.checkpoint(&going, counters()));
                     (Compaction::Moved { victims: going, checkpoint, released: false }, moved)
                 } else {
@@ -169,18 +178,20 @@ impl<D: Disk> Store<D> {
 
     fn begin_pass(&self) -> Compaction {
         let going = self.choose_victims();
-        // No older segment stays behind these.
+        // Victims at the front of the log leave no older segment behind, so their tombstones can be
+        // dropped without a search.
         let front = self.sealed().iter().take_while(|file| going.has(file.number)).count();
         let searched = going.0[front..].iter().map(|one| self.segments.span(*one)).collect();
         Compaction::Reading(going, Arc::new(TombstoneSearch::of(searched)))
     }
 
-    /// The checkpoint for a log without these segments, as of now.
+    /// Builds the checkpoint, as of now, for the log without these victims.
     fn checkpoint(&self, going: &VictimSegments, counters: Counters) -> Checkpoint {
         let (mut records, mut spots) = (Vec::new(), Vec::new());
         let mut put =
             |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(&mut records, &mut spots));
         let index = &self.index;
+        // The retired actors come first, because the dot sets below refer to that list.
         if !index.retired().is_empty() {
             put(&|scribe| scribe.retired(0, index.retired().actors()));
         }
@@ -195,7 +206,8 @@ impl<D: Disk> Store<D> {
                 put(&|scribe| scribe.mark(slot, mark));
             }
         }
-        // No ID may be used twice. While the last hint waits, its own record tells, and this one would remove it.
+        // Preserve the highest hint ID, so that no ID is used twice. If that hint is undelivered,
+        // its own record does so, and a "hint done" record would delete it.
         let last = HintId(index.next_hint().0 - 1);
         if index.hint(last).is_none() {
             put(&|scribe| scribe.hint_done(last));
@@ -204,9 +216,11 @@ impl<D: Disk> Store<D> {
         Checkpoint { removed, made_after, counters, records }
     }
 
-    /// The removal of emptied segments, once it may happen.
+    /// The files to save and to remove, once the victims may be removed.
     pub(in crate::storage) fn removal(&self) -> Option<Removal> {
         match &self.compaction {
+            // Wait for the fsync: until then the victims hold the only durable copy of the moved
+            // data.
             Compaction::Moved { victims: going, checkpoint, released: true }
                 if checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably) =>
             {
@@ -221,26 +235,28 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The segments that must be read ahead, and the search in them.
+    /// The victims that must be read ahead, and the search for their tombstones.
     pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<TombstoneSearch>)> {
         let Compaction::Reading(going, search) = &self.compaction else { return None };
         Some((going.0.iter().copied().map(file_name).collect(), Arc::clone(search)))
     }
 
-    /// They are in memory, as far as that helps.
+    /// Continues the pass after the victims were read ahead, successfully or not.
     pub(in crate::storage) fn on_victims_read(&mut self) {
         let Compaction::Reading(mut going, search) = std::mem::take(&mut self.compaction) else {
             unreachable!("a pass waits for its job")
         };
         let (staying, cancels) = search.finish();
         going.0.retain(|segment| !staying.contains(segment));
+        // Pin the victims whose tombstones are not all known, or the next pass would choose them
+        // again.
         staying.into_iter().for_each(|segment| self.segments.pin(segment));
         if !going.0.is_empty() {
             self.compaction = Compaction::Moving(going, Cursor::Tombstones(cancels));
         }
     }
 
-    /// The emptied segments are removed.
+    /// Ends the pass after the victims' files were removed.
     pub(in crate::storage) fn on_victims_removed(&mut self) {
         let Compaction::Moved { victims: going, checkpoint, .. } =
             std::mem::take(&mut self.compaction)
@@ -255,8 +271,8 @@ impl<D: Disk> Store<D> {
 
 /// The removal of emptied segments.
 pub(in crate::storage) struct Removal {
-    /// The files that must be saved before.
+    /// The checkpoint files, which must be durable before anything is removed.
     pub(in crate::storage) saved: Vec<(FileName, Vec<u8>)>,
-    /// The segments.
+    /// The files of the victims, including their key files.
     pub(in crate::storage) gone: Vec<FileName>,
 }

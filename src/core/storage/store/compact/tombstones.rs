@@ -1,8 +1,14 @@
-//! The records of a segment that cancel older ones, and of which the index does not know: a key is gone or lost a sibling, or a
-//! hint was delivered. If a segment goes before an older one, they must be written again, or the older records would count again.
+//! Finds the tombstones in a victim segment: records that cancel older records, but that the index
+//! does not point to. They say that a key was removed, that it lost a sibling, or that a hint was
+//! delivered.
 //!
-//! Invariant: a segment is left out unless all of these are known. So a damaged one is, and one in which a slot starts over,
-//! because that record must keep its place in the log. Not here: writing them (`walk`).
+//! If a segment is removed before an older one, its tombstones must be rewritten. Otherwise the
+//! next recovery would resurrect the older records. (These tombstones are local to the log.
+//! Replication needs none.)
+//!
+//! Invariant: a segment is removed before an older one only if all its tombstones are known. So a
+//! damaged segment stays, and so does one with a slot reset, because that record must keep its
+//! position in the log. Not here: rewriting the tombstones (`walk`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,14 +20,14 @@ use crate::storage::log::key_file::{ScannedRecord, SegmentSpan};
 use crate::storage::log::record::Record;
 use crate::storage::{Examine, HintId};
 
-/// The subject of such a record.
+/// The key or hint that a tombstone is about.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::storage) enum Tombstone {
     Key(Slot, Key),
     Hint(HintId),
 }
 
-/// The search for them, on the thread that reads segments ahead.
+/// A search for tombstones, which runs on the thread that reads the victim segments ahead.
 #[derive(Debug)]
 pub(in crate::storage) struct TombstoneSearch {
     wanted: Vec<SegmentSpan>,
@@ -31,9 +37,9 @@ pub(in crate::storage) struct TombstoneSearch {
 /// The result of a search.
 #[derive(Debug, Default)]
 pub(super) struct SearchResult {
-    /// The segments that can go.
+    /// The segments whose tombstones are all known.
     removable: BTreeSet<u32>,
-    /// Each with the last segment that has a record of it.
+    /// The tombstones, each with the last segment that has a record of it.
     tombstones: BTreeMap<Tombstone, u32>,
 }
 
@@ -42,7 +48,7 @@ impl TombstoneSearch {
         TombstoneSearch { wanted, found: Mutex::default() }
     }
 
-    /// The segments that must stay, and the cancels of all others.
+    /// Returns the segments that must stay, and the tombstones of all others.
     pub(super) fn finish(&self) -> (Vec<u32>, BTreeMap<Tombstone, u32>) {
         let SearchResult { removable: whole, tombstones: cancels } =
             std::mem::take(&mut *self.found());
@@ -62,14 +68,15 @@ impl Examine for TombstoneSearch {
         let (segment, mut cancels, mut starts_over) = (stretch.segment, Vec::new(), false);
         let read = stretch.read(bytes, |met| match met {
             ScannedRecord::Other(Record::Entry { slot, key, entry, .. }) => {
-                // A value in this segment is either replaced by a later record, or will be moved with its entry.
+                // A record with a value in this segment needs no extra care: either a later record
+                // has replaced it, or the entry is rewritten when the value is moved.
                 if entry.values().iter().all(|(_, stored)| stored.place().segment < segment) {
                     cancels.push(Tombstone::Key(slot, key));
                 }
             }
             ScannedRecord::Other(Record::HintDone { id }) => cancels.push(Tombstone::Hint(id)),
             ScannedRecord::Other(Record::SlotReset { .. }) => starts_over = true,
-            // The index knows of these, or the checkpoint has them.
+            // The index points to these records, or the checkpoint replaces them.
             ScannedRecord::Short(..)
             | ScannedRecord::Other(
                 Record::Hint { .. }
@@ -81,6 +88,8 @@ impl Examine for TombstoneSearch {
             ) => {}
         });
         match read {
+            // Rewritten at the end of the log, a slot reset would also wipe out all newer records
+            // of the slot.
             Ok(_) if starts_over => {}
             Ok(_) => {
                 let mut found = self.found();

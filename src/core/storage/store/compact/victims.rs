@@ -1,37 +1,44 @@
-//! Which segments a compaction empties: those with the largest part of dead bytes (the greedy policy of Rosenblum and
-//! Ousterhout, 1992).
+//! Chooses the victims of a compaction pass: the segments with the largest share of garbage (the
+//! greedy policy of Rosenblum and Ousterhout, 1992).
 //!
-//! Invariant: every segment goes in the end, so that deleted data and the records of deletes leave the disk. Not here: when a
-//! compaction is due (`due`).
+//! Invariant: every segment is eventually compacted, so that deleted data and tombstones leave the
+//! disk. Not here: when a pass starts (`pacing`).
 
 use std::cmp::Reverse;
 
 use crate::storage::log::segment::SegmentFile;
 use crate::storage::{Disk, Store, VictimSegments};
 
-/// A segment costs little to empty if that frees at least so many thousandths of it.
+/// A segment is cheap to compact if that frees at least this many thousandths of it.
 const CHEAP_PER_MILLE: u64 = 750;
-/// The share of the log that is emptied at a time: each time all keys are looked at.
+/// A pass normally compacts the log's size divided by this, because every pass scans all keys.
 const PASS_LOG_DIVISOR: u64 = 16;
-/// The most bytes that are emptied at a time, unless one segment is longer: the system must have them in memory.
+/// The maximum total size of a pass's victims, which must fit into the page cache. A single larger
+/// segment is still compacted.
 const MAX_PASS_BYTES: u64 = 256 << 20;
-/// The same at least, as a part of the longest segment: a pass looks at all keys and clocks, however little it frees.
+/// A pass may take at least the maximum segment length divided by this, because it scans all keys
+/// and clocks however little it frees.
 const MIN_PASS_SEGMENT_DIVISOR: u64 = 4;
-/// The oldest segments go first while more than this share of the dead bytes cannot go before them.
+/// The oldest segments are compacted first while the garbage that they block exceeds all garbage
+/// divided by this.
 const BLOCKED_GARBAGE_DIVISOR: u64 = 3;
-/// The oldest segment goes, too, when so many times as many have followed it as the log has.
+/// The oldest segment is overdue once the segments created after it outnumber the existing ones by
+/// this factor.
 const OVERDUE_FACTOR: u64 = 16;
 
 impl<D: Disk> Store<D> {
-    /// The segments that nothing is written to any more, oldest first.
+    /// The sealed segments, which get no more appends, oldest first.
     pub(super) fn sealed(&self) -> &[SegmentFile] {
         self.segments.before(self.written.0.min(self.segments.last()))
     }
 
-    /// The segments for the next pass. One must be sealed.
+    /// The victims of the next pass. At least one segment must be sealed.
     pub(super) fn choose_victims(&self) -> VictimSegments {
         let (sealed, worth) = (self.sealed(), self.index.space());
         let dead = |file: &SegmentFile| worth.of_segment(file.number).garbage;
+        // Tombstones and pinned segments can be dropped only once all older segments are gone. If
+        // they are much of the garbage, a greedy pass would just keep rewriting them, so go in log
+        // order.
         let held: u64 = sealed.iter().map(|file| dead(file) - self.reclaimable_bytes(file)).sum();
         if held * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(dead).sum() {
             return VictimSegments(
@@ -39,11 +46,12 @@ impl<D: Disk> Store<D> {
             );
         }
         let oldest = &sealed[0];
-        // A full disk has room for as much as the oldest one holds.
+        // A full disk has room only for as much live data as the oldest segment can hold.
         let fits = |file: &SegmentFile| {
             !self.lacks_space()
                 || u64::from(file.len) <= self.reclaimable_bytes(file) + u64::from(oldest.len)
         };
+        // The oldest segment is always a candidate, so the ranking is never empty.
         let can_go =
             |file: &&SegmentFile| file.number == oldest.number || !file.is_pinned && fits(file);
         let ranked = sealed
@@ -52,8 +60,12 @@ impl<D: Disk> Store<D> {
             .map(|file| (file, per_mille(self.reclaimable_bytes(file), file)));
         let mut ranked = Vec::from_iter(ranked);
         ranked.sort_by_key(|(_, part)| Reverse(*part));
+        // Skip segments that free less than half the share of the best one: they would add much
+        // write amplification for little space.
         let best = ranked[0].1;
         let mut going = self.one_pass(ranked.into_iter().take_while(|(_, part)| part * 2 >= best));
+        // A segment of cold data never ranks high, but it keeps deleted values on disk and later
+        // tombstones alive.
         let followed = u64::from(self.segments.last() - oldest.number);
         if followed > OVERDUE_FACTOR * self.segments.all().len() as u64 && !self.lacks_space() {
             going.push(oldest.number);
@@ -63,10 +75,11 @@ impl<D: Disk> Store<D> {
         VictimSegments(going)
     }
 
-    /// The bytes that the log is shorter by if this segment goes alone.
+    /// The bytes by which the log shrinks if only this segment is compacted.
     fn reclaimable_bytes(&self, file: &SegmentFile) -> u64 {
         let unused = self.index.space().of_segment(file.number);
         if file.number == self.segments.all()[0].number {
+            // No older segment exists, so the tombstones need not be rewritten.
             unused.garbage
         } else if file.is_pinned {
             0
@@ -75,7 +88,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// As many of these segments as one pass takes, each given with the part of it that is freed.
+    /// Takes as many of these segments as fit into one pass. Each comes with the thousandths of it
+    /// that would be freed.
     fn one_pass<'a>(&self, ranked: impl Iterator<Item = (&'a SegmentFile, u64)>) -> Vec<u32> {
         let (log, longest) = (self.segments.bytes(), self.segment_bytes);
         let most = if self.lacks_space() {
@@ -88,6 +102,8 @@ impl<D: Disk> Store<D> {
         let (mut going, mut bytes) = (Vec::new(), 0);
         for (file, part) in ranked {
             bytes += u64::from(file.len);
+            // Segments that are mostly garbage need little copying, so a pass may take more of
+            // them.
             let limit = if part >= CHEAP_PER_MILLE { most } else { at_once };
             if bytes > limit && !going.is_empty() {
                 break;
@@ -98,7 +114,7 @@ impl<D: Disk> Store<D> {
     }
 }
 
-/// So many bytes in thousandths of a segment.
+/// `bytes` in thousandths of the segment's length.
 fn per_mille(bytes: u64, file: &SegmentFile) -> u64 {
     (bytes * 1000 / u64::from(file.len.max(1))).min(1000)
 }

@@ -1,7 +1,8 @@
-//! One walk over all keys, deletes and hints, which writes those again that have data in the segments that go.
+//! The copying stage of compaction: walks all keys, deletes and hints, and rewrites those with data
+//! in the victim segments.
 //!
-//! Invariant: a moved value keeps its bytes, damaged or not; only one that the disk does not return any more is given up.
-//! Not here: how much is done at a time (`due`).
+//! Invariant: a moved value keeps its bytes, even if they are corrupt. A value is given up only if
+//! the disk repeatedly fails to read it. Not here: the budget of a step (`pacing`).
 
 use std::io::ErrorKind;
 
@@ -16,17 +17,18 @@ use crate::storage::index::victims::VictimSearch;
 use crate::storage::log::record;
 use crate::storage::{Body, Disk, HintHead, HintId, Store, ValuePointer, VictimSegments};
 
-/// The work of looking at a key, in bytes.
+/// The cost of examining a key, in bytes of a step's budget.
 const LOOKUP_COST: u64 = 64;
-/// The work of writing a record again, besides its bytes.
+/// The cost of rewriting a record, in addition to the bytes of its values.
 const REWRITE_COST: u64 = 256;
-/// The most keys that are looked at before the work is counted.
+/// The maximum number of keys that are examined before the budget is checked.
 const MAX_KEYS_PER_SCAN: usize = 1024;
-/// After so many tries a value that the disk does not return counts as lost here, because otherwise the log would grow
-/// for ever behind it. Other replicas repair it before that, if they have it.
+/// After this many failed reads a value counts as lost on this node, because otherwise it would
+/// block compaction and the log would grow without bound. Other replicas repair it before then, if
+/// they have it.
 const MAX_READ_ATTEMPTS: u32 = 10;
 
-/// The value that the disk did not return last, and how often it was tried.
+/// The value whose read failed last, and the number of consecutive failures.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Unreadable {
     place: Option<ValuePointer>,
@@ -34,7 +36,7 @@ pub(in crate::storage) struct Unreadable {
 }
 
 impl Unreadable {
-    /// One more try failed. Returns whether that was the last.
+    /// Counts a failed read. Returns whether the value should be given up.
     fn failed(&mut self, place: ValuePointer) -> bool {
         let before = if self.place == Some(place) { self.tries } else { 0 };
         *self = Unreadable { place: Some(place), tries: before + 1 };
@@ -43,7 +45,7 @@ impl Unreadable {
 }
 
 impl<D: Disk> Store<D> {
-    /// Goes on with the walk for as long as one step may take.
+    /// Continues the walk until the step's budget is used up.
     pub(super) fn move_some(
         &mut self,
         going: &VictimSegments,
@@ -61,7 +63,8 @@ impl<D: Disk> Store<D> {
         Ok(CompactionProgress::More)
     }
 
-    /// Looks for the next data in the segments that go, and moves them. Returns the work, or `None` at the end.
+    /// Finds and moves the next data in the victim segments. Returns the cost, or `None` at the end
+    /// of the walk.
     fn move_next(
         &mut self,
         going: &VictimSegments,
@@ -74,6 +77,7 @@ impl<D: Disk> Store<D> {
                     return Ok(Some(0));
                 };
                 let work = self.move_tombstone(next.key(), *next.get(), going)?;
+                // Advance only after success, so that a step that finds no room resumes here.
                 next.remove();
                 Ok(Some(work))
             }
@@ -85,6 +89,8 @@ impl<D: Disk> Store<D> {
                 if touched != *slot {
                     (*slot, *after) = (touched, None);
                 }
+                // Clients write only to the active segment, so keys behind the cursor cannot get
+                // new data in a victim.
                 let (found, looked) =
                     self.index.next_victim_key(touched, after.as_ref(), going, MAX_KEYS_PER_SCAN);
                 let work = LOOKUP_COST * (1 + looked as u64);
@@ -99,6 +105,8 @@ impl<D: Disk> Store<D> {
                         Ok(Some(work))
                     }
                     VictimSearch::None => {
+                        // The slot's keys are done. Its delete log may also name records in the
+                        // victims, even for keys that no longer exist.
                         let bytes = self.move_deletes(touched, going)?;
                         *cursor = match Slot::new(touched.number() + 1) {
                             Some(next) => Cursor::Keys(next, None),
@@ -120,7 +128,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Says again what a record in this segment has said, unless a later record does.
+    /// Rewrites a tombstone from this segment, unless another record makes that unnecessary.
     fn move_tombstone(
         &mut self,
         cancel: &Tombstone,
@@ -129,7 +137,11 @@ impl<D: Disk> Store<D> {
     ) -> Result<u64, Stop> {
         match cancel {
             Tombstone::Key(slot, key) => {
+                // Write the key's current entry and not the old record, which would undo later
+                // writes.
                 let entry = self.entry(*slot, key).unwrap_or_default();
+                // The key has a value in this segment or a later one, so a record that is at least
+                // as new survives or is about to be rewritten.
                 if entry.values().iter().any(|(_, place)| place.segment >= segment) {
                     return Ok(LOOKUP_COST);
                 }
@@ -143,7 +155,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Writes a key's entry again, with those of its deletes that the delete log names.
+    /// Rewrites a key's entry with the values that are in victim segments. `deletes` are the key's
+    /// dots that must stay in the delete log.
     fn move_entry(
         &mut self,
         slot: Slot,
@@ -155,6 +168,7 @@ impl<D: Disk> Store<D> {
         let old: Vec<(Dot, ValuePointer)> =
             entry.values().iter().filter(|(_, place)| going.has(place.segment)).copied().collect();
         let bytes = REWRITE_COST + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
+        // Check for room first, because staging cannot be undone.
         if self.no_room_for(bytes + (LOOKUP_COST * deletes.len() as u64)).is_some() {
             return Err(Stop::NoRoom);
         }
@@ -163,10 +177,13 @@ impl<D: Disk> Store<D> {
             let body = if going.has(place.segment) {
                 Body::Moved(self.read_stored(slot, key, *place, None)?)
             } else {
+                // Values outside the victims stay where they are, which limits write amplification.
                 Body::Kept(*place)
             };
             values.push((*dot, body));
         }
+        // A slot reset replays the values that were written since this process started, and
+        // recognises them by their position. Moving an older value must not make it look new.
         let older = old.iter().filter(|(_, place)| !self.is_new(*place)).map(|(dot, _)| *dot);
         let older: Vec<Dot> = older.collect();
         let before = self.staging.end();
@@ -192,6 +209,8 @@ impl<D: Disk> Store<D> {
         if !holds(Rule::MoveDeletes) {
             return Ok(work);
         }
+        // Anti-entropy needs these deletes for replicas that have not seen them, so they must
+        // survive a restart.
         for (key, dots) in self.index.victim_deletes(slot, going) {
             let entry = self.entry(slot, &key).unwrap_or_default();
             work += self.move_entry(slot, &key, entry, &dots, going)?;
@@ -211,11 +230,13 @@ impl<D: Disk> Store<D> {
         let stored: Vec<Vec<u8>> = delta.values.iter().map(stored).collect::<Result<_, Stop>>()?;
         let mut stored = stored.into_iter();
         let delta = delta.map(|_, _| Body::Moved(stored.next().expect("one for each value")));
+        // The hint keeps its ID, so replay replaces the old record, and the order of delivery
+        // stays.
         self.record_hint(id, HintHead { owed_to, slot, key, delta });
         Ok(bytes)
     }
 
-    /// The bytes of a value as they are stored.
+    /// Reads the stored bytes of a value in order to move them.
     fn read_stored(
         &mut self,
         slot: Slot,
@@ -227,7 +248,8 @@ impl<D: Disk> Store<D> {
         let read = self.disk_mut().read_now(&file, place.offset.into(), place.len);
         let mut bytes = match read {
             Ok(bytes) => bytes,
-            // These bytes are no value.
+            // Give up and move zeros, which fail their checksum. The value then reads as corrupt,
+            // and not as absent.
             Err(_) if self.unreadable.failed(place) => vec![0; place.len as usize],
             Err(why) => {
                 let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: None, why };
@@ -235,12 +257,14 @@ impl<D: Disk> Store<D> {
             }
         };
         if !record::is_intact(&bytes) {
+            // No other node can repair a hint, so the shard must discard it.
             if let Some(id) = hint {
                 let why = std::io::Error::new(ErrorKind::InvalidData, "it has rotted");
                 let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: Some(id), why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
             }
-            // A value of another length is never put right in place (`mend`): its new batch is valid as it is.
+            // The new batch is valid with the corrupt bytes in it, so a repair in place would break
+            // its checksum. Changing the length prevents that (`repair_value`).
             bytes.push(0);
         }
         Ok(bytes)
