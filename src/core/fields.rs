@@ -1,13 +1,13 @@
-//! Reading and writing fields of bytes: fixed little-endian integers, varints, length-prefixed runs.
+//! Encodes and decodes binary fields: fixed little-endian integers, varints, and length-prefixed
+//! byte strings (*runs*).
 //!
-//! Invariant: a reader never reads past its input, and checks a length against the bytes that are left before it
-//! allocates. The worst outcome of any input is [`Malformed`].
-//! Not here: the meaning of the fields. The formats that use this (contexts, frames, log records) each document their
-//! own table.
+//! Invariant: a reader never reads past its input, and checks a length against the remaining bytes
+//! before anything is allocated. The worst outcome of any input is [`Malformed`]. Not here: the
+//! meaning of the fields. Contexts, frames and log records each document their own layout.
 
 use thiserror::Error;
 
-/// Bytes that do not follow their format. They had no effect.
+/// The error for bytes that do not follow their format. Such bytes have no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("malformed bytes: {0}")]
 pub struct Malformed(pub &'static str);
@@ -30,7 +30,7 @@ pub trait WriteFields {
     fn put_run(&mut self, bytes: &[u8]);
 }
 
-// The methods are inlined: a call would cost more than most of them do.
+// The methods are inlined, because a call would cost more than most of their bodies.
 impl WriteFields for Vec<u8> {
     #[inline]
     fn put_byte(&mut self, value: u8) {
@@ -67,7 +67,7 @@ impl WriteFields for Vec<u8> {
     }
 }
 
-/// Takes fields off the front of a byte slice.
+/// Reads fields from the front of a byte slice.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -134,10 +134,11 @@ impl<'a> Reader<'a> {
         Ok(u128::from_le_bytes(self.array()?))
     }
 
-    /// An unsigned LEB128 varint in its shortest form: one number has one encoding.
+    /// An unsigned LEB128 varint. Only the shortest form is accepted, so that each number has one
+    /// encoding.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
-        // Most are small.
+        // Most varints have one or two bytes, so decode those without a loop.
         let (value, rest) = match self.rest {
             [only @ 0..0x80, rest @ ..] => (u64::from(*only), rest),
             [low, high @ 1..0x80, rest @ ..] => {
@@ -168,7 +169,8 @@ impl<'a> Reader<'a> {
         Err(Malformed("a varint is larger than 64 bits"))
     }
 
-    /// A count of items of at least `least` bytes each, checked against the bytes left.
+    /// A varint count of items that take at least `least` bytes each. It is checked against the
+    /// remaining bytes, so the caller may allocate for it.
     #[inline]
     pub fn count(&mut self, least: usize) -> Result<usize, Malformed> {
         let count = self.varint()?;
@@ -185,13 +187,13 @@ impl<'a> Reader<'a> {
         self.take(len)
     }
 
-    /// A run of UTF-8.
+    /// A varint length, then that many bytes of UTF-8.
     #[inline]
     pub fn text(&mut self) -> Result<&'a str, Malformed> {
         std::str::from_utf8(self.run()?).map_err(|_| Malformed("text is not UTF-8"))
     }
 
-    /// Ends reading: bytes left over are an error too.
+    /// Ends reading, and fails if any bytes are left over.
     pub fn finish(self) -> Result<(), Malformed> {
         if self.rest.is_empty() { Ok(()) } else { Err(Malformed("bytes left over at the end")) }
     }

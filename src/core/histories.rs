@@ -1,20 +1,21 @@
-//! How many random histories the tests play.
+//! How many random histories the tests run.
 //!
-//! Invariant: `RINGDOVE_TESTS=all`, which `.ci/soak` sets, plays all of them, and checks that together they met every
-//! case they are meant to. `cargo test` and `.ci/run` play the first few. Scripts, regression seeds and tests with real
-//! processes always run. Integration tests and the simulator include this file by its path.
+//! With `RINGDOVE_TESTS=all`, which `.ci/soak` sets, the tests run every history and check that
+//! these covered all intended cases. `cargo test` and `.ci/run` run only the first few. Scripts,
+//! regression seeds and tests with real processes always run. Integration tests and the simulator
+//! include this file by its path.
 
 use std::ops::Range;
 
-/// An ordinary run plays 1 in 20.
+/// A default test run uses one in this many histories.
 const PART: u64 = 20;
 
-/// Whether every history is played.
+/// Whether the tests run every history.
 pub(crate) fn all() -> bool {
     std::env::var("RINGDOVE_TESTS").is_ok_and(|tests| tests == "all")
 }
 
-/// All these histories, or the first few.
+/// The seeds to run: all of `seeds`, or only the first few.
 #[allow(dead_code, reason = "not every test that includes this file plays histories")]
 pub(crate) fn some_of(seeds: Range<u64>) -> Range<u64> {
     let count = seeds.end - seeds.start;
@@ -22,7 +23,7 @@ pub(crate) fn some_of(seeds: Range<u64>) -> Range<u64> {
     seeds.start..seeds.start + played
 }
 
-/// Step width for a long series of faults: all places, or some.
+/// The stride through a long series of fault positions: 1 to try them all, or more to try a sample.
 #[allow(dead_code, reason = "not every test that includes this file has such a row")]
 pub(crate) fn step() -> usize {
     if all() { 1 } else { 11 }

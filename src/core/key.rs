@@ -1,30 +1,30 @@
-//! Keys, inside their buckets.
+//! Keys, their buckets, and the size limits of keys and values.
 //!
-//! Invariant: a [`Key`] is within its limits from the moment it exists, so no later code checks them again.
+//! Invariant: a [`Key`] is validated when it is created, so no later code checks its limits again.
 
 use std::fmt;
 
 use bytes::Bytes;
 use thiserror::Error;
 
-/// The longest key, in bytes.
+/// The maximum length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
-/// The longest value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The longest bucket name, in bytes.
+/// The maximum length of a bucket name, in bytes.
 pub const BUCKET_BYTES_MAX: usize = 64;
-/// The bucket if none is named.
+/// The bucket that is used if none is named.
 pub const DEFAULT_BUCKET: &str = "default";
-/// The front of the [`Key::as_bytes`] of all keys in it.
+/// The prefix of [`Key::as_bytes`] for all keys in the default bucket.
 pub(crate) const DEFAULT_FRONT: &[u8] = b"\x07default";
 
 /// Why a key is invalid. Nothing was read or written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeyError {
-    /// It is empty.
+    /// The key is empty.
     #[error("the key is empty; a key has 1 to {KEY_BYTES_MAX} bytes")]
     Empty,
-    /// It is longer than [`KEY_BYTES_MAX`].
+    /// The key has this many bytes, which is more than [`KEY_BYTES_MAX`].
     #[error("the key has {0} bytes; a key has 1 to {KEY_BYTES_MAX} bytes")]
     TooLong(usize),
     /// The bucket's name is invalid.
@@ -34,12 +34,13 @@ pub enum KeyError {
     Bucket(String),
 }
 
-/// A key in its bucket, in one run of bytes: the bucket's length (u8), the bucket, the key.
+/// A key together with its bucket. It is encoded as the length of the bucket's name (u8), that
+/// name, and the key's bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Bytes);
 
 impl Key {
-    /// The key of these bytes in this bucket.
+    /// Creates a key in a bucket, and validates both.
     pub fn new(bucket: &str, key: &[u8]) -> Result<Self, KeyError> {
         check(bucket.as_bytes(), key)?;
         let mut bytes = Vec::with_capacity(1 + bucket.len() + key.len());
@@ -49,15 +50,16 @@ impl Key {
         Ok(Key(bytes.into()))
     }
 
-    /// The key whose [`Key::as_bytes`] these are.
+    /// Validates and wraps an encoding that [`Key::as_bytes`] returned.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, KeyError> {
         Key::check_bytes(&bytes)?;
         Ok(Key(bytes))
     }
 
-    /// Whether these are the [`Key::as_bytes`] of some key.
+    /// Checks that `bytes` are a valid encoding of a key, as [`Key::as_bytes`] returns it.
     #[inline]
     pub fn check_bytes(bytes: &[u8]) -> Result<(), KeyError> {
+        // The default bucket's name is known to be valid, so only the length needs a check.
         if let Some(1..=KEY_BYTES_MAX) = bytes.strip_prefix(DEFAULT_FRONT).map(<[u8]>::len) {
             return Ok(());
         }
@@ -68,12 +70,12 @@ impl Key {
         check(bucket, key)
     }
 
-    /// Bucket and key in one run, as stored, sent and hashed.
+    /// The encoding of bucket and key, as it is stored, sent and hashed.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The same, shared.
+    /// Like [`Key::as_bytes`], but returns a shared handle without copying.
     pub fn to_bytes(&self) -> Bytes {
         self.0.clone()
     }
@@ -106,7 +108,8 @@ fn check(bucket: &[u8], key: &[u8]) -> Result<(), KeyError> {
 }
 
 impl fmt::Display for Key {
-    /// The key as people type it; `bucket/key` outside the default bucket; odd bytes escaped.
+    /// Shows the key as a user would type it, or as `bucket/key` outside the default bucket. A key
+    /// that is not UTF-8 or has control characters is escaped.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.bucket() != DEFAULT_BUCKET {
             write!(f, "{}/", self.bucket())?;

@@ -1,9 +1,11 @@
-//! The rules of Ringdove, without anything that waits: data types, formats, the storage engine, and the machines that decide.
+//! The core of Ringdove: data types, formats, the storage engine, and the state machines of the
+//! protocols. It has no networking and no async runtime.
 //!
-//! Programs use the crate `ringdove`, which has all of these modules. They are a crate of their own because it compiles beside
-//! the libraries for TLS and the command line, not after them, and because its tests build without those.
+//! Programs should use the crate `ringdove`, which re-exports these modules. They are a separate
+//! crate so that they compile in parallel with the libraries for TLS and the command line, and so
+//! that their tests build without those libraries.
 
-// Files that tests in other crates include, too, name this crate as they do.
+// Some test files are also included by other crates, where this crate is called `ringdove`.
 #[cfg(test)]
 extern crate self as ringdove;
 

@@ -1,28 +1,29 @@
-//! MessagePack with named fields, for data that are rarely sent or stored, so that fields can be added.
+//! MessagePack with named fields, for data that are rarely sent or stored. The names let later
+//! releases add fields.
 //!
-//! Invariant: one reader and one writer for all of it. Bytes left over at the end are an error, and so is nesting
-//! deeper than `DEPTH_MAX`. Not here: which messages are packed (`wire`).
+//! Invariant: all such data go through this one encoder and decoder. Trailing bytes are an error,
+//! and so is nesting deeper than `DEPTH_MAX`. Not here: which messages use MessagePack (`wire`).
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The nesting limit. Our data nest 8 deep.
+/// The nesting limit. Ringdove's own data nest 8 levels deep.
 const DEPTH_MAX: usize = 32;
 
-/// A value's bytes.
+/// Encodes a value.
 pub fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     let mut out = Vec::new();
     pack_into(value, &mut out);
     out
 }
 
-/// Appends a value's bytes.
+/// Appends the encoding of a value to `out`.
 pub fn pack_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
     let mut serializer = rmp_serde::Serializer::new(out).with_struct_map();
     value.serialize(&mut serializer).expect("plain data goes into a growing buffer");
 }
 
-/// Reads a value, or says why the bytes are invalid.
+/// Decodes a value, or says why the bytes are invalid.
 pub fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let mut deserializer = rmp_serde::Deserializer::new(bytes);
     deserializer.set_max_depth(DEPTH_MAX);
@@ -34,7 +35,7 @@ pub fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     }
 }
 
-/// For `skip_serializing_if`: a number that is 0 is left out of the bytes.
+/// For `skip_serializing_if`: leaves a number out of the encoding if it is 0.
 pub(crate) fn is_zero<N: Copy + Into<u64>>(number: &N) -> bool {
     (*number).into() == 0
 }

@@ -1,11 +1,11 @@
-//! Rings for tests: members n1, n2 and so on, each with an even share.
+//! Rings for tests, whose members n1, n2 and so on have equal shares.
 //!
 //! Integration tests and tools include this file by its path.
 
 use ringdove::causality::Secret;
 use ringdove::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
 
-/// A founder.
+/// The founding member with this number.
 pub(crate) fn member(number: u16) -> Member {
     Member {
         number: MemberNumber(number),
@@ -19,7 +19,8 @@ pub(crate) fn member(number: u16) -> Member {
     }
 }
 
-/// The ring that these members found, with no feature switched on; [`Ring::with_all_features`] switches them on.
+/// The first ring of a cluster with these founders. No feature is switched on;
+/// [`Ring::with_all_features`] does that.
 pub(crate) fn ring_of(members: impl IntoIterator<Item = Member>) -> Ring {
     let members = members.into_iter().collect();
     found(ClusterId(1), Secret([7; 16]), members, Settings::default())

@@ -1,15 +1,17 @@
-//! Quotes the words of the commands that messages advise, so that a POSIX shell runs them as printed.
+//! Shell quoting for the commands that messages suggest, so that a POSIX shell runs them as
+//! printed.
 //!
-//! Invariant: a quoted word stays on one line and has no control characters, and a shell turns it back into exactly
-//! the bytes that it was made from. The exception is a zero byte, which no argument of any program can hold.
+//! Invariant: a quoted word stays on one line and has no control characters, and a shell turns it
+//! back into exactly the original bytes. The exception is a zero byte, which no program argument
+//! can hold.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// One word for a shell, quoted only if necessary.
+/// Formats one argument for a shell, with quotes only if they are necessary.
 ///
-/// Quotes do not stop a program from taking `-word` for a flag. Use [`option`] for the value of a flag and [`path`]
-/// for a file, and put `--` before other arguments that begin with a dash.
+/// Quotes do not stop a program from taking `-word` for a flag. Use [`option`] for the value of a
+/// flag and [`path`] for a file, and put `--` before other arguments that begin with a dash.
 pub fn quote(word: impl AsRef<[u8]>) -> String {
     let word = word.as_ref();
     let plain = |c: char| c.is_alphanumeric() || "._-/:@+,=".contains(c);
@@ -39,12 +41,13 @@ pub fn path(path: impl AsRef<Path>) -> String {
     if matches!(bytes, [b'-' | b'~', ..]) { quote([b"./", bytes].concat()) } else { quote(bytes) }
 }
 
-/// Whether a terminal shows a character so that copying it gives the same character.
+/// Whether a character is unchanged when it is printed to a terminal and copied from there.
 pub fn survives_copying(character: char) -> bool {
     !character.is_control() && (character == ' ' || !character.is_whitespace())
 }
 
-/// A word with bytes that cannot be printed. `$'…'` would be shorter, but the `sh` of Debian does not know it.
+/// Quotes a word with unprintable bytes as a call of `printf`. `$'…'` would be shorter, but
+/// Debian's `sh` does not support it.
 fn through_printf(word: &[u8]) -> String {
     let newlines = word.iter().rev().take_while(|byte| **byte == b'\n').count();
     let mut escaped = String::new();
@@ -62,7 +65,8 @@ fn through_printf(word: &[u8]) -> String {
             _ => drop(write!(escaped, "\\{byte:03o}")),
         }
     }
-    // `$(…)` drops trailing newlines. A shell starts with a space, a tab and a newline in IFS.
+    // `$(…)` drops trailing newlines, so take them from IFS, which a shell starts with as a space,
+    // a tab and a newline.
     format!("\"$(printf '{escaped}'){}\"", "${IFS#??}".repeat(newlines))
 }
 
