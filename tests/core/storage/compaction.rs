@@ -1,4 +1,4 @@
-//! A log whose old segments are emptied and removed: nothing is lost or comes back, and it stays short.
+//! Compaction loses nothing, resurrects nothing, and bounds the size of the log.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub fn segments(disk: &MemoryDisk) -> Vec<u32> {
     names.filter_map(|name| name.strip_suffix(".seg")?.parse().ok()).collect()
 }
 
-/// One step of a compaction, if there is something to do.
+/// Runs one compaction step, if there is something to do.
 fn step(store: &mut Store<MemoryDisk>, writer: &mut Writer) {
     if store.compacts() {
         store.compact(Counters::default).expect("all values can be read");
@@ -77,7 +77,7 @@ fn a_log_that_is_compacted_has_the_same_contents() {
     assert!(enough || !histories::all(), "{removed} logs lost a segment, in {crashes} crashes");
 }
 
-/// A log that was compacted a few times, and the changes that made it.
+/// A log that was compacted a few times, and the writer that knows its expected states.
 fn compacted(seed: u64) -> (MemoryDisk, Writer) {
     let (disk, mut writer) = (MemoryDisk::new(seed), Writer::new(seed, 300));
     let (mut store, _) = open(&disk);
@@ -107,10 +107,12 @@ fn no_flipped_bit_changes_what_a_compacted_log_says() {
                 let broken = disk.copy(seed);
                 broken.flip(&name, rng.random_range(0..used * 8));
                 match Store::open(broken, SMALL) {
-                    // Nobody vouches for the last batches.
+                    // The flip may be taken for a torn tail, because no header confirms the last
+                    // batches.
                     Ok((mut store, found)) => {
                         let (said, corrupt) = readable(&mut store);
-                        // A full segment is not read again. A value in it is checked when it is read.
+                        // Recovery does not read a segment that has a key file, so a corrupt value
+                        // in it is found only when it is read.
                         assert!(
                             corrupt.is_empty() || name.ends_with(".seg"),
                             "{name}: {corrupt:?}"
@@ -149,7 +151,8 @@ fn a_log_that_lost_its_checkpoint_or_first_segment_is_damaged_and_most_values_ar
                 let was = then.any(|(then, _)| values.iter().all(|value| then.contains(value)));
                 assert!(was, "{lost:?}, seed {seed}: the key never had these values together");
             }
-            // Records that count retired actors cannot be read without the list of these.
+            // Records that refer to retired actors are lost with the list of those actors, so not
+            // all keys are saved.
             (keys, kept) = (keys + writer.state.entries.len(), kept + saved.entries.len());
         }
     }
@@ -183,7 +186,8 @@ fn a_log_stays_within_twice_its_live_data_and_a_few_segments() {
             (0..12).for_each(|_| step(&mut store, &mut writer));
             let live: u64 = store.occupied().map(|slot| store.bytes(slot) + 1000).sum();
             let hints = store.hints().map(|(_, hint)| 100 + hint.delta.values.len() as u64 * 1000);
-            // What is dropped at once, as with a whole slot, takes a while to go.
+            // When much data is dropped at once, such as a whole slot, compaction needs a while to
+            // catch up. So let the estimate decay slowly.
             lately = (live + hints.sum::<u64>()).max(lately - lately / 50);
             let most = 2 * lately + 8 * segment;
             assert!(
@@ -201,7 +205,8 @@ fn a_log_stays_within_twice_its_live_data_and_a_few_segments() {
     }
 }
 
-/// No more than one of these values fits into a segment, so half of the log is free wherever they are.
+/// Only one of these values fits into a segment, so half of the log is unused wherever they are
+/// moved.
 #[test]
 fn values_that_leave_ends_of_segments_free_are_not_moved_for_ever() {
     let disk = MemoryDisk::new(0);
@@ -255,7 +260,7 @@ pub fn put(store: &mut Store<MemoryDisk>, key: &str, counter: u64) {
     put_for(store, key, counter, None);
 }
 
-/// The same with a lifetime.
+/// Replaces a key's value by one of 900 bytes with this TTL.
 pub fn put_for(store: &mut Store<MemoryDisk>, key: &str, counter: u64, ttl_ms: Option<u64>) {
     put_value(store, key, counter, Meta { ttl_ms, ..Meta::default() }, 900);
 }
@@ -280,7 +285,7 @@ pub fn place(store: &Store<MemoryDisk>, key: &str) -> ValuePointer {
     entry.values()[0].1
 }
 
-/// Compacts as a process with these counters, until there is nothing to do.
+/// Compacts until there is nothing to do, with these counters for the checkpoint.
 pub fn compact_as(store: &mut Store<MemoryDisk>, counters: &Counters) {
     while store.is_compacting() {
         if store.compacts() {
@@ -316,7 +321,7 @@ fn a_checkpoint_keeps_the_counters_of_the_process() {
     let (mut store, _) = open(&disk);
     let [slot, other] = [1, 2].map(|number| Slot::new(number).expect("a slot"));
     let key = Key::new("default", b"k").expect("a key");
-    // Minted for another node, and delivered: only the hint's record names it.
+    // The dot was minted for a hint that is delivered, so only the hint's record names it.
     let delta = Delta::delete(Dot::new(Actor::new(1, 77), 8), DotSet::EMPTY);
     let hint = store.stage_hint(4, other, &key, delta);
     store.stage_hint_done(hint);
@@ -378,7 +383,7 @@ fn a_value_that_rotted_is_moved_as_it_is_and_a_hint_is_named() {
     assert!(place(&open(&disk).0, "old") == moved, "the log opens");
 }
 
-/// A bad sector under the only copy must not keep the log from being emptied for ever.
+/// A bad sector under the only copy of a value must not block compaction for ever.
 #[test]
 fn what_the_disk_never_returns_is_given_up_after_some_tries() {
     for is_hint in [false, true] {

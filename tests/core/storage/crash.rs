@@ -1,8 +1,12 @@
-//! The n-th call of the disk fails, for every n, until a run ends without reaching the fault.
+//! Fault injection: the n-th disk call fails, for every n until a run ends without reaching it.
 //!
-//! After each: every batch that was reported synced is there, whole; of the others there is a prefix, in log order;
-//! opening again changes nothing, not even after a power loss in between; if the restore-detection file says that
-//! nothing is missing, nothing is missing that left the process; and the store goes on from there.
+//! After each fault the tests check that:
+//!
+//! - every batch that was reported synced is intact, and a prefix of the later batches follows;
+//! - opening the log again changes nothing, even after a power loss in between;
+//! - if the restore-detection file says that nothing is missing, the log has all that left the
+//!   process;
+//! - the store accepts further writes.
 
 use std::collections::VecDeque;
 
@@ -21,13 +25,13 @@ use crate::oracle::{Writer, state};
 /// How a run ends when the chosen call is reached.
 #[derive(Debug, Clone, Copy)]
 enum Crash {
-    /// The call fails, others do not; the process goes on and is killed later.
+    /// Only this call fails. The process continues and is killed later.
     FailOnce,
-    /// All calls fail from then on; the process is killed later.
+    /// This call and all later ones fail. The process is killed later.
     FailForEver,
     /// The process is killed in the middle of the call.
     Kill,
-    /// The power goes in the middle of the call.
+    /// The power fails in the middle of the call.
     PowerLoss,
 }
 
@@ -42,7 +46,7 @@ impl Crash {
         disk.fail_call(n, fault);
     }
 
-    /// The disk, if the process ends in the very call that fails there.
+    /// Returns the disk if this kind of crash ends the process in the failing call.
     fn dies(self, disk: &MemoryDisk) -> Option<&MemoryDisk> {
         match self {
             Crash::FailOnce | Crash::FailForEver => None,
@@ -59,19 +63,19 @@ impl Crash {
     }
 }
 
-/// What a run left behind.
+/// The state at the end of a run.
 #[derive(Default)]
 struct Run {
     /// The highest batch that was reported synced.
     reported: u64,
     /// The log end for the restore-detection file.
     page: Option<LogEnd>,
-    /// The highest batch of which something may have left the process.
+    /// The highest batch whose data may have been sent to other nodes.
     left: u64,
 }
 
-/// Writes, appends, syncs late and in order; until it is done, the store refuses writes, or the process
-/// dies in a call that `dies` lets fail.
+/// Stages, appends and fsyncs, with the fsyncs delayed but in order. Ends after the last round,
+/// when the store refuses writes, or when a call of the disk `dies` fails.
 fn run(
     store: &mut Store<MemoryDisk>,
     writer: &mut Writer,
@@ -91,7 +95,7 @@ fn run(
         if dead() {
             return Run { reported: store.synced().0, ..end };
         }
-        // As a driver does before anything leaves.
+        // Record the log's end, as a driver does before it sends anything.
         let whole = !store.unwritten() && store.poisoned().is_none();
         end.page = whole.then(|| store.end());
         end.left = store.open_batch().0 - 1;
@@ -99,8 +103,7 @@ fn run(
             Ok(job) => jobs.extend(job),
             Err(_) => break,
         }
-        // Segments are made ahead some time, or an append has to make them; a full disk is no reason
-        // to end, but here nothing will ever free it.
+        // Sometimes the segment is preallocated in time, and sometimes an append has to create it.
         segment = segment.or_else(|| store.segment_job());
         if rng.random_bool(0.4)
             && let Some(job) = segment.take()
@@ -122,7 +125,7 @@ fn run(
     Run { reported: store.synced().0, ..end }
 }
 
-/// Opens after a crash and checks the promises. Returns the store and its last batch.
+/// Opens the log after a crash and checks its guarantees. Returns the store and its last batch.
 fn check(disk: &MemoryDisk, writer: &Writer, run: &Run) -> (Store<MemoryDisk>, u64) {
     let (mut store, opened) = Store::open(disk.clone(), SMALL).expect("a crash is no damage");
     let (last, reported) = (opened.batches, run.reported);
@@ -221,7 +224,8 @@ fn every_call_of_a_recovery_may_fail() {
                     torn += u64::from(opened.expect("nothing failed").1.torn_bytes > 0);
                     break;
                 }
-                // Without a key file, all of the segment is read.
+                // Only a failed read of a key file may be tolerated, because recovery then reads
+                // the segment.
                 assert!(opened.is_err() || keyed(&disk), "an error is not passed over");
                 drop(opened);
                 crash.strike(&disk);
@@ -244,8 +248,8 @@ fn append(store: &mut Store<MemoryDisk>) -> Option<SyncJob<MemorySync>> {
     store.flush().expect("it can be appended")
 }
 
-/// An opening overwrites a torn tail with zeros and fails to sync them, so they do not last. Then a
-/// batch takes the place of the first lost one, and ends just where the second begins.
+/// A recovery zeroes a torn tail but fails to fsync it, so the zeros do not last. Then a new batch
+/// replaces the first lost one, and ends exactly where the second lost one begins.
 #[test]
 fn an_abandoned_batch_never_follows_a_new_one() {
     let mut met = 0;
@@ -258,7 +262,8 @@ fn an_abandoned_batch_never_follows_a_new_one() {
         }
         drop(store);
         disk.power_loss();
-        // The call that fails is the sync that ends the opening.
+        // Fail the last call of the recovery, which is its fsync. A twin disk shows how many calls
+        // there are.
         let calls = disk.calls();
         let twin = disk.copy(seed);
         Store::open(twin.clone(), SMALL).expect("a crash is no damage");

@@ -1,4 +1,4 @@
-//! Bits that flip, files that go missing, and what a later release may have written.
+//! Flipped bits, missing files, and data in the formats of later releases.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ fn batches(disk: &MemoryDisk) -> Vec<usize> {
     (0..bytes.len()).step_by(8).filter(|at| bytes[*at..].starts_with(b"RDov")).collect()
 }
 
-/// A log of several batches, each synced before the next; no batch confirms the last.
+/// A log of several batches, each synced before the next. No header confirms the last one.
 fn written(seed: u64) -> (MemoryDisk, Writer) {
     let disk = MemoryDisk::new(seed);
     let (mut store, _) = Store::open(disk.clone(), SMALL).expect("it is empty");
@@ -74,7 +74,7 @@ fn damage_is_told_with_what_was_lost_and_what_was_not() {
     let bytes = &disk.contents()[second];
     let first = u64::from_le_bytes(bytes[16..24].try_into().expect("eight"));
     let told = |disk: &MemoryDisk| open(disk).map(|_| ()).expect_err("it is damaged").to_string();
-    // The last byte of the first batch's body, which leaves its records' heads alone.
+    // Flip the last byte of the first batch's body, which leaves its records' headers intact.
     let body = u32::from_le_bytes(bytes[12..16].try_into().expect("four"));
     disk.flip(second, (48 + u64::from(body) - 1) * 8);
     let body_lost = told(&disk);
@@ -89,7 +89,7 @@ fn damage_is_told_with_what_was_lost_and_what_was_not() {
             300 - first
         )
     );
-    // And the length of its second record, so that the first alone makes sense.
+    // Also corrupt the length of its second record, so that only the first is readable.
     disk.flip(second, (48 + u64::from(body) / 2 + 2) * 8);
     assert!(told(&disk).contains("of slots 7; others are unreadable"));
 }
@@ -158,7 +158,7 @@ fn a_value_that_rotted_is_put_right_where_it_lies_and_the_log_opens() {
             assert_eq!(disk.contents(), whole);
         }
     }
-    // It is durable with the next batch, in whatever segment that is.
+    // The repair is durable with the next batch, even if that is in another segment.
     while disk.contents().len() < 3 {
         store.stage_clock(slot, &DotSet::of(Dot::new(Actor::new(1, 1), 1)));
         settle(&mut store);
@@ -270,7 +270,7 @@ fn a_segment_without_its_magic_bytes_is_salvaged_unless_it_is_foreign() {
     assert!(matches!(error, StoreError::Foreign { .. }), "{error}");
 }
 
-/// Gives a batch the checksums of its current content.
+/// Recomputes the checksums of a batch after its bytes were changed.
 fn reseal(bytes: &mut [u8]) {
     let body = u32::from_le_bytes(bytes[12..16].try_into().expect("four")) as usize;
     let end = (48 + body).next_multiple_of(8);

@@ -1,4 +1,5 @@
-//! The deadest segments go first: what that costs, and what the older ones that stay must not bring back.
+//! Compaction of the segments with the most garbage first: its write and space amplification, and
+//! that the older segments which stay resurrect nothing.
 
 use std::ops::Range;
 
@@ -33,7 +34,8 @@ fn set(store: &mut Store<MemoryDisk>, (slot, key): &(Slot, Key), values: Vec<(Do
     store.stage_entry(*slot, key, &Vec::from_iter(entry.dots()), &[], entry);
 }
 
-/// Makes the first segments stay, with values that never change. Then begins one that will be dead soon.
+/// Fills the first segments with values that never change, so that they stay. Then starts a segment
+/// that will soon be all garbage.
 fn fill(store: &mut Store<MemoryDisk>) {
     (10..17).for_each(|at| put_for(store, &format!("kept {at}"), at, (at == 10).then_some(9000)));
     churn(store, 20..23);
@@ -47,7 +49,8 @@ fn churn(store: &mut Store<MemoryDisk>, counters: Range<u64>) {
     }
 }
 
-/// A log whose first segment has a key, a sibling, a hint and a delete, which removed segments had cancelled.
+/// A log whose first segment has a key, a sibling, a hint and a delete that were cancelled by
+/// records in segments that have been removed since.
 fn cancelled() -> (MemoryDisk, Store<MemoryDisk>) {
     let disk = MemoryDisk::new(0);
     let (mut store, _) = open(&disk);
@@ -122,7 +125,7 @@ fn a_segment_waits_for_older_ones_if_it_is_damaged_or_a_slot_starts_over_in_it()
         if is_damaged {
             disk.flip(&format!("{:08}.seg", busy.segment), 8 * u64::from(busy.offset));
         }
-        // Only the checkpoint will have this.
+        // This clock record is compacted away, so only the checkpoint will have its dot.
         store.stage_clock(slot, &DotSet::of(dot(7)));
         churn(&mut store, 200..400);
         let left = segments(&disk);
@@ -131,7 +134,8 @@ fn a_segment_waits_for_older_ones_if_it_is_damaged_or_a_slot_starts_over_in_it()
     }
 }
 
-/// The key's older value is all that is left of it. The clock has the newer one's dot, and the key must not claim to have seen it.
+/// Only the key's older value survives. The checkpoint's clock has the newer value's dot, and the
+/// salvaged key must not claim to have seen it.
 #[test]
 fn a_salvaged_key_does_not_cover_a_value_that_was_moved_and_lost() {
     let disk = MemoryDisk::new(0);
@@ -158,8 +162,8 @@ fn a_salvaged_key_does_not_cover_a_value_that_was_moved_and_lost() {
     assert_eq!(salvaged(), (1, vec![dot(1)], false));
 }
 
-/// The most bytes on the disk for each byte of the live records, and the bytes of records and key files that are written for each
-/// new one. `next` names a key to write, and one to delete.
+/// Returns the peak space amplification, and the write amplification including key files. `next`
+/// chooses a key to write and optionally one to delete.
 fn costs(size: usize, mut next: impl FnMut(u64, u64) -> (u64, Option<u64>)) -> (f64, f64) {
     let segment_bytes = if histories::all() { 32 << 10 } else { 8 << 10 };
     let keys = 60 * u64::from(segment_bytes) / (size as u64 + 64);
@@ -191,7 +195,7 @@ fn costs(size: usize, mut next: impl FnMut(u64, u64) -> (u64, Option<u64>)) -> (
 
 #[test]
 fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
-    // So many of 100 writes go to so many of 100 keys.
+    // `writes` per cent of the writes go to `busy` per cent of the keys.
     for (writes, busy, limit) in [(100, 100, 2.5), (90, 10, 2.5), (100, 10, 1.3)] {
         for size in [100, 500] {
             let mut rng = ChaCha8Rng::seed_from_u64(0);
@@ -207,6 +211,7 @@ fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
 #[test]
 fn records_of_deletes_do_not_pile_up_behind_keys_that_never_change() {
     let (space, written) = costs(100, |at, _| (at, Some(at - 100)));
-    // Twice the live data and three segments. The keys that never change are moved now and then, to let these records go.
+    // The bound is twice the live data plus three segments. Keys that never change are moved now
+    // and then, so that the tombstones can be dropped.
     assert!(space < 2.05 && written < 3.0, "{space} kept, {written} written");
 }

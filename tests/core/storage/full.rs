@@ -1,4 +1,4 @@
-//! Disks without room: what was staged waits, what was acknowledged stays, and a full log opens.
+//! Full disks: staged data wait for space, acknowledged data stay, and the log still opens.
 
 use ringdove::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove::key::Key;
@@ -8,8 +8,8 @@ use ringdove::storage::{Body, Counters, Disk, MemoryDisk, Options, RealDisk, Sto
 use crate::oracle::{Writer, state};
 use crate::{SMALL, histories, make_ahead, open, settle};
 
-/// A copy-on-write file system needs new blocks for overwrites. So a full one also refuses writes into existing
-/// segments.
+/// A copy-on-write file system needs new blocks for overwrites, so when it is full it also refuses
+/// writes to existing segments.
 #[test]
 fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
     let mut mended = 0;
@@ -58,7 +58,8 @@ fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
     assert!(mended > 40, "only {mended} logs were opened that had to be mended later");
 }
 
-/// The rename is done and the sync of the directory fails: the segment is there, although making it failed.
+/// If the rename succeeds and the fsync of the directory fails, the segment exists although its
+/// creation failed.
 #[test]
 fn a_segment_that_is_there_is_used_although_making_it_failed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -84,7 +85,7 @@ fn a_segment_that_is_there_is_used_although_making_it_failed() {
     }
 }
 
-/// Puts a value for a key, if the store takes it.
+/// Writes a value if the store has room for it, and returns whether it did.
 fn offer(store: &mut Store<MemoryDisk>, counter: u64) -> bool {
     let bytes = 700 + store.reserve();
     if store.low_space().is_some() || store.no_room_for(bytes).is_some() {
@@ -128,7 +129,7 @@ fn a_disk_that_fills_with_old_data_takes_values_again_by_itself() {
     }
 }
 
-/// The segments of a growing log grow, too, so the next one may not fit into the space that is left.
+/// Segments get longer as the log grows, so the next one may not fit into the remaining space.
 #[test]
 fn a_full_disk_is_emptied_by_deletes() {
     for mib in [22, 45, 60, 75] {
@@ -184,7 +185,7 @@ fn a_full_disk_is_emptied_by_deletes() {
     }
 }
 
-/// A step of the compaction, and of the other work on files.
+/// Runs one compaction step, an fsync and the next background job.
 fn tidy(store: &mut Store<MemoryDisk>) {
     if store.compacts() {
         store.compact(Counters::default).expect("all values can be read");

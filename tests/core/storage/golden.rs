@@ -1,4 +1,5 @@
-//! The format, held still: a segment in words, and a directory that every later release must open.
+//! Golden tests of the on-disk format: dumps of segments, and directories that every later release
+//! must open.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +13,7 @@ use tempfile::TempDir;
 use crate::oracle::{State, state};
 use crate::settle;
 
-/// Small, so that the fixture has two segments in one kilobyte each.
+/// Segments of one kilobyte, so that the small fixture has two of them.
 const TINY: Options = Options { segment_bytes: 1024, last_actor_nonce: None };
 
 fn dot(member: u16, counter: u64) -> Dot {
@@ -30,7 +31,7 @@ fn value(bytes: &[u8], context: DotSet) -> Value {
     Value { meta, bytes: bytes.to_vec().into() }
 }
 
-/// Records of all kinds, in five batches.
+/// Writes records of all kinds, in five batches.
 fn write(store: &mut Store<MemoryDisk>) {
     let put = |bytes: &[u8]| Body::New(value(bytes, DotSet::EMPTY));
     let entry = |values| Entry::from_parts(values, DotSet::EMPTY);
@@ -74,7 +75,7 @@ fn written() -> (MemoryDisk, State) {
     (disk, state)
 }
 
-/// Compares with a file beside the tests. `RINGDOVE_BLESS=1` writes it anew.
+/// Compares `found` with a golden file. With `RINGDOVE_BLESS=1` the file is rewritten first.
 pub fn golden(path: &str, found: &[u8]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     if std::env::var_os("RINGDOVE_BLESS").is_some() {
@@ -112,12 +113,12 @@ fn a_torn_segment_in_words() {
     assert!(words.contains(" batch 3 of segment 1"), "what follows is shown:\n{words}");
 }
 
-/// The contents of the fixture of a version.
+/// The contents of the fixture of a format version.
 pub fn fixture(version: u16) -> State {
     state(&mut fixture_store(version).0)
 }
 
-/// Opens a copy of the fixture of a version, whose files must be printed as they were then.
+/// Opens a copy of the fixture of a format version, and checks that its dump is unchanged.
 pub fn fixture_store(version: u16) -> (Store<RealDisk>, TempDir) {
     let kept =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../fixtures/storage-v{version}"));

@@ -1,4 +1,5 @@
-//! Key files: a log opens with them as it does without, and nothing follows in a segment that has one.
+//! Key files: a log opens to the same state with or without them, and nothing is appended to a
+//! segment that has one.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -12,7 +13,7 @@ fn keyed(disk: &MemoryDisk) -> Vec<String> {
     disk.contents().into_keys().filter(|name| name.ends_with(".keys")).collect()
 }
 
-/// A log of several segments, and the changes that made it.
+/// A log with four key files, and the writer that knows its expected states.
 fn log(seed: u64) -> (MemoryDisk, Writer) {
     let (disk, mut writer) = (MemoryDisk::new(seed), Writer::new(seed, 200));
     let (mut store, _) = open(&disk);
@@ -42,7 +43,8 @@ fn a_log_opens_the_same_with_all_some_or_none_of_them() {
     }
 }
 
-/// The segments behind the one with a key file may lose everything that was not synced.
+/// The later segments may lose all their unsynced data, so that the log ends in a segment with a
+/// key file.
 #[test]
 fn nothing_is_appended_to_a_segment_that_has_one() {
     for seed in histories::some_of(0..40) {

@@ -1,4 +1,5 @@
-//! What a store promises, shown from outside: the same after reopening, whatever the disk does.
+//! Black-box tests of the storage engine: a store has the same contents after reopening, whatever
+//! the disk does.
 
 mod compaction;
 mod crash;
@@ -28,7 +29,7 @@ fn open(disk: &MemoryDisk) -> (Store<MemoryDisk>, u64) {
     (store, opened.batches)
 }
 
-/// Appends and syncs what is staged.
+/// Appends and fsyncs all staged data.
 fn settle(store: &mut Store<MemoryDisk>) {
     if let Some(job) = store.flush().expect("it can be appended") {
         job.handles.iter().for_each(|handle| handle.sync().expect("it can be synced"));
@@ -85,7 +86,7 @@ fn what_is_kept_together_shares_a_batch() {
     assert_eq!(open(&disk).0.clock(slot), &clock);
 }
 
-/// Makes the next segment if it is due, after a look at the free space. Returns whether that worked.
+/// Runs the next background job, after any check of the free space. Returns whether it succeeded.
 fn make_ahead(store: &mut Store<MemoryDisk>) -> bool {
     while let Some(job) = store.segment_job() {
         assert!(store.segment_job().is_none(), "one at a time");
@@ -118,7 +119,7 @@ fn a_segment_made_ahead_is_never_waited_for() {
     assert_eq!(open(&disk).0.clock(slot), &clock);
 }
 
-/// The segment that was made ahead for it may be too short.
+/// The preallocated next segment may be too short for the record.
 #[test]
 fn a_record_may_be_larger_than_the_segment_that_is_ready() {
     for filled in 0..60 {
@@ -154,7 +155,7 @@ fn a_kept_life_counts_above_all_that_it_ever_wrote() {
     let (actor_nonce, before) = (77, 76);
     let dot = |actor_nonce: u64, counter| Dot::new(Actor::new(3, actor_nonce), counter);
     store.stage_entry(slot, &key, &[dot(actor_nonce, 5), dot(before, 9)], &[], Entry::default());
-    // Minted as a fallback: in no clock here, and delivered since.
+    // This dot was minted for a hint, so it is in no clock here, and the hint has been delivered.
     let hint = store.stage_hint(4, other, &key, Delta::delete(dot(actor_nonce, 8), DotSet::EMPTY));
     store.stage_hint_done(hint);
     settle(&mut store);
@@ -173,7 +174,8 @@ fn a_kept_life_counts_above_all_that_it_ever_wrote() {
 #[test]
 fn a_full_disk_says_so_before_anything_is_staged_and_recovers_by_itself() {
     let disk = MemoryDisk::new(0);
-    // Three segments and their key files, and the space that stays free so that the oldest can be emptied.
+    // There is room for three segments with their key files, and for the space that is kept free to
+    // compact the oldest.
     disk.set_capacity(6 * 4096 - 100);
     let (mut store, _) = open(&disk);
     let slot = Slot::new(1).expect("a slot");
@@ -221,7 +223,7 @@ fn what_was_staged_without_room_waits_for_it_and_is_written_then() {
     let mut writer = Writer::new(4, 900);
     let mut appended = 0;
     for _ in 0..60 {
-        // No check for room comes first.
+        // Stage without checking for room first.
         writer.change(&mut store);
         make_ahead(&mut store);
         let last = store.open_batch().0;
@@ -272,7 +274,7 @@ fn reads_that_come_later_give_what_was_stored_then() {
         let ReadResult::Later(ticket) = store.read(place).expect("it is asked for") else {
             panic!("this disk makes every read wait")
         };
-        // The log goes on in between.
+        // The log grows while the read is in flight.
         writer.change(&mut store);
         settle(&mut store);
         let due = disk.take_due_reads();

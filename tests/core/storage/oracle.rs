@@ -1,4 +1,5 @@
-//! The expected content of a store, kept simply, and a stream of random changes to both.
+//! A simple model of a store's contents, and random changes that are applied to both the store and
+//! the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use ringdove::storage::{
 /// A key's values and residual context.
 type Held = (Vec<(Dot, Value)>, DotSet);
 
-/// All that a store holds, bytes included.
+/// Everything that a store holds, including the bytes of its values.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {
     pub clocks: BTreeMap<u16, DotSet>,
@@ -27,9 +28,9 @@ pub struct State {
     pub refused: BTreeSet<Actor>,
 }
 
-/// A disk that may make reads wait.
+/// A disk whose reads may be asynchronous.
 pub trait TestDisk: Disk {
-    /// The reads that are due, with their results.
+    /// Completes the reads in flight, and returns their results.
     fn due(&mut self) -> Vec<(ReadTicket, Result<Vec<u8>, String>)>;
 }
 
@@ -58,7 +59,7 @@ impl State {
     }
 }
 
-/// Reads a value, and completes the read if the disk made it wait.
+/// Reads a value, and completes the read if it is asynchronous.
 fn try_read<D: TestDisk>(store: &mut Store<D>, place: ValuePointer) -> Result<Value, StoreError> {
     match store.read(place)? {
         ReadResult::Now(value) => Ok(value),
@@ -72,14 +73,14 @@ fn try_read<D: TestDisk>(store: &mut Store<D>, place: ValuePointer) -> Result<Va
     }
 }
 
-/// Everything in a store, by walking and reading it.
+/// Reads everything in a store. Panics if a value is corrupt.
 pub fn state<D: TestDisk>(store: &mut Store<D>) -> State {
     let (state, corrupt) = readable(store);
     assert!(corrupt.is_empty(), "{corrupt:?} cannot be read");
     state
 }
 
-/// The same but for values that cannot be read, and the dots of these.
+/// Reads everything in a store except corrupt values, whose dots are returned separately.
 pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
     let mut corrupt = BTreeSet::new();
     let mut intact = |store: &mut Store<D>, values: &[(Dot, ValuePointer)]| {
@@ -133,39 +134,39 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
     (state, corrupt)
 }
 
-/// Actor IDs to retire. Two of them write.
+/// The actor IDs that the tests retire. Two of them also appear in writes.
 fn doomed() -> impl Iterator<Item = Actor> {
     [(9, 1), (5, 5), (3, 77), (6, 6)]
         .into_iter()
         .map(|(member, actor_nonce)| Actor::new(member, actor_nonce))
 }
 
-/// Makes the same random changes to a store and to a [`State`], and remembers the state that each
-/// batch makes whole.
+/// Applies the same random changes to a store and to a [`State`], and remembers the expected state
+/// after each batch.
 pub struct Writer {
     rng: ChaCha8Rng,
     pub state: State,
-    /// By batch: the state when it and all before it are there. Batch 0 is the empty store.
+    /// The expected state of a log that ends with each batch. Batch 0 is the empty store.
     pub at: BTreeMap<u64, State>,
     counter: u64,
     largest: usize,
 }
 
 impl Writer {
-    /// Changes drawn from `seed`, with values of up to `largest` bytes.
+    /// A writer whose changes follow from `seed`, with values of up to `largest` bytes.
     pub fn new(seed: u64, largest: usize) -> Self {
         let at = BTreeMap::from([(0, State::default())]);
         let rng = ChaCha8Rng::seed_from_u64(seed);
         Writer { rng, state: State::default(), at, counter: 0, largest }
     }
 
-    /// Goes on from a store that was opened and holds what the batches up to `batch` made.
+    /// Rolls the model back to a store that was reopened and ends with `batch`.
     pub fn resume(&mut self, batch: u64) {
         self.state = self.at[&batch].clone();
         self.at.retain(|at, _| *at <= batch);
     }
 
-    /// A compaction staged records that change nothing.
+    /// Records the expected state after compaction has staged records, which change nothing.
     pub fn moved(&mut self, store: &Store<MemoryDisk>) {
         self.at.insert(store.open_batch().0, self.state.clone());
     }
@@ -298,14 +299,14 @@ impl Writer {
         let mut clock = self.context();
         clock.insert(Dot::new(Actor::new(8, 8), self.rng.random_range(1..100)));
         if self.rng.random_bool(0.5) {
-            // A peer's clock that covers all that was written here.
+            // Imitate a peer's clock that covers everything written here.
             clock.union(self.state.clocks.entry(slot.number()).or_default());
         }
         store.stage_clock(slot, &clock);
         self.state.clocks.entry(slot.number()).or_default().union(&clock);
     }
 
-    /// One step of retiring an actor ID.
+    /// Takes one random step of retiring an actor ID, or resets a slot.
     fn bury(&mut self, store: &mut Store<MemoryDisk>) {
         let (slot, _) = self.key();
         let number = slot.number();

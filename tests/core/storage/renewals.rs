@@ -1,4 +1,5 @@
-//! Renewals in the log: they come back after a restart, a compaction and a salvage, and decide when a value expires.
+//! Renewals in the log: they survive a restart, compaction and salvage, and they decide when a
+//! value expires.
 
 use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals};
 use ringdove::key::Key;

@@ -1,4 +1,4 @@
-//! Data saved from a damaged log is correct, and complete for whole batches.
+//! Salvage saves only correct data, and saves everything that is in intact batches.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::{SMALL, settle};
 
 type At = (u16, ringdove::ring::Token, Vec<u8>);
 
-/// A log of many batches and what each made whole.
+/// A log of many batches, with the expected state after each.
 struct Log {
     disk: MemoryDisk,
     writer: Writer,
@@ -33,7 +33,7 @@ impl Log {
         Log { disk, writer, last }
     }
 
-    /// Segment, first byte and length of each batch, by number.
+    /// The segment, offset and length of each batch, in order.
     fn batches(&self) -> Vec<(String, usize, usize)> {
         let mut found = Vec::new();
         for (name, bytes) in self.disk.contents() {
@@ -56,7 +56,7 @@ impl Log {
         self.state(batch).entries.get(at).map(|(values, _)| values.clone()).unwrap_or_default()
     }
 
-    /// The last batch that changed a key, and those that brought the values it has since.
+    /// The last batch that changed a key, and the batches that wrote its current values.
     fn history(&self, at: &At) -> (u64, BTreeSet<u64>) {
         let held = |batch: u64| self.state(batch).entries.get(at);
         let changed = |batch: &u64| held(*batch) != held(*batch - 1);
@@ -127,7 +127,7 @@ fn what_is_saved_is_true_and_all_that_whole_batches_say() {
                 continue;
             }
             if brought.iter().any(|batch| lost.contains(batch)) {
-                // The flipped bit may lie beside the value, which then can still be read.
+                // The flipped bit may be outside the value, which is then still readable.
                 let saved = found.entries.get(&at);
                 assert!(saved.is_none_or(|(saved, _)| *saved == values), "seed {seed}: {at:?}");
                 dropped += u64::from(saved.is_none());
@@ -140,8 +140,8 @@ fn what_is_saved_is_true_and_all_that_whole_batches_say() {
             let entry = found.entries.get(&at);
             if let Some((saved, residual)) = entry {
                 assert_eq!(*saved, values, "seed {seed}: {at:?}");
-                // Values that it had replaced or seen until then stay replaced, unless the slot started over since:
-                // then this is about a later delete.
+                // Values that the key had replaced or seen stay replaced. Only those since the
+                // slot's last reset count, because a reset forgets the earlier ones.
                 let begun = log.begun(at.0, log.last);
                 for batch in (begun..last).filter(|batch| !lost.contains(batch)) {
                     let replaced = log.values(batch, &at).into_iter().map(|(dot, _)| dot);
@@ -155,7 +155,7 @@ fn what_is_saved_is_true_and_all_that_whole_batches_say() {
                 kept += u64::from(!values.is_empty());
                 deleted += u64::from(values.is_empty());
             } else {
-                // A mark that covers its delete may have come later.
+                // A later low-water mark may have trimmed the key's delete.
                 assert!(values.is_empty(), "seed {seed}: {at:?} is gone");
             }
         }
@@ -175,14 +175,14 @@ fn what_is_saved_is_true_and_all_that_whole_batches_say() {
 }
 
 impl Log {
-    /// The batch that a slot began in, or last began anew in, as of a batch.
+    /// The batch of a slot's last reset up to `batch`, or 1 if it was never reset.
     fn begun(&self, slot: u16, batch: u64) -> u64 {
         let clock = |batch: u64| self.state(batch).clocks.get(&slot).cloned().unwrap_or_default();
         let anew = |batch: &u64| !clock(*batch - 1).is_within(&clock(*batch));
         (1..=batch).rev().find(anew).unwrap_or(1)
     }
 
-    /// The batch that brought a dot of a key.
+    /// The batch that wrote a key's value with this dot.
     fn history_of(&self, at: &At, dot: Dot) -> u64 {
         let has = |batch: &u64| self.values(*batch, at).iter().any(|(other, _)| *other == dot);
         (1..=self.last).find(has).expect("it was there once")

@@ -7,13 +7,13 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-/// A directory under `place` that goes with the value.
+/// Creates a temporary directory under the given one. It is removed when the result is dropped.
 pub fn temporary(place: &Path) -> Result<TempDir, String> {
     TempDir::with_prefix_in("ringdove-disk-", place)
         .map_err(|why| format!("no directory can be made in {}: {why}", place.display()))
 }
 
-/// The allocated bytes of all files in a directory. Files may go meanwhile.
+/// The allocated bytes of all files in a directory. Files that are removed meanwhile are skipped.
 pub fn allocated(path: &Path) -> io::Result<u64> {
     let found = match fs::symlink_metadata(path) {
         Err(why) if why.kind() == ErrorKind::NotFound => return Ok(0),

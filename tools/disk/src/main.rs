@@ -1,6 +1,7 @@
-//! Shows on real files that the storage engine keeps its promises: under faults, over time, and beside other engines.
+//! Tests the storage engine on real files: with injected faults, in a soak test, and against other
+//! engines.
 //!
-//! `README.md` says in a screen what each command shows.
+//! `README.md` explains each command.
 
 mod compare;
 mod faults;

@@ -1,8 +1,9 @@
-//! Tables for people, in columns that line up.
+//! Prints tables with aligned columns.
 
 use std::io::Write;
 
-/// Prints a table whose first row is the heading. The first column is text, the others are numbers or short notes.
+/// Prints a table whose first row is the heading. The first column is text, the others are numbers
+/// or short notes.
 pub fn print(rows: &[Vec<String>]) {
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
     let width = |column: usize| {
@@ -15,7 +16,8 @@ pub fn print(rows: &[Vec<String>]) {
     }
 }
 
-/// Prints a line. If the reader has gone away the work goes on, because its end stops the node and removes the files.
+/// Prints a line. A closed pipe is ignored, because the run must reach its end to stop the node and
+/// remove the files.
 pub fn line(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

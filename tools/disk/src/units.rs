@@ -1,4 +1,4 @@
-//! Bytes and times, as people write and read them.
+//! Parses and formats sizes and durations.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     number.checked_mul(1 << shift).ok_or_else(|| "that is too much".to_owned())
 }
 
-/// `1234` as `0.0 MiB` would hide too much, so there is one decimal only from 10 MiB on.
+/// Formats a size in MiB, with two decimals below 10 MiB and none from there on.
 pub fn in_mib(bytes: u64) -> String {
     let mib = bytes as f64 / f64::from(1 << 20);
     if mib < 10.0 { format!("{mib:.2} MiB") } else { format!("{mib:.0} MiB") }
@@ -28,7 +28,7 @@ pub fn in_ms(time: Duration) -> String {
     format!("{:.2} ms", time.as_secs_f64() * 1e3)
 }
 
-/// Half of the times, and 99 of 100, are at most this long. Sorts them. `None` without any.
+/// Sorts the times, and returns their p50 and p99. `None` if there are none.
 pub fn percentiles(times: &mut [Duration]) -> Option<[Duration; 2]> {
     times.sort_unstable();
     let at = |share: usize| times.get((times.len() * share / 100).min(times.len() - 1)).copied();

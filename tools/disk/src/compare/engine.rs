@@ -1,4 +1,4 @@
-//! What a storage engine must do to take part, and the data that all of them get.
+//! The interface of the storage engines that are compared, and the data that all of them get.
 
 use std::path::Path;
 
@@ -13,9 +13,9 @@ pub type Pair = ([u8; KEY], Vec<u8>);
 
 /// A storage engine in a directory.
 pub trait Engine: Sized {
-    /// Opens it, new or used, with its default settings.
+    /// Opens a new or existing database with the engine's default settings.
     fn open(dir: &Path) -> Result<Self, String>;
-    /// Writes all of these and makes them durable together.
+    /// Writes a batch and makes it durable with one fsync.
     fn write(&mut self, batch: Vec<Pair>) -> Result<(), String>;
     /// A key's value.
     fn read(&mut self, key: &[u8; KEY]) -> Result<Option<Vec<u8>>, String>;
@@ -28,7 +28,7 @@ pub fn key(number: u64) -> [u8; KEY] {
     key
 }
 
-/// A write of the key with this number, with random bytes that no engine can compress.
+/// A write of the key with this number. The value is random, so that no engine can compress it.
 pub fn pair(number: u64, len: usize, rng: &mut ChaCha8Rng) -> Pair {
     let mut value = vec![0; len];
     rng.fill_bytes(&mut value);

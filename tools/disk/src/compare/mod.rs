@@ -1,4 +1,5 @@
-//! Runs Ringdove's store and other engines on the same data, each step of each in a process of its own, in turns.
+//! Benchmarks Ringdove's store and other engines on the same data. The engines take turns, and each
+//! step runs in a separate process.
 
 mod engine;
 mod others;
@@ -21,7 +22,7 @@ use turn::{Measured, Name, Step, text, together};
 /// How often each engine is opened.
 const OPENINGS: usize = 5;
 
-/// What to run.
+/// The options of the `compare` command.
 #[derive(Debug, Args)]
 pub struct Compare {
     /// How many keys
@@ -38,7 +39,7 @@ pub struct Compare {
     dir: PathBuf,
 }
 
-/// All that is measured of one engine.
+/// The measurements of one engine.
 #[derive(Debug, Default)]
 struct Row {
     load: Duration,

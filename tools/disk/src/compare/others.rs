@@ -1,4 +1,4 @@
-//! The other engines: redb, a B-tree that is copied on write, and fjall, an LSM tree.
+//! The other engines: redb, a copy-on-write B-tree, and fjall, an LSM tree.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::engine::{Engine, KEY, Pair};
 
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("data");
 
-/// redb.
+/// A redb database.
 pub struct Redb(redb::Database);
 
 impl Engine for Redb {
@@ -41,7 +41,7 @@ impl Engine for Redb {
     }
 }
 
-/// fjall.
+/// A fjall database with one keyspace.
 pub struct Fjall {
     database: Database,
     data: Keyspace,

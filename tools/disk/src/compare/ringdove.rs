@@ -1,5 +1,5 @@
-//! Ringdove's store, driven as a shard of a node drives it: segments are made and removed on another thread, and a step of
-//! the compaction comes every two milliseconds.
+//! Ringdove's store, driven as a shard drives it: segments are created and removed on another
+//! thread, and a compaction step runs every two milliseconds.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,10 +15,10 @@ use ringdove::storage::{
 
 use super::engine::{Engine, KEY, Pair};
 
-/// The time between two steps of the compaction.
+/// The time between two compaction steps.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// A store and its thread for files.
+/// A store and the thread that runs its background job.
 pub struct Ringdove {
     store: Store<RealDisk>,
     actor: Actor,
@@ -44,7 +44,7 @@ impl Engine for Ringdove {
 
     fn write(&mut self, batch: Vec<Pair>) -> Result<(), String> {
         for (at, (key, bytes)) in batch.into_iter().enumerate() {
-            // A node does this between requests.
+            // A node does this work between requests, so interleave it with the writes.
             if at % 10 == 0 {
                 self.compact()?;
                 self.change_files()?;
@@ -75,7 +75,7 @@ impl Engine for Ringdove {
 }
 
 impl Ringdove {
-    /// As many steps as are due.
+    /// Runs as many compaction steps as fit into the time since the last one.
     fn compact(&mut self) -> Result<(), String> {
         while self.compacted + PAUSE <= Instant::now() {
             self.compacted += PAUSE;
@@ -90,7 +90,7 @@ impl Ringdove {
         Ok(())
     }
 
-    /// Takes the result of the last change to the log's files, and begins the next one.
+    /// Collects the result of the last background job, and starts the next one.
     fn change_files(&mut self) -> Result<(), String> {
         if self.files.as_ref().is_some_and(JoinHandle::is_finished)
             && let Some(files) = self.files.take()

@@ -1,4 +1,4 @@
-//! One step of one engine, in a process of its own.
+//! One benchmark step of one engine, which runs in a separate process.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,13 +12,14 @@ use super::others::{Fjall, Redb};
 use super::ringdove::Ringdove;
 use crate::table;
 
-/// The field of `/proc/self/io` with the bytes of all writes. The field `write_bytes` counts a large page of the page cache
-/// as a whole whenever a part of it changes, which is several times too much here.
+/// The field of `/proc/self/io` that counts the bytes of all write calls. The field `write_bytes`
+/// counts a whole large page of the page cache whenever a part of it changes, which is several
+/// times too much here.
 const WRITTEN: &str = "wchar:";
 
-/// The most bytes that share a sync, unless a single write has more.
+/// The maximum bytes per fsync, unless a single write is larger.
 const BATCH: usize = 128 << 10;
-/// An engine that takes part.
+/// An engine in the comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Name {
     Ringdove,
@@ -26,18 +27,18 @@ pub enum Name {
     Fjall,
 }
 
-/// One step, in a process of its own.
+/// A step of the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Step {
     /// Writes every key once.
     Load,
-    /// Opens it and reads a key.
+    /// Opens the database and reads a key.
     Open,
     /// Overwrites random keys, and counts the bytes of the second half.
     Overwrite,
 }
 
-/// A step of one engine, as its process gets it.
+/// The arguments of the process that runs one step of one engine.
 #[derive(Debug, Args)]
 pub struct Turn {
     pub name: Name,
@@ -48,7 +49,7 @@ pub struct Turn {
     pub overwrites: u64,
 }
 
-/// What a step measured.
+/// The measurements of one step.
 #[derive(Debug, Clone, Copy)]
 pub struct Measured {
     pub took: Duration,
@@ -56,7 +57,7 @@ pub struct Measured {
     pub bytes: u64,
 }
 
-/// How many writes share a sync.
+/// The number of writes per fsync, for values of this size.
 pub fn together(value: usize) -> u64 {
     (BATCH / (KEY + value)).clamp(1, 1000) as u64
 }
@@ -80,7 +81,7 @@ impl Name {
 }
 
 impl Turn {
-    /// Prints the nanoseconds that it took, and the bytes.
+    /// Runs the step, and prints its duration in nanoseconds and its bytes.
     pub fn run(self) -> Result<bool, String> {
         let Measured { took, bytes } = match self.name {
             Name::Ringdove => self.of::<Ringdove>(),
@@ -121,7 +122,7 @@ impl Turn {
         }
     }
 
-    /// Makes so many writes, of the keys that `choose` chooses.
+    /// Does `count` writes to the keys that `choose` picks.
     fn write<E: Engine>(
         &self,
         engine: &mut E,
@@ -142,7 +143,7 @@ impl Turn {
     }
 }
 
-/// A number that the system keeps of this process.
+/// Reads a counter of this process from a file in `/proc/self`.
 fn number_in(file: &str, field: &str) -> Result<u64, String> {
     let path = format!("/proc/self/{file}");
     let text = std::fs::read_to_string(&path).map_err(|why| format!("{path}: {why}"))?;

@@ -1,7 +1,8 @@
 //! The changes that a run makes, and the contents that a store must have after them.
 //!
-//! Invariant: a change follows from the seed and its number alone. So whoever knows which changes reached a log knows
-//! every byte that the store must return. Not here: which ones reached it (`journal`).
+//! Invariant: a change depends only on the seed and its number. So the list of changes that reached
+//! a log determines every byte that the store must return. Not here: which changes reached the log
+//! (`journal`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 
-/// The number of different keys. Few, so that most of the log is soon dead.
+/// The number of different keys. It is small, so that most of the log is soon garbage.
 const KEYS: u64 = 24;
 
 /// One change to a store.
@@ -31,11 +32,11 @@ pub enum Kind {
     Add(Vec<u8>),
     /// Removes the key.
     Delete,
-    /// Ends the list of deletes in the key's slot.
+    /// Trims the delete log of the key's slot.
     Mark,
-    /// Keeps a write for an unreachable replica.
+    /// Stores a hint for an unreachable replica.
     Hint(Vec<u8>),
-    /// The oldest kept write was delivered.
+    /// Removes the oldest hint as delivered.
     Deliver,
 }
 
@@ -44,7 +45,7 @@ impl Change {
     pub fn of(seed: u64, number: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed.rotate_left(32) ^ number);
         let name = format!("key {}", rng.random_range(0..KEYS));
-        // Long keys lie outside of the index's own memory.
+        // Some keys are long, so that the index stores them on the heap.
         let name = if name.ends_with('7') { name.repeat(9) } else { name };
         let key = Key::new("default", name.as_bytes()).expect("a short name is a valid key");
         let kind = match rng.random_range(0..20) {
@@ -52,7 +53,7 @@ impl Change {
             9..=11 => Kind::Add(value(&mut rng)),
             12..=14 => Kind::Delete,
             15 => Kind::Mark,
-            // More than are delivered, so that some wait until their segment is emptied.
+            // More hints are stored than delivered, so that compaction has to move some.
             16..=18 => Kind::Hint(value(&mut rng)),
             _ => Kind::Deliver,
         };
@@ -67,7 +68,7 @@ impl Change {
         Token::of(&self.key).slot()
     }
 
-    /// About how many bytes it adds, and whether it stores a value.
+    /// The approximate bytes that the change adds to the log, and whether it stores a value.
     pub fn bytes(&self) -> (u64, bool) {
         match &self.kind {
             Kind::Put(bytes) | Kind::Add(bytes) | Kind::Hint(bytes) => {
@@ -78,7 +79,7 @@ impl Change {
     }
 }
 
-/// Mostly short, sometimes longer than a segment.
+/// A random value, which is mostly short and sometimes longer than a segment.
 fn value(rng: &mut ChaCha8Rng) -> Vec<u8> {
     let most = if rng.random_bool(0.02) { 6000 } else { 500 };
     let mut bytes = vec![0; rng.random_range(0..most)];
@@ -122,7 +123,7 @@ impl Contents {
         }
     }
 
-    /// The first difference from the contents that are expected, in words.
+    /// Describes the first difference from the expected contents.
     pub fn differs_from(&self, expected: &Contents) -> Option<String> {
         let named = |what: &str, (key, number): &At| format!("{what} {number} of key {key}");
         let values = differ(&self.values, &expected.values).map(|at| named("value", at));
@@ -139,7 +140,7 @@ impl Contents {
     }
 }
 
-/// The first key that two maps do not have alike.
+/// A key in which two maps differ.
 fn differ<'a, K: Ord, V: PartialEq>(
     one: &'a BTreeMap<K, V>,
     other: &'a BTreeMap<K, V>,

@@ -1,4 +1,4 @@
-//! Reads everything that a store holds, and compares it with what a run knows of its writes.
+//! Reads everything that a store holds, and compares it with the journal of a run.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use super::change::{At, Contents};
 use super::driver::{Driver, ID, SMALL};
 use super::journal::Journal;
 
-/// The contents of a store, and the values that it refused to return because they are damaged.
+/// The contents of a store, and the values that it refused to return because they are corrupt.
 pub fn contents<D: Disk>(store: &mut Store<D>) -> Result<(Contents, Vec<At>), String> {
     let (mut found, mut damaged) = (Contents::default(), Vec::new());
     let slots: Vec<Slot> = store.occupied().collect();
@@ -41,7 +41,7 @@ pub fn contents<D: Disk>(store: &mut Store<D>) -> Result<(Contents, Vec<At>), St
     Ok((found, damaged))
 }
 
-/// A value's bytes, or `None` if the store says that they are damaged.
+/// A value's bytes, or `None` if the store reports them as corrupt.
 fn read<D: Disk>(
     store: &mut Store<D>,
     key: &Key,
@@ -68,8 +68,9 @@ pub fn same<D: Disk>(store: &mut Store<D>, journal: &Journal, seed: u64) -> Resu
     }
 }
 
-/// Opens a directory after a crash or a failed call, and checks every promise: acknowledged writes are there, of the
-/// others there is a prefix, opening again changes nothing, and the store goes on from there.
+/// Opens a directory after a crash or a failed call, and checks every guarantee: all acknowledged
+/// writes are there, followed by a prefix of the others; opening again changes nothing; and the
+/// store accepts new writes.
 pub fn after_crash(
     dir: &Path,
     pages: &Path,

@@ -1,6 +1,7 @@
-//! The n-th call of a kind kills the process or fails, or the disk is full from then on.
+//! Scenarios in which the n-th call of a kind kills the process or fails, or the disk is full from
+//! that call on.
 //!
-//! A run opens its directory twice, so that calls of an opening are struck as well.
+//! A run opens its directory twice, so that faults also hit the calls of recovery.
 
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;
@@ -17,18 +18,18 @@ use super::driver::Driver;
 use super::fault::{Call, Effect, Fault, Faults};
 use super::journal::Journal;
 
-/// The rounds between two openings.
+/// The number of rounds between two openings.
 const ROUNDS: u32 = 50;
 
-/// What the process that will be killed must know.
+/// The arguments of the process that will be killed.
 #[derive(Debug, Clone, Args)]
 pub struct Victim {
     dir: PathBuf,
     pages: PathBuf,
     seed: u64,
-    /// The number of the last change before it.
+    /// The number of the last change that earlier processes made.
     after: u64,
-    /// The call in which it dies. Without one it goes on until it is killed from outside.
+    /// The call in which the process dies. Without one it runs until it is killed from outside.
     #[arg(long, requires = "at")]
     call: Option<Call>,
     #[arg(long)]
@@ -36,7 +37,7 @@ pub struct Victim {
 }
 
 impl Victim {
-    /// Prints its journal and dies.
+    /// Runs the workload and prints its journal, until the process is killed.
     pub fn run(self) -> Result<(), String> {
         let fault =
             self.call.zip(self.at).map(|(call, at)| Fault { call, at, effect: Effect::Kill });
@@ -50,7 +51,8 @@ impl Victim {
         }
     }
 
-    /// Starts it in a process of its own, and reads its journal. `patience` is how long it may run.
+    /// Starts the victim as a child process, and reads its journal. It is killed after `patience`,
+    /// if that is given. Returns whether it was killed.
     fn start(&self, journal: &mut Journal, patience: Option<Duration>) -> Result<bool, String> {
         let failed = |why: std::io::Error| format!("the process that will be killed: {why}");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
@@ -81,7 +83,7 @@ impl Victim {
     }
 }
 
-/// Writes, ends without a last sync, opens again and writes.
+/// Opens the store, writes, and closes it without a final fsync, twice over.
 fn twice(
     dir: &Path,
     pages: &Path,
@@ -98,14 +100,15 @@ fn twice(
     Ok(journal)
 }
 
-/// How many calls of a kind a run makes.
+/// The number of calls of each kind in a run without faults.
 pub fn calls(dir: &Path, pages: &Path, seed: u64) -> Result<[u64; Call::ALL.len()], String> {
     let faults = Faults::new(None);
     twice(dir, pages, seed, &faults, Journal::default())?;
     Ok(Call::ALL.map(|call| faults.count(call)))
 }
 
-/// A process is killed in its `at`-th call of a kind. Every other time the next one is killed soon after its start.
+/// Kills a process in its `at`-th call of a kind. For even `at`, the next process is also killed
+/// soon after its start.
 pub fn kill(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<Outcome, String> {
     let (dir, pages) = (dir.to_owned(), pages.to_owned());
     let mut victim = Victim { dir, pages, seed, after: 0, call: Some(call), at: Some(at) };
@@ -122,7 +125,7 @@ pub fn kill(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<
     Ok(Outcome::Kept)
 }
 
-/// A process is killed from outside, at any moment.
+/// Kills three processes in a row from outside, at arbitrary moments.
 pub fn kill_any_time(dir: &Path, pages: &Path, seed: u64, at: u64) -> Result<Outcome, String> {
     let (dir, pages) = (dir.to_owned(), pages.to_owned());
     let victim = Victim { dir, pages, seed, after: 0, call: None, at: None };
@@ -135,7 +138,7 @@ pub fn kill_any_time(dir: &Path, pages: &Path, seed: u64, at: u64) -> Result<Out
     Ok(Outcome::Kept)
 }
 
-/// A call returns an I/O error, and the process goes on as far as the store lets it.
+/// Makes a call return an I/O error. The process continues as far as the store lets it.
 pub fn fail(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<Outcome, String> {
     let faults = Faults::new(Some(Fault { call, at, effect: Effect::Fail }));
     let mut journal = Journal::default();
@@ -144,7 +147,7 @@ pub fn fail(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<
         let struck = faults.struck();
         let mut driver = match Driver::open(disk, pages, seed, journal.clone()) {
             Ok(driver) => driver,
-            // An opening that meets an error says so, and the next one succeeds.
+            // Recovery may report the injected error. The next attempt must succeed.
             Err(_) if faults.struck() > struck => continue,
             Err(why) => return Err(why),
         };
@@ -161,7 +164,7 @@ pub fn fail(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<
     Ok(if faults.struck() > 0 { Outcome::Kept } else { Outcome::NotReached })
 }
 
-/// The disk is full from the `at`-th write on, also for the next opening, and later it has space again.
+/// Makes the disk full from the `at`-th write on and across a restart, then frees space again.
 pub fn full(
     dir: &Path,
     pages: &Path,

@@ -1,4 +1,5 @@
-//! Files that changed while no process used them: flipped bytes, and segments that are missing, swapped or cut.
+//! Scenarios in which files are damaged at rest: flipped bytes, and missing, swapped or truncated
+//! segments.
 
 use std::fs;
 use std::path::Path;
@@ -23,14 +24,14 @@ pub enum Damage {
     Truncated,
 }
 
-/// A log with many segments and a checkpoint, all of it acknowledged.
+/// An intact log with many segments and a checkpoint, all of whose writes are acknowledged.
 pub struct Whole {
     seed: u64,
     files: Files,
     journal: Journal,
-    /// The places of all values.
+    /// The pointers to all live values.
     values: Vec<ValuePointer>,
-    /// What the restore-detection file says.
+    /// The end of the log according to the restore-detection file.
     end: LogEnd,
 }
 
@@ -49,7 +50,7 @@ impl Whole {
         Ok(Whole { seed, files: files(dir)?, journal, values, end })
     }
 
-    /// Whether the log has anything that this can damage.
+    /// Whether the log has a part to which this damage applies.
     pub fn has(&self, damage: Damage) -> bool {
         match damage {
             Damage::Flip(region) => !region.places(&self.files, &self.values).is_empty(),
@@ -57,7 +58,7 @@ impl Whole {
         }
     }
 
-    /// Damages a copy of it in an empty directory, and opens that.
+    /// Writes a damaged copy of the log into an empty directory, and opens that copy.
     pub fn suffers(
         &self,
         damage: Damage,
@@ -87,7 +88,7 @@ impl Whole {
         untouched.then_some(outcome).ok_or_else(|| format!("{what}: a refused log was changed"))
     }
 
-    /// Changes the files; says how.
+    /// Damages the files, and returns a description of the damage.
     fn harm(&self, files: &mut Files, damage: Damage, at: u64) -> Result<String, String> {
         let mut rng = ChaCha8Rng::seed_from_u64(self.seed.rotate_left(32) ^ at);
         let mut names: Vec<String> =
@@ -125,7 +126,7 @@ impl Whole {
         }
     }
 
-    /// Opens a damaged log: it must be refused, or say of every missing change that it is missing.
+    /// Opens a damaged log. It must either be refused, or make every loss detectable.
     fn judge(&self, dir: &Path, pages: &Path, vouched: u64) -> Result<Outcome, String> {
         let disk = RealDisk::open(dir).map_err(|why| why.to_string())?;
         let (mut store, opened) = match Store::open(disk, SMALL) {
@@ -175,14 +176,14 @@ fn note_is_refused(dir: &Path) -> Result<Outcome, String> {
     }
 }
 
-/// The files that belong to the log, and the notes.
+/// Reads the files of the log and the meta files.
 fn files(dir: &Path) -> Result<Files, String> {
     let read = || -> std::io::Result<Files> {
         let mut files = Files::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            // The lock and the space that is set aside for notes hold nothing.
+            // The lock and the spare file hold no data.
             if name != "lock" && name != "notes.spare" {
                 files.insert(name, fs::read(entry.path())?);
             }

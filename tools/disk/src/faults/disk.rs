@@ -1,7 +1,7 @@
-//! A real directory whose calls fail, or end the process, on purpose.
+//! A real directory with injected faults: its calls fail or kill the process.
 //!
-//! The real disk does all the work. Where one of its calls makes several changes to files, they are made one by one here,
-//! so that a fault can come between any two. Not here: which call meets a fault (`fault`).
+//! The real disk does all the work. A call that makes several changes to files is split into steps
+//! here, so that a fault can come between any two. Not here: which call gets the fault (`fault`).
 
 use std::fs;
 use std::io;
@@ -23,11 +23,11 @@ pub struct FaultyDisk {
     faults: Faults,
 }
 
-/// Syncs one file, unless that fails.
+/// Fsyncs one file, unless a fault is injected.
 #[derive(Debug)]
 pub struct FaultySync(RealSync, Faults);
 
-/// Makes changes to files one after the other.
+/// Makes changes to files step by step.
 #[derive(Debug)]
 pub struct FaultyMake {
     dir: PathBuf,
@@ -37,11 +37,11 @@ pub struct FaultyMake {
 
 #[derive(Debug)]
 enum Step {
-    /// A segment of so many zeros.
+    /// Creates a segment of this many zeros.
     Segment(FileName, u64),
-    /// A note with these bytes. There is always room for it.
+    /// Saves a meta file with these bytes. There is always room for it.
     Note(FileName, Vec<u8>),
-    /// A file that is made from another one.
+    /// Derives a file from another one.
     Extract(PathBuf, FileName, Arc<dyn Extract>),
     Removal,
     Reading,
@@ -107,7 +107,7 @@ impl Disk for FaultyDisk {
         let Some(effect) = self.faults.meets(Call::Write) else {
             return self.real.write(name, offset, bytes);
         };
-        // Any part of it may have been written.
+        // A failed write may have written any part of its bytes.
         let part = bytes.len() * (self.faults.count(Call::Write) % 5) as usize / 4;
         self.real.write(name, offset, &bytes[..part])?;
         Err(effect.error())
@@ -131,7 +131,8 @@ impl SyncHandle for FaultySync {
         match self.1.meets(Call::Sync) {
             None => self.0.sync(),
             Some(effect) => {
-                // Before it, or after it and before anybody hears of it.
+                // Kill the process alternately before the fsync, and after it but before it is
+                // reported.
                 if effect == Effect::Kill && self.1.count(Call::Sync).is_multiple_of(2) {
                     self.0.sync()?;
                 }
@@ -160,11 +161,11 @@ impl MakeHandle for FaultyMake {
 }
 
 impl FaultyMake {
-    /// Makes a file, which gets its name once it is complete.
+    /// Creates a file under a temporary name and renames it, with a possible fault at either step.
     fn place(&self, name: &str, bytes: &[u8], real: &RealMake) -> io::Result<()> {
         let unfinished = self.dir.join(format!("{name}.new"));
         let create = self.faults.meets(Call::Create);
-        // Notes have space set aside.
+        // Meta files use the space of the spare file.
         let has_room = matches!(create, Some(Effect::Full { .. })) && name.ends_with(".note");
         if let Some(effect) = create.filter(|_| !has_room) {
             if effect == Effect::Kill {
@@ -175,7 +176,8 @@ impl FaultyMake {
         self.either_side(Call::Rename, || fs::write(&unfinished, bytes), real)
     }
 
-    /// Makes a change. If it meets a fault, that comes before or after it; a kill comes after `begun` at the earliest.
+    /// Makes a change. An injected fault comes alternately before and after the change. A kill
+    /// before the change first runs `begun`, which leaves the files of an unfinished change.
     fn either_side(
         &self,
         call: Call,

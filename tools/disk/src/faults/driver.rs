@@ -1,6 +1,7 @@
-//! Drives a store as a node does: changes, appends, late syncs, segments made ahead, and compaction all the time.
+//! Drives a store as a node does, with appends, delayed fsyncs, preallocated segments and
+//! continuous compaction.
 //!
-//! Everything follows from the seed, so a run can be repeated up to any call of its disk.
+//! Everything follows from the seed, so a run can be repeated up to any disk call.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -16,17 +17,17 @@ use ringdove::storage::{
 use super::change::{Change, Kind};
 use super::journal::Journal;
 
-/// Small segments, so that old ones are emptied and removed all the time.
+/// Small segments, so that compaction runs all the time.
 pub const SMALL: Options = Options { segment_bytes: 4096, last_actor_nonce: None };
 
 /// The directory ID under which the restore-detection file is kept.
 pub const ID: u128 = 1;
 
-/// An open store and the work that it has handed out.
+/// An open store and its jobs in flight.
 pub struct Driver<D: Disk> {
     pub store: Store<D>,
     pub journal: Journal,
-    /// As a node keeps it, outside of the directory.
+    /// The restore-detection file, which is outside the directory as it is for a node.
     file: RestoreFile,
     seed: u64,
     rng: ChaCha8Rng,
@@ -35,7 +36,8 @@ pub struct Driver<D: Disk> {
 }
 
 impl<D: Disk> Driver<D> {
-    /// Opens the store on a disk. `pages` is the directory of the restore-detection file.
+    /// Opens the store on a disk. The second argument is the directory of the restore-detection
+    /// file.
     pub fn open(disk: D, pages: &Path, seed: u64, mut journal: Journal) -> Result<Self, String> {
         let (store, opened) = Store::open(disk, SMALL).map_err(|why| why.to_string())?;
         journal.opened(opened.batches)?;
@@ -46,7 +48,7 @@ impl<D: Disk> Driver<D> {
         Ok(Driver { store, journal, file, seed, rng, syncs, making })
     }
 
-    /// Makes changes for so many rounds, or until the store refuses them because a call failed.
+    /// Makes changes for this many rounds, or until the store refuses them because a call failed.
     pub fn run(&mut self, rounds: u32) -> Result<(), StoreError> {
         (0..rounds).try_for_each(|_| {
             for _ in 0..self.rng.random_range(0..5) {
@@ -56,9 +58,9 @@ impl<D: Disk> Driver<D> {
         })
     }
 
-    /// Appends and syncs everything.
+    /// Appends and fsyncs everything.
     pub fn settle(&mut self) -> Result<(), StoreError> {
-        // A segment that could not be made is asked for again.
+        // Several rounds, because the creation of a segment may have to be retried.
         for _ in 0..8 {
             self.append()?;
             self.make_segment();
@@ -112,7 +114,7 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// One round of a node's work besides its requests.
+    /// Does one round of a node's background work.
     fn go_on(&mut self) -> Result<(), StoreError> {
         self.append()?;
         if self.rng.random_bool(0.6) {
@@ -153,7 +155,7 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Syncs until only so many jobs wait.
+    /// Runs fsyncs until at most `late` of them are pending.
     fn sync(&mut self, late: usize) -> Result<(), StoreError> {
         while self.syncs.len() > late {
             let job = self.syncs.pop_front().expect("there is one");

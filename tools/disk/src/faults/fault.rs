@@ -1,4 +1,4 @@
-//! Which call of the disk meets a fault, and which one.
+//! Decides which disk call gets a fault, and what the fault does.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,8 +27,9 @@ pub enum Effect {
     Kill,
     /// The call returns an I/O error.
     Fail,
-    /// The disk is full from then on, until [`Faults::make_room`]. No file can be made, and if `overwrites`, none can be
-    /// written to either, as on a copy-on-write file system.
+    /// The disk is full from then on, until [`Faults::make_room`]. No file can be created. If
+    /// `overwrites` is set, existing files cannot be written to either, as on a copy-on-write file
+    /// system.
     Full { overwrites: bool },
 }
 
@@ -40,7 +41,7 @@ pub struct Fault {
     pub effect: Effect,
 }
 
-/// Counts the calls of one run, and strikes once.
+/// Counts the calls of one run, and injects its fault.
 #[derive(Debug, Clone, Default)]
 pub struct Faults(Arc<Mutex<State>>);
 
@@ -80,17 +81,17 @@ impl Faults {
         effect
     }
 
-    /// How many calls of this kind there were.
+    /// The number of calls of this kind so far.
     pub fn count(&self, call: Call) -> u64 {
         self.state().counts[call as usize]
     }
 
-    /// How many calls met a fault.
+    /// The number of calls that got a fault.
     pub fn struck(&self) -> u64 {
         self.state().struck
     }
 
-    /// The disk has space again.
+    /// Gives the disk free space again.
     pub fn make_room(&self) {
         let mut state = self.state();
         (state.full, state.fault) = (None, None);

@@ -1,7 +1,7 @@
-//! What a run knows of its own writes: the batch of each change, and the last batch that was reported synced.
+//! The journal of a run: the batch of each change, and the last batch that was reported synced.
 //!
-//! A process that will be killed prints its journal line by line, before the data go to the disk, and its parent reads
-//! it back.
+//! A process that will be killed prints each journal line before the data go to the disk, and its
+//! parent reads the lines back.
 
 use std::io::Write;
 
@@ -12,30 +12,32 @@ use super::change::{Change, Contents};
 pub struct Journal {
     /// The changes that may be in the log, with their batches, in order.
     staged: Vec<(u64, u64)>,
-    /// The number of the last change. Those that were lost never come again, so one that comes back is seen.
+    /// The number of the last change. The numbers of lost changes are never reused, so a lost
+    /// change that reappears is detected.
     last: u64,
     synced: u64,
-    /// Changes that found no room.
+    /// The number of changes that were refused for lack of space.
     pub refused: u64,
     /// Whether each line is printed as well.
     pub told: bool,
 }
 
 impl Journal {
-    /// A change was staged in this batch.
+    /// Records that a change was staged in this batch.
     pub fn staged(&mut self, number: u64, batch: u64) {
         self.staged.push((number, batch));
         self.last = number;
         self.tell("staged", &[number, batch]);
     }
 
-    /// All batches up to this one are acknowledged.
+    /// Records that all batches up to this one are acknowledged.
     pub fn synced(&mut self, batch: u64) {
         self.synced = self.synced.max(batch);
         self.tell("synced", &[batch]);
     }
 
-    /// The log was opened, and ends with this batch. Later changes are lost.
+    /// Records that the log was opened and ends with the batch `last`, so that later changes are
+    /// lost. Fails if one of them was acknowledged.
     pub fn opened(&mut self, last: u64) -> Result<(), String> {
         if last < self.synced {
             return Err(format!("batch {} was acknowledged, the log ends at {last}", self.synced));
@@ -46,7 +48,7 @@ impl Journal {
         Ok(())
     }
 
-    /// A journal for a process that goes on after the change with this number.
+    /// A journal for a process that continues after the change with this number.
     pub fn after(last: u64, told: bool) -> Self {
         Journal { last, told, ..Journal::default() }
     }
@@ -90,7 +92,7 @@ impl Journal {
             return;
         }
         let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
-        // One write for each line, and no buffer that a kill would lose.
+        // Write and flush each line at once, because a kill would lose a buffer.
         let line = format!("{what} {}\n", numbers.join(" "));
         let mut out = std::io::stdout().lock();
         out.write_all(line.as_bytes()).expect("the parent reads all lines");

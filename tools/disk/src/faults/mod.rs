@@ -1,7 +1,9 @@
-//! Runs the storage engine on real files under faults, and checks after each that no promise is broken.
+//! Runs the storage engine on real files with injected faults, and checks its guarantees after
+//! each.
 //!
-//! The files: `change` and `journal` know what must be there, `driver` uses the store as a node does, `disk` and `fault`
-//! break its calls, `crash` and `damage` have the scenarios, `check` opens and compares.
+//! `change` and `journal` know what the store must hold. `driver` uses the store as a node does.
+//! `disk` and `fault` inject faults into its calls. `crash` and `damage` have the scenarios, and
+//! `check` reopens the store and compares it with the journal.
 
 mod change;
 mod check;
@@ -24,19 +26,19 @@ use crate::table;
 pub use crash::Victim;
 use scenario::{Bench, Scenario};
 
-/// The most failures of a scenario that are described.
+/// The maximum number of failures that are described for each scenario.
 const SHOWN: u64 = 5;
 
-/// The state after a fault. All of them keep the promises.
+/// The result of a run. None of these outcomes breaks a guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     /// The run ended before the fault.
     NotReached,
-    /// Everything acknowledged is there, and the store goes on.
+    /// All acknowledged writes are there, and the store accepts new ones.
     Kept,
-    /// The directory is called damaged, and nothing in it was changed.
+    /// The directory is refused as damaged, and nothing in it was changed.
     Refused,
-    /// Reading the damaged value is an error; all else is there.
+    /// Reading the corrupt value is an error, and everything else is there.
     Unreadable,
     /// The log ends early, and the restore-detection file says so.
     Noticed,
@@ -54,7 +56,7 @@ impl Outcome {
     }
 }
 
-/// What to run.
+/// The options of the `faults` command.
 #[derive(Debug, Args)]
 pub struct Faults {
     /// Run a few repetitions of each scenario, in under a minute
@@ -78,7 +80,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Prints the table. Returns whether every promise was kept.
+    /// Runs the scenarios and prints the table. Returns whether every guarantee held.
     pub fn run(&self) -> Result<bool, String> {
         let mut benches = Vec::new();
         for seed in self.seed..self.seed + self.seeds {
@@ -110,7 +112,8 @@ impl Faults {
         Ok(failed == 0)
     }
 
-    /// The repetitions of a scenario: for each call that can be struck, or for some.
+    /// The repetitions of a scenario: one for each possible position of the fault, or a sample with
+    /// `--quick`.
     fn repetitions(&self, bench: &Bench, scenario: Scenario) -> Vec<u64> {
         if let Some(at) = self.at {
             return vec![at];
@@ -122,7 +125,7 @@ impl Faults {
     }
 }
 
-/// One repetition. A panic is a failure like any other.
+/// Runs one repetition. A panic counts as a failure like any other.
 fn repeat(bench: &Bench, scenario: Scenario, at: u64) -> Result<Outcome, String> {
     catch_unwind(AssertUnwindSafe(|| bench.run(scenario, at))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);

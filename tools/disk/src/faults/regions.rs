@@ -1,4 +1,5 @@
-//! Where the parts of a log lie, as the page about formats describes them.
+//! Locates the parts of a log in its files, following `src/docs/formats.md` and not the engine's
+//! own decoder.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,15 +19,15 @@ pub enum Region {
     Record,
     /// The key of a record.
     Key,
-    /// A value that is still there.
+    /// A live value.
     Value,
-    /// The bytes behind the last batch of a segment.
+    /// The bytes after the last batch of a segment.
     Free,
-    /// What was said by segments that are gone. Every other time both copies are hit.
+    /// The checkpoint. In every second repetition both copies are damaged.
     Checkpoint,
-    /// A note beside the log.
+    /// A meta file beside the log.
     Note,
-    /// The part of the index that is kept beside a segment, if there is one. The log must open without it.
+    /// A segment's key file. The log must open without it.
     Keys,
 }
 
@@ -42,7 +43,7 @@ impl Region {
         Region::Keys,
     ];
 
-    /// All places of this kind in the files.
+    /// All byte ranges of this region in the files.
     pub fn places(self, files: &Files, values: &[ValuePointer]) -> Vec<(FileName, Range<usize>)> {
         if self == Region::Value {
             let value = |place: &ValuePointer| {
@@ -93,7 +94,8 @@ impl Region {
     }
 }
 
-/// The last batch that must not be missing without an error: what is left of a damaged log says that it was synced.
+/// The highest batch that an undamaged header or checkpoint shows to be synced. The log must not
+/// open without it.
 pub fn vouched(whole: &Files, damaged: &Files) -> u64 {
     let headers = Region::Header.places(whole, &[]).into_iter().map(|(name, at)| (name, at, 24));
     let checkpoints = Region::Checkpoint.places(whole, &[]).into_iter();
@@ -106,16 +108,17 @@ pub fn vouched(whole: &Files, damaged: &Files) -> u64 {
     said.max().unwrap_or_default()
 }
 
-/// The file of the note that every directory here has.
+/// The meta file that every directory in these scenarios has.
 pub const NOTE: &str = "identity.note";
-/// The bytes of a batch before its records.
+/// The size of a batch's header.
 const HEADER: usize = 48;
 
 pub fn is_segment(name: &str) -> bool {
     name.ends_with(".seg")
 }
 
-/// The key of the record that begins here, if it is an entry or removes one, and the record's end.
+/// Parses the record at this offset. Returns the range of its key, if it writes or removes an
+/// entry, and the record's end.
 fn key_and_end(segment: &[u8], record: usize) -> (Option<Range<usize>>, usize) {
     // The length of a key is one byte here, because all keys are short.
     let run = |at: usize| at + 1..at + 1 + usize::from(segment[at]);

@@ -18,9 +18,9 @@ pub enum Scenario {
     KillAnyTime,
     /// The n-th call returns an I/O error.
     Fail(Call),
-    /// There is no space for new files from the n-th write on; if `overwrites`, for no data at all.
+    /// From the n-th write on there is no space for new files or, with `overwrites`, for any data.
     Full { overwrites: bool },
-    /// Files changed while no process used them.
+    /// Files are damaged while no process uses them.
     Damaged(Damage),
 }
 
@@ -67,14 +67,14 @@ pub fn named(name: &str) -> Result<Scenario, String> {
 pub struct Bench {
     pub seed: u64,
     place: PathBuf,
-    /// How many calls of each kind it makes.
+    /// The number of calls of each kind that the workload makes.
     calls: [u64; Call::ALL.len()],
-    /// What it leaves behind, for scenarios that damage it.
+    /// The log that the workload leaves, for the scenarios that damage it.
     whole: Whole,
 }
 
 impl Bench {
-    /// Runs the workload without faults. Directories are made under `place`.
+    /// Runs the workload without faults, in temporary directories under the given one.
     pub fn new(place: &Path, seed: u64) -> Result<Self, String> {
         let [one, two] = [temporary(place)?, temporary(place)?];
         let calls = crash::calls(&one.path().join("log"), one.path(), seed)?;
@@ -82,7 +82,7 @@ impl Bench {
         Ok(Bench { seed, place: place.to_owned(), calls, whole })
     }
 
-    /// How many repetitions meet every place at which the fault can strike, or enough of them.
+    /// The number of repetitions that cover every position of the fault, or a sufficient sample.
     pub fn repetitions(&self, scenario: Scenario) -> u64 {
         match scenario {
             Scenario::Kill(call) | Scenario::Fail(call) => self.calls[call as usize],
@@ -93,7 +93,7 @@ impl Bench {
         }
     }
 
-    /// One repetition, in a new directory.
+    /// Runs one repetition in a new directory.
     pub fn run(&self, scenario: Scenario, at: u64) -> Result<Outcome, String> {
         let pages = temporary(&self.place)?;
         let (dir, pages, seed) = (&pages.path().join("log"), pages.path(), self.seed);

@@ -1,7 +1,8 @@
-//! Runs a real node for minutes: its live data are replaced several times over, it is killed at random moments, and
-//! every read is checked.
+//! The soak test: runs a real node for minutes, replaces its live data several times over, kills it
+//! at random moments, and checks every read.
 //!
-//! `writer` and `model` change keys and know what they must hold, `node` is the process, `plot` draws the samples.
+//! `writer` changes keys, and `model` knows what they must hold. `node` is the process. `record`
+//! takes samples, and `plot` draws them.
 
 mod model;
 mod node;
@@ -28,10 +29,10 @@ use node::Node;
 use record::Record;
 use writer::{Shared, Writer, lock};
 
-/// How many requests are under way at a time.
+/// The number of writers, each of which has one request in flight.
 const WRITERS: u32 = 32;
 
-/// What to run.
+/// The options of the `soak` command.
 #[derive(Debug, Args)]
 pub struct Soak {
     /// How long to replace data, after the node was filled
@@ -61,7 +62,7 @@ pub struct Soak {
 }
 
 impl Soak {
-    /// Prints the result. Returns whether nothing was lost.
+    /// Runs the test and prints the result. Returns whether nothing was lost.
     pub fn run(&self) -> Result<bool, String> {
         let place = files::temporary(&self.dir)?;
         let mut node = Node::start(&self.binary()?, place.path(), self.listen)?;
@@ -77,8 +78,8 @@ impl Soak {
         Ok(lost.is_empty())
     }
 
-    /// Lets all writers work until the time is over, kills the node once more, and lets them read everything. Returns
-    /// the number of kills.
+    /// Lets all writers work until the time is over, kills the node once more, and lets them read
+    /// everything. Returns the number of kills.
     fn soak(&self, node: &mut Node, shared: &Shared, record: &mut Record) -> Result<u64, String> {
         let client = self.connect(Duration::from_secs(30))?;
         let keys = u32::try_from(self.live / VALUE_MEAN).map_err(|_| "that is too much data")?;
@@ -122,7 +123,8 @@ impl Soak {
         }
     }
 
-    /// Samples once a second and kills the node now and then, until the time is over. Returns the number of kills.
+    /// Samples once a second and kills the node now and then, until the time is over. Returns the
+    /// number of kills.
     fn watch(
         &self,
         node: &mut Node,

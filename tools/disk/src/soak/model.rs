@@ -1,7 +1,8 @@
-//! What the keys of one writer must hold, and the bytes of every value.
+//! The expected state of one writer's keys, and the bytes of every value.
 //!
-//! Each key has one writer, which sends one request at a time. So its state is known but for writes whose outcome is
-//! unknown, because the node was killed meanwhile: until the next answer both outcomes are right.
+//! Each key has one writer, which sends one request at a time. So a key's state is known, except
+//! after a write whose outcome is unknown because the node was killed. Until the next answer, both
+//! outcomes are correct.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
@@ -9,22 +10,22 @@ use rand::{Rng, RngExt, SeedableRng};
 /// The mean length of a value.
 pub const VALUE_MEAN: u64 = 4096;
 const VALUE_MIN: usize = 1024;
-/// The key's number and the version lie in front.
+/// The size of a value's header, which has the key's number, the version and the length.
 const HEAD: usize = 12;
 
-/// A version of a key; 0 means that it has no value.
+/// A version of a key. Version 0 means that the key has no value.
 pub type Version = u32;
 
-/// One key, as far as its writer knows.
+/// The state of one key, as far as its writer knows.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     pub acknowledged: Version,
-    /// Writes with an unknown outcome since then.
+    /// The writes with an unknown outcome since the last acknowledged one.
     pub unknown: Vec<Version>,
 }
 
 impl State {
-    /// Takes the version that a read returned. An error if it should not be there.
+    /// Records the version that a read returned. Fails if the key cannot have that version.
     pub fn read(&mut self, found: Version) -> Result<(), String> {
         if found != self.acknowledged && !self.unknown.contains(&found) {
             let State { acknowledged, unknown } = self;
@@ -68,7 +69,7 @@ fn generator(key: u32, version: Version) -> (ChaCha8Rng, usize) {
     (rng, len)
 }
 
-/// The version of a value that was read, if it is whole and belongs to the key.
+/// The version of a value that was read, if the value is intact and belongs to the key.
 pub fn version(key: u32, bytes: &[u8]) -> Result<Version, String> {
     let number = bytes.get(4..8).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes);
     let version = number.ok_or("its value is cut short")?;

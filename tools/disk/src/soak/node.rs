@@ -17,14 +17,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node with its files under `place`.
+    /// Starts a node with its files under the given directory.
     pub fn start(binary: &Path, place: &Path, listen: SocketAddr) -> Result<Self, String> {
         let process = spawn(binary, place, listen)?;
         let (binary, place) = (binary.to_owned(), place.to_owned());
         Ok(Node { binary, place, listen, process })
     }
 
-    /// Kills it with SIGKILL, and starts it again on the same directory.
+    /// Kills the node with SIGKILL, and starts it again on the same directory.
     pub fn kill_and_start(&mut self) -> Result<(), String> {
         let ended = self.process.try_wait().map_err(|why| why.to_string())?;
         if let Some(status) = ended {

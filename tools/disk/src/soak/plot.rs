@@ -1,4 +1,5 @@
-//! Draws the samples of a run as an SVG picture: disk use and live data above, latency of reads below.
+//! Draws the samples of a run as an SVG picture: disk use and live data above, latency of reads
+//! below.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -9,10 +10,10 @@ const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 240.0;
 const LEFT: f64 = 70.0;
 const TOP: f64 = 30.0;
-/// Between the two charts.
+/// The vertical space between the two charts.
 const GAP: f64 = 60.0;
 
-/// One chart: its place, and what its vertical axis shows.
+/// The position, title and scales of one chart.
 struct Chart<'a> {
     top: f64,
     title: &'a str,
@@ -83,7 +84,7 @@ impl Chart<'_> {
         self.top + HEIGHT * (1.0 - value / self.most)
     }
 
-    /// The axes, the seconds in which the node compacted, and the kills.
+    /// Draws the axes, the seconds in which the node compacted, and the kills.
     fn background(&self, out: &mut String, samples: &[Sample]) {
         let (top, bottom, title) = (self.top, self.top + HEIGHT, self.title);
         for pair in samples.windows(2).filter(|pair| pair[1].compacting) {
@@ -128,7 +129,7 @@ impl Chart<'_> {
     }
 }
 
-/// The next number that divides well into four.
+/// Rounds up to a number whose quarters make readable axis labels.
 fn round_up(most: f64) -> f64 {
     let mut unit = 0.001;
     loop {

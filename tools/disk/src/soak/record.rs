@@ -1,4 +1,4 @@
-//! The samples of a run, and the tables that they end in.
+//! The samples of a run, and the table that summarises them.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use super::node::Node;
 use super::writer::{Shared, lock};
 use crate::units::{in_mib, in_ms, percentiles};
 
-/// The state in one second.
+/// The measurements of one second.
 #[derive(Debug, Clone)]
 pub struct Sample {
     pub at: Duration,
     pub disk: u64,
     pub live: u64,
-    /// Half of the reads, and 99 of 100, took at most this long. `None` without reads.
+    /// The p50 and p99 of the read latency, or `None` if there were no reads.
     pub latency: Option<[Duration; 2]>,
     pub compacting: bool,
     /// Whether the node was killed in this second.
@@ -32,12 +32,12 @@ pub struct Record {
     pub samples: Vec<Sample>,
     /// The latencies of all reads while the node did not compact, and while it did.
     reads: [Vec<Duration>; 2],
-    /// The node's log at the last sample.
+    /// The statistics of the node's log at the last sample.
     log: LogStats,
 }
 
 impl Record {
-    /// Takes a sample. A node that is starting does not say whether it compacts, and then it does not.
+    /// Takes a sample. A node that does not answer because it is starting counts as not compacting.
     pub fn sample(
         &mut self,
         client: &Client,
@@ -49,7 +49,7 @@ impl Record {
             Ok(Answer::Status(status)) => Some(status.node_log),
             Ok(_) | Err(_) => None,
         };
-        // It moves data out of old segments, and removes these.
+        // Compaction shows as moved bytes, or as a log that got shorter.
         let compacts = |log: &LogStats| log.moved > self.log.moved || log.bytes < self.log.bytes;
         let compacting = log.as_ref().is_some_and(compacts);
         self.log = log.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Writers: each changes and reads keys of its own, and knows what they must hold.
+//! The writers of the soak test. Each changes and reads its own keys, and knows what they must
+//! hold.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
@@ -17,13 +18,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How long a node may take to answer again after a kill.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// What all writers and the sampler share.
+/// The state that the writers and the sampler share.
 #[derive(Debug, Default)]
 pub struct Shared {
     pub filled: AtomicU64,
     pub stop: AtomicBool,
     pub compacting: AtomicBool,
-    /// The node was killed and does not answer yet. Reads that wait for it do not count as slow.
+    /// Whether the node was killed and does not answer yet. Reads that wait for it are left out of
+    /// the latencies.
     pub away: AtomicBool,
     /// The bytes of all values that exist.
     pub live: AtomicI64,
@@ -36,21 +38,22 @@ pub struct Shared {
     pub lost: Mutex<Vec<String>>,
 }
 
-/// The owner of some keys.
+/// A client that is the only one to write a range of keys.
 pub struct Writer<'a> {
     pub client: Client,
     pub shared: &'a Shared,
     pub rng: ChaCha8Rng,
-    /// The number of its first key.
+    /// The number of the writer's first key.
     pub first: u32,
     pub keys: Vec<State>,
 }
 
 impl Writer<'_> {
-    /// Writes every key once, then changes and reads random ones until it is told to stop, then reads all of them.
+    /// Writes every key once, then changes and reads random ones until it is told to stop, then
+    /// reads all of them.
     pub fn run(mut self) -> Result<(), String> {
         let done = self.work();
-        // The others need not go on after an error.
+        // After an error the other writers need not continue.
         self.shared.stop.store(true, Relaxed);
         done
     }
@@ -70,7 +73,7 @@ impl Writer<'_> {
                 continue;
             }
             version += 1;
-            // Every tenth change of a key removes it, and the next one adds it again.
+            // One in ten changes deletes the key, and the next change adds it again.
             let delete = self.keys[at].acknowledged != 0 && self.rng.random_bool(0.1);
             self.write(at, if delete { 0 } else { version })?;
         }
@@ -118,7 +121,8 @@ impl Writer<'_> {
     fn read(&mut self, at: usize) -> Result<(), String> {
         let (number, key) = self.key(at);
         let end = Instant::now() + PATIENCE;
-        // Nothing writes any more when all keys are read at the end, so that says nothing of a node at work.
+        // The final reads of all keys run without concurrent writes, so their latency is not
+        // representative.
         let counts = || !self.stopped() && !self.shared.away.load(Relaxed);
         let got = loop {
             let (begun, counted) = (Instant::now(), counts());
@@ -152,7 +156,8 @@ impl Writer<'_> {
     }
 }
 
-/// The node may have been killed; any other error ends the run.
+/// Pauses after a retryable error, which a kill of the node may have caused. Any other error ends
+/// the run.
 fn pause_after(why: &ClientError, key: &Key) -> Result<(), String> {
     if !why.retryable() {
         return Err(format!("key {key}: {}", why.what()));
@@ -161,7 +166,7 @@ fn pause_after(why: &ClientError, key: &Key) -> Result<(), String> {
     Ok(())
 }
 
-/// A lock that a panic elsewhere does not spoil.
+/// Locks a mutex, even if a panic on another thread has poisoned it.
 pub fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
