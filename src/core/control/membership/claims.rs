@@ -1,9 +1,14 @@
-//! Claims about members, merged: the larger claim stays.
+//! Merges claims about the state of members (alive, suspect, down, left). The larger claim wins.
 //!
-//! Invariant: what is known after some news does not depend on their order, nor on how often they came (the order of
-//! [`Claim`]). Only members of the ring in force have claims, so no removed member comes back. A claim is passed on
-//! only when it changed something here. Every wrong claim about this process is refuted. Not here: finding silent
-//! members (`detector`).
+//! Invariants:
+//!
+//! - The merged state does not depend on the order of updates, nor on duplicates, because [`Claim`]
+//!   is totally ordered.
+//! - Only members of the ring in force have claims, so a removed member never comes back.
+//! - A claim is gossiped on only if it changed something here.
+//! - Every wrong claim about this process is refuted.
+//!
+//! `detector` finds the members that are silent.
 
 use super::super::{Effect, Now};
 use super::fingerprints::fingerprint_of;
@@ -13,17 +18,18 @@ use crate::wire::gossip::{
     Claim, ContactInfo, Digest, MAX_ACCUSERS, MemberDetails, MemberState, News,
 };
 
-/// How news came.
+/// Where an update came from, which decides whether it is gossiped on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// By a rumour, from the member itself, or by this node's own judgement: others must hear it.
+    /// From a rumour, from the member itself, or from this node's own detector. Others must hear
+    /// it.
     Gossip,
-    /// By comparing what two members know: others will get it the same way.
+    /// From reconciling with another member. Others will get it in the same way.
     Reconciliation,
 }
 
 impl Membership {
-    /// Merges this news; returns whether any of it was new.
+    /// Merges these updates, and returns whether any of them was new.
     pub(super) fn merge_all(
         &mut self,
         now: Now,
@@ -38,6 +44,7 @@ impl Membership {
         any
     }
 
+    /// Merges one update about a member, and returns whether it changed anything.
     pub(super) fn merge(
         &mut self,
         now: Now,
@@ -49,6 +56,7 @@ impl Membership {
         if of == self.me {
             return self.on_claim_about_self(claim, effects);
         }
+        // Gossip cannot add a member. Only the ring can.
         let Some(known) = self.others.get_mut(&of) else { return false };
         let learnt = known.learn(essentials, details);
         if learnt {
@@ -56,12 +64,15 @@ impl Membership {
         }
         let before = known.claim;
         let larger = before.is_none_or(|before| before < claim);
+        // A repeated suspicion is new if it names another accuser, because each shortens the
+        // timeout.
         let accused = before == Some(claim)
             && claim.state == MemberState::Suspect
             && add_accusers(&mut known.accusers, &accusers);
         if larger {
             known.claim = Some(claim);
             known.note_boot(claim.boot, now);
+            // The accusers of an older claim say nothing about this one.
             known.accusers.clear();
             if claim.state == MemberState::Suspect {
                 add_accusers(&mut known.accusers, &accusers);
@@ -75,13 +86,14 @@ impl Membership {
         if larger {
             self.on_new_claim(now, of, before, claim, effects);
         }
+        // Only what was new here is passed on, so every rumour dies out.
         if source == Source::Gossip && (larger || accused) {
             self.rumours.start(of);
         }
         true
     }
 
-    /// What follows from a larger claim.
+    /// Updates the failure detector after a larger claim has replaced a member's old one.
     fn on_new_claim(
         &mut self,
         now: Now,
@@ -93,6 +105,7 @@ impl Membership {
         self.detector.suspicions.remove(&of);
         match claim.state {
             MemberState::Alive => {
+                // Doubts about the process before a restart say nothing about the new one.
                 let another_run_id = before.is_none_or(|before| before.boot < claim.boot);
                 if let Some(known) = self.others.get_mut(&of)
                     && another_run_id
@@ -102,6 +115,7 @@ impl Membership {
                 self.note_sign_of_activity(of);
             }
             MemberState::Suspect => {
+                // Every member runs the suspicion timer, so that it does not depend on the accuser.
                 self.detector.suspicions.insert(of, now);
                 if self.must_confirm_suspicion(of) {
                     self.inquire(now, of, effects);
@@ -116,7 +130,7 @@ impl Membership {
         }
     }
 
-    /// Another member claims something of this node: refutes it if it is wrong.
+    /// Handles another member's claim about this node, and refutes it if it is wrong.
     fn on_claim_about_self(&mut self, claim: Claim, effects: &mut Vec<Effect>) -> bool {
         let mine = self.local.claim();
         if claim <= mine {
@@ -126,6 +140,8 @@ impl Membership {
             // The state that a later start saved is not on this disk.
             (self.rolled_back, self.changed) = (true, true);
         }
+        // No incarnation number outranks a later boot or a clean shutdown, so these cannot be
+        // refuted.
         if claim.boot > mine.boot || claim.state == MemberState::Left {
             if !self.superseded {
                 self.superseded = true;
@@ -133,19 +149,21 @@ impl Membership {
             }
             return false;
         }
+        // Lifeguard: being suspected is a sign that this node itself is slow.
         self.detector.worsen_local_health(1);
         self.announce_alive(claim.incarnation.saturating_add(1));
         true
     }
 
-    /// Claims that this node is alive, overriding all earlier claims.
+    /// Gossips that this node is alive, with an incarnation number that overrides all earlier
+    /// claims.
     pub(super) fn announce_alive(&mut self, incarnation: u64) {
         self.local.incarnation = incarnation;
         self.update_fingerprint(self.me);
         self.rumours.start(self.me);
     }
 
-    /// This node itself found a member silent.
+    /// Suspects a member that this node itself found silent.
     pub(super) fn suspect(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(claim) = self.others.get(&of).and_then(|known| known.claim) else { return };
         if !matches!(claim.state, MemberState::Alive | MemberState::Suspect) {
@@ -154,11 +172,11 @@ impl Membership {
         let (claim, accusers) = (claim.with_state(MemberState::Suspect), vec![self.me]);
         let news = News { of, claim, accusers, contact: None, details: None };
         self.merge(now, news, Source::Gossip, effects);
-        // The accused is told first, because it may well be alive.
+        // The suspect is told first, because it may well be alive and can then refute at once.
         self.send_rumours(of, effects);
     }
 
-    /// A suspicion was not refuted in time.
+    /// Declares a member down because it did not refute a suspicion in time.
     pub(super) fn declare_down(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let Some(claim) = self.others.get(&of).and_then(|known| known.claim) else { return };
         let claim = claim.with_state(MemberState::Down);
@@ -177,7 +195,8 @@ impl Membership {
         }
     }
 
-    /// What a node with this digest of a member lacks: first the member's address, then the rest.
+    /// The updates that a node with this digest of a member lacks. The first has the claim and the
+    /// address, and the second has the less urgent details.
     pub(super) fn news_since(&self, than: &Digest) -> (Option<News>, Option<News>) {
         let own = self.digest(than.of);
         let Some((own, claim)) = own.and_then(|own| own.claim.map(|claim| (own, claim))) else {
@@ -194,6 +213,7 @@ impl Membership {
         (some.then_some(first), second)
     }
 
+    /// What a member has said of itself: how to contact it, and its details.
     pub(super) fn metadata_of(
         &self,
         of: MemberNumber,
@@ -205,7 +225,7 @@ impl Membership {
         (known.and_then(|it| it.essentials), known.and_then(|it| it.details.clone()))
     }
 
-    /// How much this node knows of a member of its ring.
+    /// The versions of what this node knows of a member of its ring.
     pub(super) fn digest(&self, of: MemberNumber) -> Option<Digest> {
         if of == self.me {
             return Some(self.local.digest(of));
@@ -213,7 +233,8 @@ impl Membership {
         self.others.get(&of).map(|known| known.digest(of))
     }
 
-    /// Whether this node must check a suspicion: it is in the small committee that all members pick alike.
+    /// Whether this node must check a suspicion. Only a small committee does, which all members
+    /// pick alike, so that the suspect is not flooded with probes.
     fn must_confirm_suspicion(&self, suspect: MemberNumber) -> bool {
         let accused = self.others.get(&suspect).is_some_and(|it| it.accusers.contains(&self.me));
         let mine = detector::rendezvous(suspect, self.me);
@@ -224,7 +245,7 @@ impl Membership {
     }
 }
 
-/// Adds accusers. Whether any is new.
+/// Adds accusers, and returns whether any was new.
 fn add_accusers(known: &mut Vec<MemberNumber>, more: &[MemberNumber]) -> bool {
     let before = known.len();
     for accuser in more {
@@ -235,8 +256,8 @@ fn add_accusers(known: &mut Vec<MemberNumber>, more: &[MemberNumber]) -> bool {
     known.len() > before
 }
 
-/// The log message if members know more of this node than it can refute: a node that left can come back only by a
-/// restart.
+/// The log message for a claim about this node that it cannot refute. Only a restart brings the
+/// node back.
 fn outlived(claim: Claim, mine: u64) -> String {
     let why = "this data directory is an older copy, or a second process runs on a copy";
     if claim.boot > mine {

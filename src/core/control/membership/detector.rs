@@ -1,15 +1,17 @@
-//! Failure detection: probes one after the other, and how long accusations stand.
+//! The failure detector: periodic probes, and the timeouts of suspicions.
 //!
-//! SWIM (Das, Gupta, Motivala 2002) with Lifeguard's awareness of the node's own troubles (Dadgar, Phillips, Currey
-//! 2018). Every period one member is probed, in a shuffled order. One that does not answer in time is looked into
-//! (`inquiry`), and may become suspect. Then [`COMMITTEE`] members, which all pick alike, check it at once, and the
-//! more of them confirm, the sooner it is *down*.
+//! This is SWIM (Das, Gupta, Motivala 2002) with Lifeguard's local health awareness (Dadgar,
+//! Phillips, Currey 2018). In every period one member is probed, in a shuffled order. If it does
+//! not answer in time, indirect probes follow (`inquiry`), and it may become *suspect*. Then
+//! [`COMMITTEE_SIZE`] members, which all nodes pick alike, probe it at once. The more of them
+//! confirm the suspicion, the sooner the member is declared *down*.
 //!
-//! In clusters of up to [`SMALL`] members all are probed every [`CYCLE`], whether down or not; in larger ones one
-//! member every [`PERIOD`], and those that are down now and then, for ever.
+//! In clusters of up to [`SMALL_CLUSTER_SIZE`] members, all are probed in every
+//! [`SMALL_CLUSTER_CYCLE`], whether they are down or not. In larger clusters one member is probed
+//! per [`PROBE_PERIOD`], and down members are probed occasionally, for ever.
 //!
-//! Invariant: a paused node accuses no member because of answers that it missed itself. Every table here is bounded.
-//! Not here: the effect of an accusation (`claims`).
+//! Invariants: a node that was paused suspects no member because of acks that it missed itself.
+//! Every table here is bounded. `claims` merges and spreads the suspicions.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
@@ -28,39 +30,41 @@ use super::{Ignored, Membership};
 use crate::ring::MemberNumber;
 use crate::wire::gossip::{Heartbeat, MAX_ACCUSERS, MemberState};
 
-/// How often a member is probed: when the first round about the one before is over.
+/// The time between two probes. It is the length of the first round of an inquiry.
 const PROBE_PERIOD: Duration = FIRST_ROUND;
-/// In clusters of up to so many members ...
+/// The most members of a cluster that counts as small.
 pub(super) const SMALL_CLUSTER_SIZE: usize = 6;
-/// ... all are probed this often.
+/// How often every member of a small cluster is probed.
 const SMALL_CLUSTER_CYCLE: Duration = Duration::from_secs(1);
 /// How many members check a suspicion.
 pub(super) const COMMITTEE_SIZE: usize = 5;
-/// How many of the members that only relays reach are tried again each second.
+/// How many of the members that only relays reach are probed directly each second.
 const MAX_UNREACHABLE_RETRIES: usize = 4;
-/// How long a suspicion stands at least and at most, on a network that loses nothing.
+/// The shortest suspicion timeout, on a network without loss.
 const MIN_SUSPICION_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The longest suspicion timeout, as a multiple of the shortest.
 const MAX_SUSPICION_FACTOR: u32 = 6;
-/// How strained a node can be.
+/// The worst local health score.
 const MAX_LOCAL_HEALTH: u32 = 8;
-/// For how long an answer to a probe counts.
+/// For how long the ack of a probe counts.
 const ACK_TIMEOUT: Duration = Duration::from_millis(1750);
-/// How many probes may be unanswered.
+/// The most probes that may be unanswered at once.
 const MAX_PENDING_PROBES: usize = 512;
-/// How often members that are down are called, in larger clusters.
+/// How often down members are probed in larger clusters.
 const DOWN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// How many members are told of log positions, and how often one of them is.
+/// How many members, the *witnesses*, are kept informed of this node's log positions.
 const WITNESSES: usize = 5;
+/// How often one witness is sent new log positions.
 const WITNESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How many others are called after a start.
+/// How many random members are probed after a start, besides the witnesses.
 const STARTUP_PROBES: usize = 3;
 
-/// A probe that may be answered.
+/// A probe that waits for its ack.
 #[derive(Debug)]
 struct PendingProbe {
     to: MemberNumber,
     at: Now,
-    /// Whether this node has not been paused since.
+    /// Whether the round trip can be measured, because this node has not been paused since.
     timed: bool,
 }
 
@@ -72,21 +76,22 @@ pub(super) struct Detector {
     next_probe: Now,
     next_call: Now,
     next_witness: Now,
-    /// The members to tell of log positions, and how many of them do not know the latest.
+    /// The members that are kept informed of this node's log positions.
     witnesses: Vec<MemberNumber>,
+    /// How many witnesses have not been sent the latest positions.
     outdated_witnesses: usize,
     seq: u64,
     pending: BTreeMap<u64, PendingProbe>,
-    /// Probes on behalf of others, by number; `inquiry` limits how many there are.
+    /// Probes on behalf of other members, by sequence number. `inquiry` limits how many there are.
     pub relayed: BTreeMap<u64, RelayedProbe>,
     pub inquiries: BTreeMap<MemberNumber, Inquiry>,
-    /// Since when members are suspect.
+    /// Since when each suspect has been suspected.
     pub suspicions: BTreeMap<MemberNumber, Now>,
-    /// Lifeguard's local health: 0 is well.
+    /// Lifeguard's local health score. 0 is healthy.
     local_health: u32,
-    /// The share of this node's probes that only relays could deliver.
+    /// A moving average of the share of this node's probes that only relays could deliver.
     loss_rate: f64,
-    /// Until when no suspect becomes down.
+    /// Until when no suspect is declared down, after this node was paused.
     grace_until: Now,
 }
 
@@ -115,7 +120,7 @@ impl Detector {
         self.local_health = (self.local_health + more).min(MAX_LOCAL_HEALTH);
     }
 
-    /// The factor by which a node with troubles of its own lengthens all times.
+    /// The factor by which a node in poor local health lengthens all its timeouts.
     pub fn timeout_multiplier(&self) -> u32 {
         self.local_health + 1
     }
@@ -124,15 +129,16 @@ impl Detector {
         self.loss_rate += (sample - self.loss_rate) / 16.0;
     }
 
-    /// A member was removed.
+    /// Forgets a member that was removed from the ring.
     fn forget(&mut self, of: MemberNumber) {
         self.inquiries.remove(&of);
         self.suspicions.remove(&of);
         self.order.retain(|other| *other != of);
     }
 
-    /// This node was paused for this long.
+    /// Postpones all timers by the time for which this node was paused.
     fn shift(&mut self, away: Duration, now: Now) {
+        // Refutations may be waiting in the socket, so allow time to read them.
         self.grace_until = now + PROBE_PERIOD * 2;
         self.next_probe += away;
         for open in self.pending.values_mut() {
@@ -144,7 +150,8 @@ impl Detector {
     }
 }
 
-/// Rendezvous hashing: for a member all nodes pick the same others, those with the lowest hashes.
+/// The rendezvous hash of two members. For a given member, all nodes pick the same others: those
+/// with the lowest hashes.
 pub(super) fn rendezvous(of: MemberNumber, other: MemberNumber) -> u64 {
     let mut hasher = SipHasher24::new();
     hasher.write(b"member");
@@ -166,10 +173,11 @@ impl Membership {
         } else {
             PROBE_PERIOD * self.detector.timeout_multiplier()
         };
+        // Jitter keeps the members from probing in lockstep.
         interval.mul_f64(self.random.random_range(0.9..1.1))
     }
 
-    /// The members have changed: new ones get random places, so that they are not probed all at once.
+    /// Updates the probe order and the witnesses after the members have changed.
     pub(super) fn reorder(&mut self) {
         let gone = self.detector.order.iter().filter(|of| !self.others.contains_key(of));
         for of in Vec::from_iter(gone.copied()) {
@@ -178,17 +186,20 @@ impl Membership {
         }
         let order = &mut self.detector.order;
         let known: std::collections::BTreeSet<_> = order.iter().copied().collect();
+        // New members get random positions, so that they are not all probed at once.
         for of in self.others.keys().filter(|of| !known.contains(of)) {
             order.insert(self.random.random_range(0..=order.len()), *of);
         }
         let mut witnesses = Vec::from_iter(self.others.keys().copied());
+        // Witnesses are chosen by hash, so that after a restart this node asks the same ones.
         witnesses.sort_by_key(|other| rendezvous(self.me, *other));
         witnesses.truncate(WITNESSES);
         (self.detector.witnesses, self.detector.outdated_witnesses) = (witnesses, WITNESSES);
     }
 
-    /// Calls the members that know most about earlier starts of this node, and a few others. The fingerprints in their
-    /// answers differ from this node's, and that starts a comparison.
+    /// Probes the witnesses, which know most about this node's earlier runs, and a few other
+    /// members. The fingerprints in their acks differ from this node's, which starts a
+    /// reconciliation.
     pub(super) fn probe_at_start(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut called = self.detector.witnesses.clone();
         for _ in 0..STARTUP_PROBES.min(self.detector.order.len()) {
@@ -200,19 +211,20 @@ impl Membership {
         called.into_iter().for_each(|of| self.call(now, of, effects));
     }
 
-    /// Logs are synced further than the witnesses know.
+    /// Records how far this node's logs are fsynced, so that the witnesses learn it.
     pub fn log_position(&mut self, now: Now, positions: Vec<u64>, effects: &mut Vec<Effect>) {
         let first = self.local.log.is_empty() && !positions.is_empty();
         if self.local.log != positions {
             self.local.log = positions;
             self.detector.outdated_witnesses = self.detector.witnesses.len();
         }
+        // Only a heartbeat with positions lets the witnesses detect a disk that was rolled back.
         if first {
             self.probe_at_start(now, effects);
         }
     }
 
-    /// Probes a member. Nothing follows if it does not answer.
+    /// Probes a member without starting an inquiry, so a missing ack has no consequence.
     pub fn call(&mut self, now: Now, to: MemberNumber, effects: &mut Vec<Effect>) {
         self.probe(now, to, effects);
     }
@@ -228,7 +240,7 @@ impl Membership {
         seq
     }
 
-    /// Does what is due.
+    /// Runs the timers of the failure detector and of gossip.
     pub fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.expire_probes(now, effects);
         let due =
@@ -257,6 +269,7 @@ impl Membership {
         if self.detector.outdated_witnesses > 0 && self.detector.next_witness <= now {
             self.detector.next_witness = now + WITNESS_INTERVAL;
             self.detector.outdated_witnesses -= 1;
+            // In a small cluster the regular probes already reach every witness each second.
             if let Some(witness) =
                 self.detector.witnesses.get(self.detector.outdated_witnesses).copied()
                 && !self.is_small_cluster()
@@ -290,7 +303,8 @@ impl Membership {
         condemned.chain(inquiries).chain(errands).chain(rest).min()
     }
 
-    /// Drops probes that cannot be answered any more, and errands that took too long.
+    /// Drops probes whose ack would come too late, and sends a nack for each relayed probe that has
+    /// timed out.
     fn expire_probes(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let old = |open: &PendingProbe| now.saturating_sub(open.at) > ACK_TIMEOUT;
         while self.detector.pending.first_entry().is_some_and(|first| old(first.get())) {
@@ -299,6 +313,7 @@ impl Membership {
         let late = self.detector.relayed.iter().filter(|(_, sent)| sent.until <= now);
         for seq in Vec::from_iter(late.map(|(seq, _)| *seq)) {
             if let Some(sent) = self.detector.relayed.remove(&seq) {
+                // The nack shows the requester that its own network works (Lifeguard).
                 self.send_told(sent.by, ProbeTarget { answered: false, ..sent.about }, effects);
             }
         }
@@ -307,6 +322,8 @@ impl Membership {
     fn probe_next(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let small = self.is_small_cluster();
         for _ in 0..self.detector.order.len() {
+            // A shuffled round robin, unlike a random choice, bounds the time until a member's next
+            // probe.
             if self.detector.next >= self.detector.order.len() {
                 self.detector.next = 0;
                 self.detector.order.shuffle(&mut self.random);
@@ -320,6 +337,7 @@ impl Membership {
                 Some(MemberState::Alive | MemberState::Suspect) => {
                     return self.inquire(now, of, effects);
                 }
+                // A member without a claim cannot be suspected, and one that is down need not be.
                 None => return self.call(now, of, effects),
                 Some(MemberState::Down | MemberState::Left) if small => {
                     return self.call(now, of, effects);
@@ -329,7 +347,7 @@ impl Membership {
         }
     }
 
-    /// Calls a down member: every second if many are, now and then if few are.
+    /// Probes a random down member of a large cluster, so that a network partition heals.
     fn probe_down_member(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let is_down = |of: &&MemberNumber| {
             let rank = self.others.get(of).and_then(|known| known.state());
@@ -337,6 +355,8 @@ impl Membership {
         };
         let down = Vec::from_iter(self.detector.order.iter().filter(is_down).copied());
         let alive = self.detector.order.len() - down.len();
+        // With this probability all live members together probe each down member about once per
+        // interval, at most.
         let often = (down.len() as f64 / (alive + 1) as f64).min(1.0);
         if !down.is_empty() && !self.is_small_cluster() && self.random.random_bool(often) {
             let of = down[self.random.random_range(0..down.len())];
@@ -344,7 +364,7 @@ impl Membership {
         }
     }
 
-    /// Calls unreachable members early: the link may recover before their turn.
+    /// Probes members that only relays reach, because the link may recover long before their turn.
     fn probe_unreachable(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let cut = self.others.iter().filter(|(_, known)| known.unreachable);
         let mut cut = Vec::from_iter(cut.map(|(of, _)| *of));
@@ -353,7 +373,7 @@ impl Membership {
         cut.into_iter().for_each(|of| self.call(now, of, effects));
     }
 
-    /// Probes are answered at once.
+    /// Answers a probe at once.
     pub(super) fn on_probe(
         &mut self,
         now: Now,
@@ -363,12 +383,13 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Ignored> {
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
+        // A duplicate or overtaken probe would replace newer facts about its sender.
         if !known.is_new_probe(beat.seq) {
             return Err(Ignored::Stale);
         }
         known.on_heartbeat(beat, now);
         self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
-        // It sends, whether or not it receives.
+        // The probe shows that its sender runs, even if this node's probes do not reach it.
         self.note_sign_of_activity(from);
         self.send_ack(from, at, beat.seq, effects);
         Ok(())
@@ -389,6 +410,7 @@ impl Membership {
         self.detector.pending.remove(&beat.seq);
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
         known.on_heartbeat(beat, now);
+        // After a pause of this node, the round trip would include the pause.
         if timed {
             known.round_trip.sample(took);
             known.clock = ClockOffset::measure(beat.time_ms, self.local.wall_ms, took);
@@ -401,6 +423,7 @@ impl Membership {
         if let Some(sent) = self.detector.relayed.remove(&beat.seq) {
             self.send_told(sent.by, ProbeTarget { answered: true, ..sent.about }, effects);
         }
+        // Lifeguard: a prompt ack is evidence that this node and its network are healthy.
         if let Some(inquiry) = self.detector.inquiries.remove(&from)
             && inquiry.is_first_probe_on_time()
         {
@@ -410,22 +433,24 @@ impl Membership {
         Ok(())
     }
 
-    /// When a suspect is declared down unless it refutes: the more members agree, the sooner.
+    /// When a suspect is declared down unless it refutes the suspicion.
     fn suspicion_deadline(&self, of: MemberNumber) -> Option<Now> {
         let since = self.detector.suspicions.get(&of)?;
         let accusers = self.others.get(&of)?.accusers.len();
         // The most confirmations that can come and shorten the time.
         let most = self.others.len().saturating_sub(1).min(MAX_ACCUSERS - 1) as f64;
         let confirmed = (accusers.saturating_sub(1) as f64).min(most);
+        // On a lossy network a refutation needs longer to arrive.
         let least = MIN_SUSPICION_TIMEOUT.mul_f64(1.0 + 4.0 * self.detector.loss_rate);
         let longest = least * MAX_SUSPICION_FACTOR;
+        // Lifeguard's dynamic timeout falls logarithmically with the number of confirmations.
         let part = if most > 0.0 { (confirmed + 1.0).ln() / (most + 1.0).ln() } else { 1.0 };
         let time = longest - (longest - least).mul_f64(part);
         Some((*since + time * self.detector.timeout_multiplier()).max(self.detector.grace_until))
     }
 
-    /// This node itself was paused for this long: no member is accused of silence in that time. If others missed this
-    /// node, the first answer says so.
+    /// Notes that this node itself was paused, so that it suspects no member for silence in that
+    /// time. If others suspected this node meanwhile, their first ack says so.
     pub fn paused(&mut self, away: Duration, now: Now) {
         self.detector.shift(away, now);
         if away >= PROBE_PERIOD * 2 {

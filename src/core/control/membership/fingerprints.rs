@@ -1,7 +1,7 @@
-//! Hashes of what is known of members: nodes with equal hashes know the same, almost surely.
+//! Hashes of the membership state. Nodes with equal hashes almost certainly know the same.
 //!
-//! Invariant: the hashes depend on what is known alone, not on how it came to be known. Not here: how differences are
-//! resolved (`sync`).
+//! Invariant: the hashes depend only on what is known, not on the order in which it was learnt.
+//! `reconcile` resolves differences.
 
 use crate::ring::MemberNumber;
 use crate::wire::gossip::{BUCKETS, Digest, FactVersion};
@@ -11,22 +11,23 @@ use crate::wire::gossip::{BUCKETS, Digest, FactVersion};
 pub(super) struct Fingerprints([u64; BUCKETS]);
 
 impl Fingerprints {
-    /// Nothing is known of any member.
+    /// The hashes of an empty state.
     pub fn new() -> Self {
         Fingerprints([0; BUCKETS])
     }
 
     /// Replaces the hash of what is known of a member; 0 stands for nothing.
     pub fn replace(&mut self, of: MemberNumber, old: u64, new: u64) {
+        // XOR is its own inverse and ignores order, so one member can be updated alone.
         self.0[bucket(of)] ^= old ^ new;
     }
 
-    /// One number for all that is known.
+    /// The fingerprint of the whole state.
     pub fn all(&self) -> u64 {
         self.0.iter().fold(0, |all, print| all ^ print)
     }
 
-    /// One number for each bucket, as it is sent.
+    /// The hash of each bucket, folded to the 32 bits that are sent.
     pub fn bucket_hashes(&self) -> Vec<u32> {
         self.0.iter().map(|print| (print ^ (print >> 32)) as u32).collect()
     }
@@ -37,7 +38,7 @@ pub(super) fn bucket(of: MemberNumber) -> usize {
     usize::from(of.0) % BUCKETS
 }
 
-/// A number that differs, almost surely, when anything in a digest does; 0 when nothing is known.
+/// The hash of a member's digest; 0 if nothing is known of the member.
 pub(super) fn fingerprint_of(digest: &Digest) -> u64 {
     let Some(claim) = digest.claim else { return 0 };
     let FactVersion { boot, version } = digest.contact;
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
     use crate::wire::gossip::{Claim, MemberState};
 
-    /// Whatever differs in what is known of a member is seen in its hash, and in that of its bucket.
+    /// Any difference in what is known of a member changes its hash, and that of its bucket.
     #[test]
     fn every_difference_shows() {
         let (of, stamp) = (MemberNumber(1), FactVersion { boot: 2, version: 3 });

@@ -1,18 +1,21 @@
-//! Finding out about one member that does not answer: relays, and doubts before an accusation.
+//! The inquiry into one member that does not answer: indirect probes, and retries before it is
+//! suspected.
 //!
-//! If a member does not answer in its usual time, [`RELAYS`] others are asked to try (SWIM, section 3.1). If none
-//! reaches it, that is a private *doubt*: two more rounds with other relays. Only then it is *suspect*, and is told so
-//! before all others. A member that only relays reach is alive, but *unreachable* from here: no data is sent there.
+//! If a member does not answer within its normal round-trip time, [`RELAYS`] other members are
+//! asked to probe it (SWIM, section 3.1). If none reaches it, this node *doubts* it: it sends the
+//! member no more data, but tells no other node. Two more rounds follow, with other relays. Only
+//! then does the member become *suspect*, and it is the first to be told. A member that only relays
+//! reach is alive but *unreachable* from here, and no data is sent to it.
 //!
 //! ```text
-//!   probe ── late ──▶ relays ── nothing ──▶ round 2 ──▶ round 3 ──▶ accused
+//!   probe ── late ──▶ relays ── nothing ──▶ round 2 ──▶ round 3 ──▶ suspect
 //!     │                 │ reached
-//!     ▼ an answer       ▼ again, up to six rounds ──▶ unreachable, and not asked about any more
+//!     ▼ an ack          ▼ again, up to six rounds ──▶ unreachable; the inquiry ends
 //!    done
 //! ```
 //!
-//! Invariant: a member is not accused if any node had a sign of it in the last round. Not here: when members are
-//! probed, and what an answer means (`detector`).
+//! Invariant: a member is not suspected if any node had a sign of it in the last round. `detector`
+//! schedules the probes and handles their acks.
 
 use std::time::Duration;
 
@@ -24,21 +27,22 @@ use super::{Membership, RemoteMember};
 use crate::ring::MemberNumber;
 use crate::wire::gossip::IndirectProbe;
 
-/// The shortest and the longest wait for an answer before others are asked.
+/// The shortest and the longest wait for an ack before relays are asked.
 const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
-/// The length of the first round, with relays, and of a round of doubt.
+/// The length of the first round, including its indirect probes, and of each later round.
 pub(super) const FIRST_ROUND: Duration = Duration::from_millis(500);
 const RETRY_ROUND: Duration = Duration::from_millis(250);
 /// How many others are asked to probe a member.
 const RELAYS: usize = 3;
-/// After how many rounds without a sign a member is suspect.
+/// After how many rounds without any sign a member is suspected.
 const MAX_SILENT_ROUNDS: u8 = 3;
-/// After how long without a sign this node sends it no more data, whatever its own troubles: about two rounds.
+/// After how long without a sign this node stops sending data to a member. That is about two
+/// rounds, and does not grow with poor local health.
 const DOUBT_DELAY: Duration = Duration::from_millis(660);
 /// After how many rounds in which only relays reached it a member is unreachable.
 const MAX_MISSED_ROUNDS: u8 = 6;
-/// How many probes may be under way for others.
+/// The most probes that may be in flight on behalf of other members.
 const MAX_RELAYED_PROBES: usize = 64;
 
 /// A probe on behalf of another member.
@@ -57,25 +61,26 @@ pub(super) struct Inquiry {
     until: Now,
     /// Whether relays have been asked in this round.
     asked: bool,
-    /// The relays of all rounds, and how many of them are of this one.
+    /// The relays of all rounds, and how many of them belong to this round.
     relays: Vec<MemberNumber>,
     of_this_round: usize,
-    /// How many relays said in this round that they hear nothing, either.
+    /// How many relays reported in this round that they got no ack either.
     nacks: usize,
-    /// Whether it was heard in this round, other than by an answer to this node.
+    /// Whether there was a sign of the member in this round, other than an ack to this node.
     reached: bool,
-    /// When this node doubts that it is alive; not before the next round, if it does already or had a sign.
+    /// When this node begins to doubt the member. It is `Duration::MAX` until the next round if the
+    /// node already doubts it, or had a sign.
     doubt_at: Now,
     first: bool,
     silent: u8,
     misses: u8,
     seq: u64,
-    /// The factor by which all times are lengthened.
+    /// The factor by which all timeouts are lengthened.
     timeout_multiplier: u32,
 }
 
 impl Inquiry {
-    /// When there is something to do about it.
+    /// When the inquiry's next timer fires.
     pub(super) fn next_deadline(&self) -> Now {
         self.until.min(self.doubt_at)
     }
@@ -90,7 +95,7 @@ impl Inquiry {
         self.first && !self.asked
     }
 
-    /// This node was paused for this long.
+    /// Postpones the timers by the time for which this node was paused.
     pub(super) fn shift(&mut self, away: Duration) {
         self.began += away;
         self.until += away;
@@ -99,7 +104,7 @@ impl Inquiry {
 }
 
 impl Membership {
-    /// Finds out whether a member is there, unless that is being done.
+    /// Starts an inquiry into a member with a direct probe, unless one is in progress.
     pub(super) fn inquire(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         if self.detector.inquiries.contains_key(&of) {
             return;
@@ -130,7 +135,7 @@ impl Membership {
         self.detector.inquiries.insert(of, inquiry);
     }
 
-    /// A round, or the wait for an answer in it, is over.
+    /// Continues an inquiry after its direct probe, or a whole round, has timed out.
     pub(super) fn on_probe_timeout(
         &mut self,
         now: Now,
@@ -138,6 +143,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
+        // The direct probe is late. The relays get most of what is left of the first round.
         if !inquiry.asked {
             let late = inquiry.until.saturating_sub(inquiry.began);
             let rest = (FIRST_ROUND * inquiry.timeout_multiplier).saturating_sub(late);
@@ -149,10 +155,11 @@ impl Membership {
         let (reached, first) = (inquiry.reached, inquiry.first);
         inquiry.silent = if reached { 0 } else { inquiry.silent + 1 };
         let (silent, misses) = (inquiry.silent, inquiry.misses);
+        // The member runs and only the direct path failed, which is evidence of packet loss.
         if reached && first {
             self.detector.record_loss(1.0);
         } else if !reached && first && unheard > 0 {
-            // The relays are silent, too: perhaps this node itself receives nothing.
+            // Some relays did not even send a nack, so perhaps this node itself receives nothing.
             self.detector.worsen_local_health(1);
         }
         let Some(known) = self.others.get_mut(&of) else { return };
@@ -163,6 +170,7 @@ impl Membership {
             known.doubted = false;
             return self.suspect(now, of, effects);
         }
+        // Only the link between the two nodes is broken, which is no reason to suspect the member.
         if reached && unreachable {
             known.unreachable = true;
             self.detector.inquiries.remove(&of);
@@ -171,7 +179,7 @@ impl Membership {
         self.start_retry_round(now, of, effects);
     }
 
-    /// There is a sign that a member is alive, other than an answer to this node.
+    /// Notes a sign that a member is alive, other than an ack to this node.
     pub(super) fn note_sign_of_activity(&mut self, of: MemberNumber) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         (inquiry.reached, inquiry.doubt_at) = (true, Duration::MAX);
@@ -180,6 +188,7 @@ impl Membership {
         }
     }
 
+    /// Stops sending data to a member that has been silent for too long. Other nodes are not told.
     pub(super) fn doubt(&mut self, now: Now, of: MemberNumber) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         if inquiry.doubt_at <= now {
@@ -193,7 +202,7 @@ impl Membership {
     fn start_retry_round(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let relays = self.others.len().saturating_sub(1).min(RELAYS);
         let mut seq = self.probe(now, of, effects);
-        // With few relays, this node sends more probes.
+        // A small cluster has few relays. Extra direct probes make up for them against packet loss.
         for _ in relays..RELAYS {
             seq = self.probe(now, of, effects);
         }
@@ -216,9 +225,10 @@ impl Membership {
         relays.into_iter().for_each(|relay| self.send_ask(relay, about, effects));
     }
 
-    /// Picks members that answer this node, preferably ones not asked yet, and in other zones.
+    /// Picks relays among the members that answer this node.
     fn pick_relays(&mut self, target: MemberNumber, asked: &[MemberNumber]) -> Vec<MemberNumber> {
         let len = self.detector.order.len();
+        // A large cluster is sampled, so that the cost does not grow with its size.
         let tries = if len <= 32 { len } else { RELAYS * 8 };
         let start = self.random.random_range(0..len.max(1));
         let mut picked: Vec<MemberNumber> = Vec::new();
@@ -233,12 +243,13 @@ impl Membership {
         }
         let zone = |of: MemberNumber| self.ring.member(of).map(|member| &member.zone);
         let mine = zone(self.me);
+        // New relays, and those in other zones, are the most likely to have another network path.
         picked.sort_by_key(|of| (asked.contains(of), zone(*of) == mine));
         picked.truncate(RELAYS);
         picked
     }
 
-    /// Another member asks for a probe on its behalf.
+    /// Probes a member on behalf of another.
     pub(super) fn on_indirect_probe_request(
         &mut self,
         now: Now,
@@ -257,17 +268,20 @@ impl Membership {
             .clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         let seq = self.probe(now, errand.target, effects);
         let about = ProbeTarget { seq: errand.seq, target: errand.target, answered: false };
+        // The short timeout lets the nack arrive before the requester's round ends.
         self.detector
             .relayed
             .insert(seq, RelayedProbe { by, about, until: now + late.mul_f64(0.8) });
     }
 
-    /// A relay says whether the target answered.
+    /// Handles a relay's ack or nack.
     pub(super) fn on_indirect_probe_result(&mut self, by: MemberNumber, errand: &IndirectProbe) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&errand.target) else { return };
         if !inquiry.relays.contains(&by) {
             return;
         }
+        // An ack proves that the member runs, whichever round it is from. A nack counts only for
+        // its own round.
         if errand.answered {
             self.note_sign_of_activity(errand.target);
         } else if errand.seq == inquiry.seq {

@@ -1,12 +1,14 @@
-//! What this node says: of itself, and as the sender of every datagram.
+//! This node's own gossip state, and the datagrams that it sends.
 //!
-//! Only heartbeats carry log positions, which change no fingerprint: each brings the receiver up to date, and a few
-//! *witnesses* (see `detector`) are told within seconds. They are asked first after a start, so a disk that was rolled
-//! back is noticed by a member that knows.
+//! Log positions travel only in heartbeats, and change no fingerprint. Each heartbeat updates its
+//! receiver, and a few *witnesses* (see `detector`) are updated within seconds. They are probed
+//! first after a start, so a member that knows the old positions notices a disk that was rolled
+//! back.
 //!
-//! Invariant: every datagram to a member that is claimed to be anything but alive carries the claim, so the member
-//! hears of its accusation from all others, and before them. No datagram is longer than [`MAX_DATAGRAM`](crate::wire::datagram::MAX_DATAGRAM). Not here:
-//! when something is said (`detector`, `sync`).
+//! Invariants: every datagram to a member that is claimed to be anything but alive carries that
+//! claim, so the member can refute it as early as possible. No datagram is longer than
+//! [`MAX_DATAGRAM`](crate::wire::datagram::MAX_DATAGRAM). `detector` and `reconcile` decide when to
+//! send.
 
 use std::net::SocketAddr;
 
@@ -31,31 +33,32 @@ pub(in crate::control) struct LocalMember {
     pub name: String,
     pub addr: SocketAddr,
     pub shards: u16,
-    /// How far each shard's log is synced.
+    /// How far each shard's log is fsynced.
     pub log: Vec<u64>,
-    /// How often it refuted claims about this process.
+    /// SWIM's incarnation number. It rises whenever this process refutes a claim about itself.
     pub incarnation: u64,
-    /// Whether its disks take writes.
+    /// Whether this node's disks accept writes.
     pub disks: DiskState,
-    /// What it last said of its ring and its disks, and whether it can have no ring decided; then the version counter
-    /// of these details.
+    /// The details last gossiped: the ring's epoch and hash, the state of the disks, and whether
+    /// this node cannot lead.
     pub announced: (Epoch, u64, DiskState, bool),
+    /// The version counter of those details.
     pub version: u64,
-    /// The ID of its newest secret.
+    /// The ID of this node's newest secret.
     pub secret: u64,
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
     /// Whether this process is shutting down cleanly.
     pub left: bool,
-    /// Whether it can have no ring decided, and this has lasted.
+    /// Whether this node has been unable to get a ring decided for some time.
     pub cannot_lead: bool,
-    /// What it says about protocols.
+    /// The protocols that this node announces.
     pub protocols: Protocols,
-    /// The codes of its gravest notices.
+    /// The codes of this node's most severe notices.
     pub notices: Vec<NoticeCode>,
-    /// Its wall clock at the present event, in milliseconds since 1970; 0 if it was not told.
+    /// The wall clock at the present event, in milliseconds since 1970; 0 if it is unknown.
     pub wall_ms: u64,
-    /// The version counter of its address.
+    /// The version counter of this node's address.
     pub addr_version: u64,
 }
 
@@ -83,7 +86,7 @@ impl LocalMember {
 }
 
 impl Membership {
-    /// What this node would now say of itself that can change while it runs.
+    /// The current values of the details that can change while this node runs.
     pub(super) fn current_details(&self) -> (Epoch, u64, DiskState, bool) {
         (self.ring.epoch, self.ring_hash, self.local.disks, self.local.cannot_lead)
     }
@@ -102,7 +105,8 @@ impl Membership {
         }
     }
 
-    /// News of a member for a rumour: the claim, and its address if it is alive. Of itself a node says everything.
+    /// The rumour about a member: its claim, and its address if it is alive. A rumour about this
+    /// node also has its details.
     fn rumour(&self, of: MemberNumber) -> Option<News> {
         if of == self.me {
             let (claim, accusers) = (self.local.claim(), Vec::new());
@@ -128,9 +132,11 @@ impl Membership {
         })
     }
 
-    /// Rumours for a member, after any accusation of itself, beside this many other bytes.
+    /// The rumours to piggyback on a datagram for a member, which already has `beside` other bytes.
     fn news_for(&mut self, to: MemberNumber, beside: usize) -> Vec<News> {
         let mut room = BODY_BYTES - beside;
+        // A claim that the receiver is not alive goes first, because only the receiver can refute
+        // it.
         let accused =
             self.others.get(&to).and_then(|known| known.state()) != Some(MemberState::Alive);
         let mut news = Vec::from_iter(self.rumour(to).filter(|_| accused));
@@ -169,7 +175,7 @@ impl Membership {
         self.send(to, Datagram::Probe(beat), effects);
     }
 
-    /// An answer goes where the question came from.
+    /// Sends an ack to the address that the probe came from.
     pub(super) fn send_ack(
         &mut self,
         to: MemberNumber,
@@ -218,7 +224,7 @@ impl Membership {
         }
     }
 
-    /// Tells a member, at this address, the claim about it.
+    /// Sends the claim about a member to a process that uses its ID at this address.
     pub(super) fn send_claim(&self, to: MemberNumber, at: SocketAddr, effects: &mut Vec<Effect>) {
         let Some(id) = self.others.get(&to).map(|known| known.id) else { return };
         let news = Vec::from_iter(self.rumour(to));
@@ -226,10 +232,11 @@ impl Membership {
         effects.push(Effect::Datagram(at, Datagram::Facts(gossip).encode()));
     }
 
-    /// Answers the probe of a second process with the same boot counter: the data directory of one of the two is a
-    /// copy. No node can say which, but the first may have made promises that the second does not know. So the second
-    /// is told that its disk was rolled back, unless it has written more: then only this node heard the other one
-    /// first.
+    /// Answers the probe of a second process with the same ID and boot counter, telling it that its
+    /// disk was rolled back.
+    ///
+    /// One of the two data directories is a copy. No node can say which, but the first process may
+    /// have made promises that the second does not know of.
     pub(super) fn send_outlived(
         &self,
         probe: &Heartbeat,
@@ -237,6 +244,8 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let known = self.numbers.get(&probe.head.from).and_then(|from| self.others.get(from));
+        // If the second process has written more, it is not the stale copy. This node merely heard
+        // from the other one first.
         if known.is_none_or(|known| known.is_behind(&probe.log)) {
             return;
         }
@@ -245,9 +254,9 @@ impl Membership {
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 
-    /// Tells a node at this address that speaks as a member, but was removed while it was away, that there is a later
-    /// ring. It finds out the rest itself. The answer is as short as can be, because the sender may never have been a
-    /// member.
+    /// Tells a node that acts as a member, but was removed while it was down, that there is a later
+    /// ring. The node finds out the rest itself. The answer is as short as possible, because the
+    /// sender may never have been a member.
     pub(super) fn send_removed(&self, to: NodeId, at: SocketAddr, effects: &mut Vec<Effect>) {
         let gossip = Gossip { head: self.head(to), news: Vec::new() };
         effects.push(Effect::Datagram(at, Datagram::Facts(gossip).encode()));
@@ -261,7 +270,7 @@ impl Membership {
         self.announce_alive(self.local.incarnation.saturating_add(1));
     }
 
-    /// Tells as many members as hear a rumour that this process stops, so that none has to find out. They pass it on.
+    /// Announces this process's shutdown, so that no member has to detect it.
     pub fn leave(&mut self, effects: &mut Vec<Effect>) {
         self.local.left = true;
         let (claim, accusers) = (self.local.claim(), Vec::new());
@@ -270,6 +279,8 @@ impl Membership {
             self.others.iter().filter(|(_, known)| known.state() == Some(MemberState::Alive));
         let mut told = Vec::from_iter(there.map(|(of, known)| (*of, known.id)));
         told.shuffle(&mut self.random);
+        // This process cannot retransmit, so it sends at once as many copies as a rumour gets in
+        // all.
         told.truncate(
             rumours::FANOUT * rumours::retransmit_limit(self.ring.members.len()) as usize,
         );
@@ -286,7 +297,7 @@ impl Membership {
     }
 }
 
-/// What an errand is about.
+/// The subject and the result of an indirect probe.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ProbeTarget {
     pub seq: u64,

@@ -1,21 +1,27 @@
-//! The members of a ring, as the others know them: which answer, where, and what they say of themselves.
+//! Gossip-based membership (SWIM): which members of the ring answer, at which address, and what
+//! they say of themselves.
 //!
-//! | part | what |
+//! | module | job |
 //! |---|---|
-//! | `known` | what is known of one member |
-//! | `claims` | alive, suspect, down, left: merged by one order, refuted by the subject |
-//! | `detector` | probes, confirmations, how long an accusation stands |
-//! | `inquiry` | relays, doubts, and accusations of members that no relay reaches |
-//! | `prints` | hashes of all that is known |
-//! | `rumours` | news that must still be passed on |
-//! | `sync` | how two members find out where their knowledge differs |
-//! | `voice` | what this node says in every datagram |
+//! | `remote_member` | what is known of one other member |
+//! | `local_member` | this node's own gossip state, and the datagrams that it sends |
+//! | `claims` | merges and refutes the states alive, suspect, down and left |
+//! | `detector` | probes, confirmations and suspicion timeouts |
+//! | `inquiry` | indirect probes of a member that does not answer |
+//! | `rumours` | the queue of updates that must still be gossiped |
+//! | `fingerprints` | hashes of the membership state |
+//! | `reconcile` | anti-entropy of the membership state between two members |
+//! | `sighting` | tells a restored copy whether its predecessor runs |
 //! | `view` | what the rest of the node is told |
 //!
-//! Invariants. A datagram from before a member's restart, to another node, or from another cluster changes nothing.
-//! Only members of the ring in force are known, and each of them is dialled for ever. The cost while nothing happens
-//! does not depend on the number of members. Not here: the effect on reads and writes (`shard`), and decisions (the
-//! ring).
+//! Invariants:
+//!
+//! - A datagram from before a member's restart, for another node, or from another cluster changes
+//!   nothing.
+//! - Only members of the ring in force are known, and each of them is dialled for ever.
+//! - The traffic of an idle member does not depend on the number of members.
+//!
+//! Membership never changes the ring. Its effect on reads and writes is in `shard`.
 
 mod claims;
 mod detector;
@@ -56,28 +62,29 @@ pub(super) use view::two_rings;
 /// How often an outdated process of a member is told of the later one.
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this long a leaving member that is down is not waited for any more, and any that is down gets no partitions
-/// that others can have. Before, it may be restarting.
+/// After how long a down member counts as *missing*. Before that it may just be restarting. A
+/// missing member gets no partitions that others can take, and is no longer waited for if it is
+/// leaving.
 const MISSING_AFTER: Duration = Duration::from_secs(30);
 
-/// Why a datagram changed nothing.
+/// Why a datagram was ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Ignored {
-    /// Its bytes are invalid.
+    /// The datagram cannot be decoded.
     Malformed,
-    /// It comes from another cluster.
+    /// The datagram comes from another cluster.
     Foreign,
-    /// Its sender is not a member.
+    /// The sender is not a member.
     Stranger,
-    /// It is meant for another node.
+    /// The datagram is meant for another node.
     Misdirected,
-    /// It is from before a restart, a duplicate, or an answer that comes too late.
+    /// The datagram is from before a restart, a duplicate, or an ack that comes too late.
     Stale,
     /// A second process speaks with the ID of a member, or of this node.
     Doubled,
-    /// It came before this node could act on it.
+    /// The datagram came before this node could act on it.
     Early,
-    /// Its sender does not speak the protocol that the cluster has switched to.
+    /// The sender does not speak the protocol that the cluster has switched to.
     Outdated,
 }
 
@@ -87,14 +94,14 @@ pub(super) struct Membership {
     pub ring: Arc<Ring>,
     pub ring_hash: u64,
     pub me: MemberNumber,
-    /// All others.
+    /// All members except this node.
     pub others: BTreeMap<MemberNumber, RemoteMember>,
     /// All members, the oldest first.
     by_age: Vec<MemberNumber>,
     /// The last member that named a later ring than this node's.
     ahead: Option<MemberNumber>,
-    /// Members of whose ring the register must be told: they named another one or came up, or this node's own has
-    /// changed.
+    /// Members whose ring must be reported to the register, because they named another ring or came
+    /// up, or because this node's own ring changed.
     to_compare: BTreeSet<MemberNumber>,
     numbers: BTreeMap<NodeId, MemberNumber>,
     pub local: LocalMember,
@@ -102,17 +109,18 @@ pub(super) struct Membership {
     rumours: Rumours,
     next_rumours: Now,
     reconciliation: Reconciliation,
-    /// Hashes of all that is known, and this node's own part.
+    /// Hashes of the membership state, and this node's own contribution to them.
     fingerprints: Fingerprints,
     own_fingerprint: u64,
     random: ChaCha8Rng,
     /// Whether members remember more of this node than its disk: longer logs, or a later start.
     pub rolled_back: bool,
-    /// The protocol that a leader has asked this node to commit to, until that is acted on; otherwise 0.
+    /// The protocol that a leader has asked this node to commit to, until that is acted on;
+    /// otherwise 0.
     pub asked_to_commit: u16,
     /// Whether members know of a later start of this node, or that it left.
     superseded: bool,
-    /// Whether something changed that others may want to be told.
+    /// Whether something changed that the rest of the node may need to know.
     changed: bool,
     next_publish: Now,
     published: Option<PublishedView>,
@@ -120,7 +128,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// Begins, by calling a few members.
+    /// Starts membership by probing a few members.
     ///
     /// # Panics
     /// When this node is no member of the ring.
@@ -169,21 +177,23 @@ impl Membership {
         number == self.me || self.others.get(&number).is_some_and(|known| known.up)
     }
 
-    /// Whether a member has been down for so long that it is waited for only where it is indispensable.
+    /// Whether a member has been down for so long that it is waited for only where it is
+    /// indispensable.
     pub fn is_missing(&self, number: MemberNumber, now: Now) -> bool {
         let missing = |known: &RemoteMember| !known.up && now >= known.since + MISSING_AFTER;
         self.others.get(&number).is_some_and(missing)
     }
 
-    /// Whether partitions may go to a member: it answers, or is so new that there is no claim about it yet.
+    /// Whether a member may be given partitions: it answers, or is so new that there is no claim
+    /// about it yet.
     pub fn may_own(&self, number: MemberNumber, now: Now) -> bool {
         let new = |known: &RemoteMember| known.state().is_none();
         let new = self.others.get(&number).is_some_and(new) && !self.is_missing(number, now);
         self.is_up(number) || new
     }
 
-    /// Switches to another ring of the same cluster: adds new members, forgets removed ones, and keeps all that is
-    /// known of the others.
+    /// Switches to another ring of the same cluster: adds new members, forgets removed ones, and
+    /// keeps all that is known of the others.
     ///
     /// # Panics
     /// When this node is no member of it.
@@ -210,6 +220,7 @@ impl Membership {
         members.sort_by_key(|member| (member.since, member.number));
         self.by_age = members.into_iter().map(|member| member.number).collect();
         self.to_compare = self.others.keys().copied().collect();
+        // Rebuild the hashes, so that removed members no longer contribute to them.
         self.fingerprints = Fingerprints::new();
         self.fingerprints.replace(self.me, 0, self.own_fingerprint);
         self.others
@@ -218,7 +229,7 @@ impl Membership {
         self.reorder();
     }
 
-    /// A datagram came in from there.
+    /// Handles a gossip datagram that arrived from the address `at`.
     pub fn on_datagram(
         &mut self,
         now: Now,
@@ -230,6 +241,7 @@ impl Membership {
         let from = match self.admit(now, at, &head, effects) {
             Ok(from) => from,
             Err(why) => {
+                // The second process must learn that it runs on a copy, or it would go on voting.
                 if let (Ignored::Doubled, Datagram::Probe(beat)) = (why, &datagram) {
                     self.send_outlived(beat, at, effects);
                 }
@@ -239,7 +251,7 @@ impl Membership {
         match datagram {
             Datagram::Hello(_) => return Err(Ignored::Malformed),
             Datagram::Probe(beat) => {
-                // First, so that the answer refutes wrong claims about this node.
+                // Merge first, so that the ack already refutes wrong claims about this node.
                 let news = beat.news.clone();
                 self.merge_all(now, news, Source::Gossip, effects);
                 self.on_probe(now, at, from, &beat, effects)?;
@@ -264,11 +276,14 @@ impl Membership {
             Datagram::Pull(pull) => self.on_pull(now, from, pull, effects),
             Datagram::Facts(gossip) => self.on_facts(now, from, gossip.news, effects),
         }
+        // Every datagram carries its sender's fingerprint, so any of them can start a
+        // reconciliation.
         self.compare(now, from, &head, effects);
         Ok(())
     }
 
-    /// The sender, if it is the latest process of a member, and speaks to this node.
+    /// Returns the sender's number, if the datagram is for this node and comes from the latest
+    /// process of a member.
     fn admit(
         &mut self,
         now: Now,
@@ -280,10 +295,13 @@ impl Membership {
             return Err(Ignored::Foreign);
         }
         if head.from == self.local.id {
+            // A datagram with this node's own ID is an echo, a straggler from an earlier run, or
+            // from a process on a copy of its directory.
             let doubled = head.run_id != self.local.run_id && head.boot >= self.local.boot;
             return Err(if doubled { Ignored::Doubled } else { Ignored::Misdirected });
         }
         let Some(from) = self.numbers.get(&head.from).copied() else {
+            // A member that was removed while it was down can learn of that only from this answer.
             if head.to == self.local.id && head.epoch < self.ring.epoch {
                 self.send_removed(head.from, at, effects);
             }
@@ -298,6 +316,7 @@ impl Membership {
         let forked = self.forked(head.epoch, head.ring);
         let known = self.others.get_mut(&from).expect("who has a number is known");
         if let Err(why) = known.admits(head, now) {
+            // Tell the outdated process about the later boot, so that it notices its old disk.
             if head.boot < known.boot && known.next_correction <= now {
                 known.next_correction = now + CORRECTION_INTERVAL;
                 self.send_claim(from, at, effects);
@@ -311,14 +330,15 @@ impl Membership {
             (known.epoch, known.ring) = (head.epoch, head.ring);
             self.to_compare.insert(from);
         }
+        // A datagram is its sender's own claim to be alive, which may refute a suspicion.
         let claim = Claim::alive(head.boot, head.incarnation);
         let news = News { of: from, claim, accusers: Vec::new(), contact: None, details: None };
         self.merge(now, news, Source::Gossip, effects);
         Ok(from)
     }
 
-    /// A member says, outside of heartbeats and with boot counter `boot`, that it listens here now. Believed only if
-    /// this is later than all that was heard; nothing else is concluded from it.
+    /// Handles the address that a member names in a hello with this boot counter. A new address is
+    /// probed. The hello itself does not make the member count as up.
     pub fn seen_at(
         &mut self,
         now: Now,

@@ -1,13 +1,16 @@
-//! How two members come to know the same: datagrams have a fingerprint, and if it differs, they find out where.
+//! Anti-entropy for the membership state: two members whose fingerprints differ find and exchange
+//! the differences.
 //!
-//! Fingerprint → hashes of 64 buckets → digests of the members in buckets that differ → what either lacks, addresses
-//! before names. While nothing changes this costs only the eight bytes in each heartbeat, however many members there
-//! are. It finds what rumours missed: each round that brought something is followed by the next at once. A new member
-//! is told everything at once, on a connection.
+//! The exchange narrows down in steps: the fingerprint, the hashes of 64 buckets, the digests of
+//! the members in buckets that differ, and finally the updates that either side lacks, addresses
+//! before names. While nothing changes, this costs only eight bytes per heartbeat, however many
+//! members there are. It repairs what rumours missed. A round that brought something is followed by
+//! the next at once. A new member gets the full state in one message, over TCP.
 //!
-//! Invariant: a node asks for one comparison at a time, and answers a limited number. The head of a datagram names the
-//! member that compares. Answers go where that member is known to listen, not where the datagram came from: that may be
-//! the outside of its network, or another node. Not here: what is news (`claims`).
+//! Invariants: a node runs one comparison at a time, and answers a limited number per second.
+//! Answers go to the known address of the member that the datagram's header names. The source
+//! address is not used, because it may belong to a NAT or to another node. `claims` merges the
+//! updates.
 
 use std::time::Duration;
 
@@ -25,30 +28,32 @@ use crate::wire::gossip::{
 
 /// How often a comparison is asked for while fingerprints differ.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// How soon after one that brought something.
+/// The delay of the next comparison after one that brought something.
 const FOLLOW_UP_DELAY: Duration = Duration::from_millis(50);
-/// How often while the rings differ, too, which usually explains it.
+/// How often a comparison is asked for while the rings differ, too, which normally explains the
+/// different fingerprints.
 const SLOW_COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// How many datagrams answer one.
+/// The most datagrams of digests, and of facts, in one answer.
 const DIGESTS_MAX: usize = 2;
 const FACTS_MAX: usize = 4;
-/// The most bytes of a pull that say what the sender wants; the rest is for what it knows better.
+/// The most bytes of a pull that list what its sender wants. The rest is for the updates that it
+/// offers.
 const WANT_MAX: usize = 600;
-/// How many datagrams a second are answered.
+/// The most requests that are answered per second.
 const MAX_ANSWERS_PER_SECOND: u32 = 200;
-/// How often a node tells all members that its ring has changed (those in contact with it know at once), whether its
-/// disks take writes, or that others must lead.
+/// How often, at most, a node gossips new details: its ring, whether its disks accept writes, and
+/// whether it can lead. Members in direct contact learn of its ring at once.
 const DETAILS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Reconciliation {
     /// When a comparison may next be asked for.
     next: Now,
-    /// The last one that was asked for.
+    /// The last comparison that this node asked for.
     asked: Option<Comparison>,
     /// Since when answers are counted, and how many there were.
     counted: (Now, u32),
-    /// When this node may next say something new of itself.
+    /// When this node may next gossip new details of itself.
     details: Now,
 }
 
@@ -56,7 +61,7 @@ pub(super) struct Reconciliation {
 #[derive(Debug, Clone, Copy)]
 struct Comparison {
     with: MemberNumber,
-    /// Whether it brought something, so that the next one with the same member may, too.
+    /// Whether the comparison brought something, so that another with the same member may, too.
     more: bool,
 }
 
@@ -80,7 +85,7 @@ impl Reconciliation {
 }
 
 impl Membership {
-    /// A datagram came from a member: does it know what this node knows?
+    /// Starts a comparison if the fingerprint in a member's datagram differs from this node's.
     pub(super) fn compare(
         &mut self,
         now: Now,
@@ -107,7 +112,7 @@ impl Membership {
     ) {
         self.reconciliation.next = now + every.mul_f64(self.random.random_range(0.8..1.2));
         self.reconciliation.asked = Some(Comparison { with, more: false });
-        // It may have left since the last comparison.
+        // The member may have left since the last comparison.
         let Some(id) = self.others.get(&with).map(|known| known.id) else { return };
         let root = BucketHashes { head: self.head(id), buckets: self.fingerprints.bucket_hashes() };
         self.send(with, Datagram::Root(root), effects);
@@ -122,11 +127,12 @@ impl Membership {
         }
     }
 
-    /// When there is something to do about comparisons.
+    /// When the follow-up comparison is due, if there is one.
     pub(super) fn next_comparison(&self) -> Option<Now> {
         self.reconciliation.asked.filter(|asked| asked.more).map(|_| self.reconciliation.next)
     }
 
+    /// Answers a member's bucket hashes with the digests of the members in buckets that differ.
     pub(super) fn on_root(
         &mut self,
         now: Now,
@@ -143,8 +149,8 @@ impl Membership {
         if of.is_empty() {
             return;
         }
-        // With a random start, digests that do not fit now have the same chance next time; whole buckets are done
-        // soonest.
+        // Sort by bucket, so that whole buckets become equal soon. Start at random, so that digests
+        // that do not fit this time do not starve.
         of.sort_unstable_by_key(|of| (bucket(*of), *of));
         let start = self.random.random_range(0..of.len());
         of.rotate_left(start);
@@ -158,6 +164,8 @@ impl Membership {
         }
     }
 
+    /// Answers a member's digests with a pull, which asks for what is newer there and offers what
+    /// is newer here.
     pub(super) fn digests(&self, from: MemberNumber, digests: &Digests, effects: &mut Vec<Effect>) {
         if self.reconciliation.asked.is_none_or(|asked| asked.with != from) {
             return;
@@ -179,6 +187,7 @@ impl Membership {
             room -= if fits { digest.bytes() } else { 0 };
             fits
         });
+        // Claims and addresses go before details, because the data plane waits for them.
         first.append(&mut second);
         let news = gossip::take_fitting(&mut first, 10 + WANT_MAX - room, News::bytes);
         if !want.is_empty() || !news.is_empty() {
@@ -187,6 +196,7 @@ impl Membership {
         }
     }
 
+    /// Merges the updates in a pull, and answers with those that it asks for.
     pub(super) fn on_pull(
         &mut self,
         now: Now,
@@ -214,7 +224,7 @@ impl Membership {
         }
     }
 
-    /// The result of a comparison: this node's own, or one that the other asked for.
+    /// Merges the result of a comparison, whether this node or the other member started it.
     pub(super) fn on_facts(
         &mut self,
         now: Now,
@@ -226,12 +236,13 @@ impl Membership {
             && let Some(asked) =
                 self.reconciliation.asked.as_mut().filter(|asked| asked.with == from)
         {
+            // An answer is limited in size, so there may be more.
             asked.more = true;
             self.reconciliation.next = self.reconciliation.next.min(now + FOLLOW_UP_DELAY);
         }
     }
 
-    /// All that this node knows of members, for one that knows nothing yet.
+    /// The full membership state, for a new member.
     pub fn full_state(&self) -> Vec<News> {
         let all = self.others.keys().copied().chain([self.me]);
         let of = |of: MemberNumber| {
@@ -249,7 +260,7 @@ impl Membership {
         all.filter_map(of).collect()
     }
 
-    /// A member tells this one all that it knows.
+    /// Merges the full membership state that another member has sent.
     pub fn on_full_state(
         &mut self,
         now: Now,
@@ -264,7 +275,8 @@ impl Membership {
         }
     }
 
-    /// When rumours must be told, if there are any. The only other member needs no news about itself.
+    /// When rumours are due to be sent, if there are any. With only one other member, only a rumour
+    /// about this node is worth sending.
     pub(super) fn rumours_due(&self) -> Option<Now> {
         let some = match self.others.len() {
             0 | 1 => self.rumours.contains(self.me),
@@ -273,13 +285,15 @@ impl Membership {
         some.then_some(self.next_rumours)
     }
 
-    /// Tells a few members the current rumours.
+    /// Sends the queued rumours to a few random members.
     pub(super) fn gossip(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.send_new_details(now);
         if self.rumours_due().is_none_or(|due| now < due) {
             return;
         }
         self.next_rumours = now + rumours::GOSSIP_INTERVAL;
+        // Suspects are included, because they may be alive. Down members would waste a
+        // retransmission.
         let of_rank = |there: fn(Option<MemberState>) -> bool| {
             let those = self.others.iter().filter(|(_, known)| there(known.state()));
             Vec::from_iter(those.map(|(of, _)| *of))
@@ -306,7 +320,7 @@ impl Membership {
         }
     }
 
-    /// Notes whether this node can have no ring decided, so that others must lead.
+    /// Records whether this node is unable to get a ring decided, so that others must lead.
     pub fn set_cannot_lead(&mut self, now: Now, unable: bool) {
         if self.local.cannot_lead != unable {
             self.local.cannot_lead = unable;
@@ -314,13 +328,14 @@ impl Membership {
         }
     }
 
-    /// When this node has something new to say of itself.
+    /// When this node's changed details are due to be gossiped, if they have changed.
     pub(super) fn details_due(&self) -> Option<Now> {
         let said = self.local.announced == self.current_details();
         (!said).then_some(self.reconciliation.details)
     }
 
-    /// These details are sent at long intervals: they change all members' fingerprints.
+    /// Publishes this node's changed details. That happens only at long intervals, because it
+    /// changes the fingerprints of all members.
     fn send_new_details(&mut self, now: Now) {
         if self.details_due().is_some_and(|due| due <= now) {
             self.reconciliation.details = now + DETAILS_INTERVAL;

@@ -1,7 +1,8 @@
 //! What is known of one other member.
 //!
-//! Invariant: datagrams from before a member's restart change nothing; what it said of itself is replaced only by what
-//! it said later. Not here: what follows from it (`detector`, `view`), and what others claim (`claims`).
+//! Invariants: datagrams from before a member's restart change nothing. What a member said of
+//! itself is replaced only by what it said later. `detector` and `view` act on this knowledge, and
+//! `claims` merges what others say.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,71 +17,73 @@ use crate::wire::gossip::{
 
 /// For how long datagrams from before a member's restart may still arrive after it.
 const MAX_DATAGRAM_DELAY: Duration = Duration::from_secs(5);
-/// A member that is heard this long after its data lanes closed did not end with them.
+/// A member that still answers this long after its data lanes closed was not simply killed.
 const LANE_GRACE: Duration = Duration::from_secs(1);
 
 /// What is known of another member.
 #[derive(Debug)]
 pub(in crate::control) struct RemoteMember {
     pub id: NodeId,
-    /// Where it was last known to listen.
+    /// The member's last known address.
     pub addr: SocketAddr,
-    /// Its boot counter when it listened there.
+    /// The member's boot counter when it had that address.
     addr_boot: u64,
-    /// The claim about it; `None` if none has come since this node started.
+    /// The claim about the member's state; `None` if none has arrived since this node started.
     pub claim: Option<Claim>,
-    /// Members that found it silent, while it is suspect.
+    /// The members that found it silent, while it is suspect.
     pub accusers: Vec<MemberNumber>,
     pub essentials: Option<ContactInfo>,
     pub details: Option<MemberDetails>,
-    /// Its part of the fingerprint.
+    /// The member's contribution to the fingerprint.
     pub fingerprint: u64,
-    /// Its latest process heard: boot counter and random number.
+    /// The boot counter and run ID of the member's latest process that was heard from.
     process: Option<(u64, u64)>,
-    /// Since when its latest restart is known of.
+    /// When this node learnt of the member's latest restart.
     restarted_at: Now,
-    /// The highest boot counter ever known of.
+    /// The member's highest known boot counter.
     pub boot: u64,
-    /// When it was last heard.
+    /// When its last heartbeat arrived.
     pub last_heard: Option<Now>,
-    /// Whether this node and its relays have had no answer for a while, and no other member was told yet.
+    /// Whether this node and its relays have had no ack for a while. No other member has been told
+    /// yet.
     pub doubted: bool,
-    /// Whether others hear it, but this node does not.
+    /// Whether other members reach it, but this node does not.
     pub unreachable: bool,
-    /// Whether it was up when the rest of the node was last told.
+    /// Whether it was up when the view was last published.
     pub up: bool,
-    /// Since when it is up, or down.
+    /// Since when it has been up, or down.
     pub since: Now,
-    /// Whether its data lanes are open; `None` before the server said so.
+    /// Whether its data lanes are open; `None` before the server has reported on them.
     pub lane: Option<bool>,
-    /// Since when they are open, or not.
+    /// Since when its data lanes have been open, or closed.
     pub lane_since: Now,
     pub round_trip: RoundTrip,
-    /// The highest number of its probes: older ones are late or duplicates.
+    /// The highest sequence number of its probes. Lower ones are late or duplicates.
     their_seq: u64,
-    /// Its current name.
+    /// The member's current name.
     pub name: String,
     pub epoch: Epoch,
     pub ring: u64,
-    /// The highest position of each of its logs, and whether it came back with less.
+    /// The highest position seen of each of its logs.
     log: Vec<u64>,
     log_compared: bool,
+    /// Whether the member came back with shorter logs than it had reported.
     pub rolled_back: bool,
     /// The ID of the newest secret that it has.
     pub secret: u64,
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
-    /// Whether it says that it can have no ring decided.
+    /// Whether it says that it can get no ring decided.
     pub cannot_lead: bool,
     /// Whether a second process has its ID.
     pub duplicated: bool,
-    /// When an outdated process of it may next be told of the later one.
+    /// When an outdated process with its ID may next be told of the later one.
     pub next_correction: Now,
-    /// What it said about protocols, and its boot counter then.
+    /// The protocols that it announced, and its boot counter at that time.
     protocols: Option<(u64, Protocols)>,
-    /// The codes of its gravest notices.
+    /// The codes of its most severe notices.
     pub notices: Vec<NoticeCode>,
-    /// Its wall clock, as its last answer showed it.
+    /// The offset of its wall clock, as its last ack showed it.
     pub clock: Option<ClockOffset>,
 }
 
@@ -130,35 +133,38 @@ impl RemoteMember {
         self.claim.map(|claim| claim.state)
     }
 
-    /// Whether it answers, as far as this node knows.
+    /// Whether the member answers, as far as this node knows.
     pub fn answers(&self) -> bool {
         let alive = self.state() == Some(MemberState::Alive) && self.essentials.is_some();
         alive && !self.doubted && !self.unreachable
     }
 
-    /// Whether data may be sent there: it answers, and its lanes are not known to be broken.
+    /// Whether data may be sent to the member: it answers, and its lanes are not known to be
+    /// broken.
     pub fn usable(&self) -> bool {
         self.up && self.lane != Some(false)
     }
 
-    /// Whether it goes on answering although its data lanes are closed. A process that is killed closes them at once, but
-    /// its last heartbeats count for a while; and a process that has just started is still opening them.
+    /// Whether the member keeps answering although its data lanes are closed.
     pub fn answers_without_lanes(&self) -> bool {
+        // Allow some time. A killed process closes its lanes at once, while its last heartbeats
+        // still count. A process that has just started is still opening them.
         let since = self.lane_since.max(self.restarted_at);
         self.lane == Some(false) && self.last_heard.is_some_and(|heard| heard >= since + LANE_GRACE)
     }
 
-    /// What its latest process said about protocols. An earlier one may have been of another release.
+    /// The protocols that the member's latest process announced. An earlier process may have been
+    /// of another release.
     pub fn protocols(&self) -> Option<Protocols> {
         self.protocols.filter(|(boot, _)| *boot == self.boot).map(|(_, protocols)| protocols)
     }
 
-    /// Its boot counter when it had the known address.
+    /// The member's boot counter when it had the known address.
     pub fn addr_boot(&self) -> u64 {
         self.addr_boot
     }
 
-    /// Whether this is from its latest process, or from a new one.
+    /// Checks that a datagram comes from the member's latest process, or from a new one.
     pub fn admits(&mut self, head: &GossipHeader, now: Now) -> Result<(), Ignored> {
         if head.boot < self.boot {
             // No datagram travels for so long: the earlier process still runs.
@@ -169,11 +175,14 @@ impl RemoteMember {
         let run_id = (head.boot, head.run_id);
         match self.process {
             Some(known) if known == run_id => {}
+            // Two processes with one boot counter were started from copies of one directory.
             Some(known) if known.0 == head.boot => {
                 self.duplicated = true;
                 return Err(Ignored::Doubled);
             }
             Some(_) | None => {
+                // A new process numbers its probes from the start, and its logs must be checked
+                // again.
                 (self.process, self.restarted_at) = (Some(run_id), now);
                 self.their_seq = 0;
                 (self.duplicated, self.rolled_back, self.log_compared) = (false, false, false);
@@ -183,7 +192,8 @@ impl RemoteMember {
         Ok(())
     }
 
-    /// It has reached this boot counter: nothing from before counts any more.
+    /// Notes that the member has reached this boot counter, so that earlier processes no longer
+    /// count.
     pub fn note_boot(&mut self, boot: u64, now: Now) {
         if self.boot < boot {
             self.boot = boot;
@@ -193,14 +203,14 @@ impl RemoteMember {
         }
     }
 
-    /// Whether a probe of this number is a new one.
+    /// Records a probe's sequence number, and returns whether it is the highest so far.
     pub fn is_new_probe(&mut self, seq: u64) -> bool {
         let counts = self.their_seq < seq;
         self.their_seq = self.their_seq.max(seq);
         counts
     }
 
-    /// Whether a process has more in its logs than any that was heard with this ID.
+    /// Whether these log positions are beyond any that were reported under this ID.
     pub fn is_behind(&self, log: &[u64]) -> bool {
         let known = self.log.iter().copied().chain(std::iter::repeat(0));
         log.iter().zip(known).any(|(new, known)| *new > known)
@@ -213,7 +223,7 @@ impl RemoteMember {
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {
-            // Once per process: later heartbeats may overtake each other.
+            // Compare only once per process, because later heartbeats may overtake each other.
             self.log_compared = true;
             self.rolled_back = self.log.iter().zip(&beat.log).any(|(known, new)| new < known);
         }
@@ -223,7 +233,8 @@ impl RemoteMember {
         }
     }
 
-    /// Adopts what it said of itself, if that is later than what is known; returns whether it was.
+    /// Adopts what the member said of itself, if that is newer than what is known. Returns whether
+    /// it was.
     pub fn learn(
         &mut self,
         essentials: Option<ContactInfo>,
@@ -243,6 +254,7 @@ impl RemoteMember {
             news = true;
             self.name.clone_from(&new.name);
             self.cannot_lead = new.cannot_lead;
+            // Details are refreshed rarely, so a heartbeat may already have named a newer ring.
             if self.epoch < new.epoch {
                 (self.epoch, self.ring) = (new.epoch, new.ring);
             }
@@ -257,10 +269,12 @@ impl RemoteMember {
         }
     }
 
-    /// It says, outside of heartbeats and with boot counter `boot`, that it listens here now. Believed only if the known
-    /// address is from an earlier boot or from before this node started, or if the member is down there. Others may have
-    /// told of the new boot, but not of its address. Returns whether the address is new.
+    /// Adopts the address that the member named in a hello with this boot counter, and returns
+    /// whether it is new.
     pub fn seen_at(&mut self, boot: u64, addr: SocketAddr) -> bool {
+        // Gossip outranks a hello, unless the known address is from an earlier boot or from before
+        // this node started, or the member is down there. Others may have spread the new boot
+        // counter without the new address.
         let unconfirmed = matches!(self.state(), None | Some(MemberState::Down));
         let later = self.boot <= boot && (self.addr_boot < boot || unconfirmed);
         let elsewhere = later && self.addr != addr;
@@ -290,7 +304,8 @@ pub(in crate::control) struct ClockOffset {
 }
 
 impl ClockOffset {
-    /// The offset by an answer that has the time `theirs_ms` and arrived at `mine_ms`. `None` if a time is not known.
+    /// The offset shown by an ack that carries the time `theirs_ms` and arrived at `mine_ms`.
+    /// `None` if either time is unknown.
     pub fn measure(theirs_ms: u64, mine_ms: u64, round_trip: Duration) -> Option<Self> {
         let error_ms = round_trip.as_millis() as u64 / 2;
         let ahead_ms = i128::from(theirs_ms) + i128::from(error_ms) - i128::from(mine_ms);
@@ -299,7 +314,7 @@ impl ClockOffset {
     }
 }
 
-/// How long answers take, after Jacobson 1988.
+/// A smoothed estimate of the round-trip time and its deviation (Jacobson 1988).
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::control) struct RoundTrip {
     mean: Option<Duration>,
@@ -317,7 +332,7 @@ impl RoundTrip {
         }
     }
 
-    /// After how long an answer is late; `None` before there was one.
+    /// The time after which an ack counts as late; `None` before the first sample.
     pub fn timeout(&self) -> Option<Duration> {
         self.mean.map(|mean| mean + self.deviation * 4)
     }
@@ -327,7 +342,8 @@ impl RoundTrip {
 mod tests {
     use super::*;
 
-    /// A member restarts elsewhere. Another one tells of the restart, and only then the member itself says where it is.
+    /// A member restarts at another address. Gossip reports the restart before the member's hello
+    /// names the address.
     #[test]
     fn the_address_of_a_restarted_member_is_believed_although_its_restart_is_known() {
         let addr = |last: u8| SocketAddr::from(([10, 0, 0, last], 7400));

@@ -1,7 +1,8 @@
-//! News that must still be passed on: one slot for each member, the least told first.
+//! The queue of updates that must still be gossiped. It has one entry per member, and the
+//! least-sent entry goes first.
 //!
-//! Invariant: a member's newest news replaces older ones in its slot; each is told a few times only, so every rumour
-//! ends. Not here: what is news (`claims`), and the datagrams that carry it (`voice`).
+//! Invariant: a member's newest update replaces its older one. Each is sent only a few times, so
+//! every rumour ends. `claims` decides what is an update, and `local_member` builds the datagrams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,12 +10,12 @@ use std::time::Duration;
 use crate::ring::MemberNumber;
 use crate::wire::gossip::News;
 
-/// How often rumours are told to a few members, while there are any.
+/// How often rumours are sent, while there are any.
 pub(super) const GOSSIP_INTERVAL: Duration = Duration::from_millis(100);
-/// To how many.
+/// To how many members rumours are sent at a time.
 pub(super) const FANOUT: usize = 3;
 
-/// Members with news to tell.
+/// The members about which there is an update to gossip.
 #[derive(Debug, Default)]
 pub(super) struct Rumours {
     slots: BTreeMap<MemberNumber, Priority>,
@@ -22,11 +23,11 @@ pub(super) struct Rumours {
     order: u64,
 }
 
-/// Where in the queue: how often it was told, then the age, the newest first.
+/// The sort key of the queue: how often a rumour was sent, then its age, the newest first.
 type Priority = (u32, u64);
 
 impl Rumours {
-    /// There is news of this member.
+    /// Queues a rumour about a member, replacing any earlier one.
     pub fn start(&mut self, of: MemberNumber) {
         self.order += 1;
         self.put(of, (0, u64::MAX - self.order));
@@ -38,7 +39,7 @@ impl Rumours {
         self.queue.insert((place, of));
     }
 
-    /// There is no more news of this member.
+    /// Drops the rumour about a member.
     pub fn end(&mut self, of: MemberNumber) {
         if let Some(place) = self.slots.remove(&of) {
             self.queue.remove(&(place, of));
@@ -49,12 +50,13 @@ impl Rumours {
         self.slots.is_empty()
     }
 
-    /// Whether there is news of this member.
+    /// Whether a rumour about this member is queued.
     pub fn contains(&self, of: MemberNumber) -> bool {
         self.slots.contains_key(&of)
     }
 
-    /// The news that fits into this much room, the least told first; each is told `limit` times.
+    /// Returns the updates that fit into `room` bytes, the least sent first. Each is returned
+    /// `limit` times in all.
     pub fn take(
         &mut self,
         mut room: usize,
@@ -82,7 +84,8 @@ impl Rumours {
     }
 }
 
-/// How often a rumour is told in a cluster of so many members: enough for all to hear it almost surely.
+/// How often a rumour is sent in a cluster of this size. That is enough for all members to hear it
+/// almost certainly.
 pub(super) fn retransmit_limit(members: usize) -> u32 {
     (1.5 * ((members + 1) as f64).log2()).ceil() as u32
 }

@@ -9,6 +9,8 @@ impl Membership {
     pub fn sighting(&self, sought: &SoughtMember, now: Now) -> Sighting {
         let ms_since = |then: Now| now.saturating_sub(then).as_millis() as u64;
         let is_sought = |id, name: &str| id == sought.id || name == sought.name;
+        // Copies of a cluster of one are separate clusters, so a single member does not report
+        // itself.
         if is_sought(self.local.id, &self.local.name) && !self.others.is_empty() {
             return Sighting::Up { addr: self.local.addr, heard_ms: Some(0) };
         }

@@ -28,7 +28,7 @@ fn ring(epoch: u32, numbers: impl IntoIterator<Item = u16>) -> Ring {
     Ring { epoch: Epoch(epoch), ..ring }
 }
 
-/// What the first member of a ring says of itself.
+/// The gossip state of a ring's first member.
 fn voice(ring: &Ring) -> LocalMember {
     let me = &ring.members[0];
     LocalMember {
@@ -77,7 +77,8 @@ fn membership(effects: &mut Vec<Effect>) -> Membership {
     Membership::new(ring, &[], voice, 1, Duration::ZERO, effects)
 }
 
-/// The address and the datagram head of another member that speaks to the first, with a ring of this epoch.
+/// The address and datagram header of another member that sends to the first, and has a ring of
+/// this epoch.
 fn speaker(members: &Membership, from: u16, epoch: u32) -> (SocketAddr, GossipHeader) {
     let ring = ring(epoch, [1, 2, 4]);
     let from = ring.member(MemberNumber(from)).expect("a member");
@@ -108,7 +109,7 @@ fn say(
     members.on_datagram(Duration::ZERO, at, datagram, effects).expect("a member speaks");
 }
 
-/// News that a member refuted something.
+/// The update with which a member refutes a suspicion.
 fn refuted(of: u16) -> News {
     let (of, claim) = (MemberNumber(of), Claim::alive(1, 1));
     News { of, claim, accusers: Vec::new(), contact: None, details: None }
@@ -119,7 +120,8 @@ fn alive(of: u16) -> News {
     News { of, claim, accusers: Vec::new(), contact: None, details: None }
 }
 
-/// A removed member is forgotten for ever: no claim brings it back. New members are known at once.
+/// A removed member is forgotten for ever, and no claim brings it back. New members are known at
+/// once.
 #[test]
 fn ghosts() {
     let mut effects = Vec::new();
@@ -159,8 +161,8 @@ fn a_newer_ring_is_noticed() {
     assert_eq!(members.newer_ring(), None);
 }
 
-/// The register is told once of a member's ring: when the member names another one, when it comes up, and when this
-/// node itself has another ring. A newer one is pulled instead.
+/// The register is told of a member's ring once: when the member names another ring, when it comes
+/// up, and when this node's own ring changes. A newer ring is pulled instead.
 #[test]
 fn rings_are_compared_when_something_has_changed() {
     let mut effects = Vec::new();

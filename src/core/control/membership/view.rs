@@ -1,11 +1,12 @@
 //! The view of the members that the rest of the node gets.
 //!
-//! A member is up *for the data plane* while it is claimed to be alive, this node itself does not doubt it, it answers
-//! this node directly, and its data lanes are not known to be broken. So a coordinator stops picking a silent replica a
-//! second or so before all agree that it is down, and one cut link concerns only the two nodes at its ends.
+//! A member is up *for the data plane* if it is claimed to be alive, this node does not doubt it,
+//! it answers this node directly, and its data lanes are not known to be broken. So a coordinator
+//! stops picking a silent replica a second or so before all agree that it is down, and a broken
+//! link affects only the two nodes at its ends.
 //!
-//! Invariant: the published view changes only when something in it has changed. Not here: which members are up
-//! (`detector`, `claims`).
+//! Invariant: a view is published only when something in it has changed. `detector` and `claims`
+//! decide which members are up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use super::{Membership, RemoteMember};
 use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
 use crate::wire::gossip::{DiskState, MemberState};
 
-/// How often at most the rest of the node is told of news from others, because a view is as long as the ring. Events at
-/// this node itself are told at once.
+/// The least time between two views that gossip causes, because a view is as long as the ring.
+/// Events on this node itself are published at once.
 const MIN_PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Membership {
@@ -25,7 +26,7 @@ impl Membership {
         self.changed.then_some(self.next_publish)
     }
 
-    /// The server says whether a member's lanes are open.
+    /// Records whether the data lanes to a member are open, as the server reports it.
     pub fn lane(&mut self, member: MemberNumber, open: bool, now: Now) {
         if let Some(known) = self.others.get_mut(&member) {
             if known.lane != Some(open) {
@@ -35,7 +36,8 @@ impl Membership {
         }
     }
 
-    /// Members that are elsewhere than the ring says, as they are saved.
+    /// The members whose address differs from the one in the ring, in the form in which they are
+    /// saved.
     pub fn moved(&self) -> Vec<Moved> {
         let elsewhere = |(number, known): (&MemberNumber, &RemoteMember)| {
             let listed = self.ring.member(*number).map(|member| member.addr);
@@ -53,12 +55,13 @@ impl Membership {
         self.others.get(&number).map(|known| known.name.clone()).unwrap_or_default()
     }
 
-    /// The ring with the current names of its members. It has the names with which they joined; they may have been
-    /// restarted with others since.
+    /// A copy of the ring with the members' current names. The ring itself has the names with which
+    /// they joined, and they may have been restarted with others since.
     pub fn ring_with_current_names(&self) -> Ring {
         let mut ring = Ring::clone(&self.ring);
         for member in &mut ring.members {
-            // An ID that its node has given up was last heard under an earlier name, if the node has another now.
+            // An ID that its node has given up keeps the name in the ring, which follows its
+            // successor. Gossip has only the name under which it was last heard.
             if !(member.leaving && self.ring.is_reborn(member)) {
                 member.name = self.name_of(member.number);
             }
@@ -66,8 +69,8 @@ impl Membership {
         ring
     }
 
-    /// The members that answer and are read-only, because their disks are full or failed, this node first. Each says so
-    /// of itself, so every member can tell.
+    /// The members that answer but are read-only, because their disks are full or have failed. This
+    /// node comes first. Each member gossips this about itself, so any member can list them.
     pub fn read_only(&self) -> impl Iterator<Item = (MemberNumber, DiskState)> {
         let up = self.others.iter().filter(|(_, known)| known.up);
         let others =
@@ -87,6 +90,7 @@ impl Membership {
 
     /// The cluster as this node sees it.
     pub fn view(&self) -> View {
+        // A shard cannot address a member before it knows how many shards that member has.
         let peer = |known: &RemoteMember| {
             let shards = known.essentials.map(|it| it.shards)?;
             let liveness = if known.usable() { Opinion::Up } else { Opinion::Down };
@@ -101,7 +105,8 @@ impl Membership {
         }
     }
 
-    /// Tells the rest of the node what changed since the last time. Whether anything did.
+    /// Publishes changes of addresses and liveness to the rest of the node. Returns whether
+    /// anything may have changed.
     pub fn publish(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
         if !self.changed || now < self.next_publish {
             return false;
@@ -147,8 +152,8 @@ impl Membership {
         epoch == self.ring.epoch && ring != self.ring_hash
     }
 
-    /// Members that are up, with their rings, of which the register must be told. Members with a newer ring are not
-    /// among them, because that is pulled first.
+    /// Takes the rings of the live members that must be reported to the register. Newer rings are
+    /// left out, because they are pulled first.
     pub fn rings_to_compare(&mut self) -> Vec<(NodeId, Epoch, u64)> {
         let some = std::mem::take(&mut self.to_compare);
         let those = some.iter().filter_map(|number| self.others.get(number));
@@ -156,18 +161,21 @@ impl Membership {
         fit.map(|known| (known.id, known.epoch, known.ring)).collect()
     }
 
-    /// The last member that named a newer ring than this node's: the ring can be pulled there. Claims about that member
-    /// do not matter, because it evidently speaks. A node that was removed while it was away takes all members for
-    /// down, and none of them refutes that to it any more.
+    /// The last member that named a newer ring than this node's, from which that ring can be
+    /// pulled.
     pub fn newer_ring(&self) -> Option<MemberNumber> {
+        // Claims about that member are ignored, because it evidently runs. A node that was removed
+        // while it was down considers all members down, and they no longer refute that to it.
         let newer = |of: &MemberNumber| {
             self.others.get(of).is_some_and(|known| known.epoch > self.ring.epoch)
         };
         self.ahead.filter(newer)
     }
 
-    /// The oldest live member in this node's view that can have a ring decided; just the oldest, if none can.
+    /// The oldest live member, in this node's view, that can get a ring decided. If none can, the
+    /// oldest live member.
     pub fn leader(&self) -> MemberNumber {
+        // A suspect still counts, so that a false suspicion does not change the leader.
         let live = |number: MemberNumber| {
             let rank = self.others.get(&number).and_then(|known| known.state());
             number == self.me || rank.is_some_and(|rank| rank <= MemberState::Suspect)
@@ -182,7 +190,7 @@ impl Membership {
     }
 }
 
-/// The part of a view that is compared.
+/// The part of the last published view that is compared to detect a change.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PublishedView {
     epoch: Epoch,
@@ -195,7 +203,7 @@ pub(in crate::control) fn two_rings(with: &str, epoch: Epoch) -> String {
     format!("ALARM: {with} has a different ring of epoch {epoch} than this node.")
 }
 
-/// A member is up or down, as a log line.
+/// The log line for a member that has just come up or gone down.
 fn liveness_log(known: &RemoteMember, now: Now) -> Effect {
     let (name, addr) = (&known.name, known.addr);
     if known.up {

@@ -1,12 +1,14 @@
 //! The operator's last resort: the next ring without a quorum.
 //!
-//! When a majority of a ring's members is gone for good, the next ring cannot be decided any more. An operator who
-//! knows that they are gone, and that no other half of the cluster runs somewhere, forces an epoch among the members
-//! left. The new ring has a new *lineage*: nodes that know it refuse earlier lineages, with an alarm, so the half that
-//! was given up cannot come back and act as if nothing had happened.
+//! When a majority of a ring's members is gone for good, no next ring can be decided. An operator
+//! who knows that they are gone, and that no other part of the cluster still runs, can force an
+//! epoch among the remaining members. The new ring has a new *lineage*. Nodes that know it refuse
+//! earlier lineages with an alarm, so the side that was given up cannot come back and act as if
+//! nothing had happened.
 //!
-//! Invariant: only this and `refound` make a ring without a quorum, and a node never forces one by itself. Partitions
-//! that lost replicas have goals from the start, so that they get new ones at once. Not here: the steps there.
+//! Invariants: only this module and `refound` make a ring without a quorum, and a node never forces
+//! one by itself. Partitions that lost replicas get goals in the forced ring, so that they are
+//! replicated again at once.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +19,7 @@ use crate::ring::steps::set_goals;
 use crate::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::control::ControlMessage;
 
-/// How far a forced epoch goes ahead: further than the side that was given up ever gets.
+/// How far a forced epoch jumps ahead. The side that was given up never gets that far.
 pub(super) const FORCED_EPOCH_JUMP: u32 = 1_000_000;
 
 /// Why nothing was forced. Nothing happened.
@@ -29,13 +31,13 @@ pub enum ForceError {
     /// A named node is not a member, or this node itself is not named.
     #[error("the members left must be members of the ring, and this node one of them")]
     NotLeft,
-    /// It was forced too often.
+    /// The epoch or the lineage would overflow.
     #[error("no more epochs can be forced")]
     TooOften,
 }
 
 impl Register {
-    /// Makes the next ring of these members alone, and sends it to them.
+    /// Makes the next ring of only these members, and sends it to them.
     pub fn force(
         &mut self,
         left: &BTreeSet<NodeId>,
@@ -57,6 +59,7 @@ impl Register {
             ring.members.len()
         );
         out.push(Output::Say(log::Level::Error, sentence));
+        // Forcing is how an operator resolves a fork.
         self.fork = None;
         self.learn(next.clone(), out);
         for id in left.iter().filter(|id| **id != self.me) {
@@ -66,8 +69,8 @@ impl Register {
     }
 }
 
-/// The ring of the members left. A partition keeps its replicas among them; one without any is given to `copies`
-/// members.
+/// The ring restricted to the members that are `left`. A partition keeps its replicas among them.
+/// One that has none is given to `copies` members.
 pub(super) fn restricted_to(
     ring: &Ring,
     left: &BTreeSet<NodeId>,
@@ -80,6 +83,7 @@ pub(super) fn restricted_to(
     let copies = usize::from(ring.settings.copies);
     let partition = |(index, old): (usize, &Partition)| {
         let replica_set: Vec<_> = old.row.iter().copied().filter(here).collect();
+        // An unaffected partition keeps its epoch, so its requests are not fenced.
         if replica_set == old.row && old.change.is_none() && old.goal.is_none() {
             let former = old.former.iter().copied().filter(here).collect();
             return Partition { former, ..old.clone() };
@@ -88,9 +92,11 @@ pub(super) fn restricted_to(
             (0..members.len()).map(|place| members[(index + place) % members.len()].number);
         let replica_set =
             if replica_set.is_empty() { places.take(copies).collect() } else { replica_set };
-        // Other members with a copy, or a part of one, let the replicas pull it before they drop it.
+        // Other members with a copy, or a part of one, let the replicas pull it before they drop
+        // it.
         let lingers = |number: &MemberNumber| here(number) && !replica_set.contains(number);
         let former = old.parties().into_iter().filter(lingers).collect();
+        // A step in progress is dropped, because it may wait for a member that is gone.
         Partition { since: epoch, former, ..Partition::settled(old.first, replica_set) }
     };
     let partitions = ring.partitions.iter().enumerate().map(partition).collect();

@@ -1,10 +1,11 @@
-//! Learning: adopting a ring that was decided, and helping others to it.
+//! The Paxos learner: adopts chosen rings, and helps other nodes to catch up.
 //!
-//! Heartbeats carry the epoch and hash of a node's ring; a node that is behind pulls. Learning ring e+1 closes the
-//! instance that decided it: its votes are thrown away, and are never needed again.
+//! Heartbeats carry the epoch and hash of a node's ring, and a node that is behind pulls the newer
+//! ring. Learning ring e+1 closes the instance that chose it. The votes of that instance are
+//! discarded and never needed again.
 //!
-//! Invariant: rings only go forward; a ring is in force once it is on the synced disk, not before. Two hashes of one
-//! epoch raise the alarm, and nothing is changed any more. Not here: deciding.
+//! Invariants: rings only move forward. A ring is in force once it is fsynced, and not before. Two
+//! hashes for one epoch raise an alarm and stop all ring changes.
 
 use std::sync::Arc;
 
@@ -27,8 +28,9 @@ impl Register {
         self.learn(ring, out);
     }
 
-    /// Binds this node to a cluster that it wants to join: it takes no other's ring. `false` if it is bound
-    /// to another. Only when this is on the disk may the node say that it is ready.
+    /// Binds this node to the cluster that it wants to join, so that it adopts no other cluster's
+    /// ring. Returns `false` if it is bound to another. The node may say that it is ready only once
+    /// this is on the disk.
     pub fn bind(&mut self, cluster: ClusterId) -> bool {
         if self.kept.bound.is_none() && self.kept.ring.is_none() {
             self.kept.bound = Some(cluster);
@@ -37,12 +39,12 @@ impl Register {
         self.bound() == Some(cluster)
     }
 
-    /// The cluster whose rings this node takes.
+    /// The cluster whose rings this node adopts.
     pub fn bound(&self) -> Option<ClusterId> {
         self.mark.map(|mark| mark.cluster).or(self.kept.bound)
     }
 
-    /// Takes over a ring, if it is a later one of this node's cluster and lineage.
+    /// Adopts a ring if it is a later one of this node's cluster, and returns whether it did.
     pub(super) fn learn(&mut self, ring: Ring, out: &mut Vec<Output>) -> bool {
         let new = RingId::of(&ring);
         if self.bound().is_some_and(|bound| bound != new.cluster) {
@@ -50,6 +52,8 @@ impl Register {
         }
         match self.mark {
             None => {
+                // A joining node waits for the ring that admits it. An earlier one would look as if
+                // it had been removed.
                 if ring.member_by_id(self.me).is_none() {
                     return false;
                 }
@@ -63,6 +67,7 @@ impl Register {
                 out.push(Output::Say(log::Level::Error, sentence));
                 return false;
             }
+            // This node's data may have folded actor IDs that the forced ring does not list.
             Some(mine) if new.lineage > mine.lineage && !self.lists_our_retired_actors(&ring) => {
                 let sentence = format!(
                     "ALARM: an operator forced ring {}, which is too old for this node's data; this node \
@@ -83,6 +88,7 @@ impl Register {
                 out.push(Output::Say(log::Level::Error, sentence));
                 return false;
             }
+            // Rings arrive late and repeatedly, and an old one must not replace a newer one.
             Some(mine) if new.lineage == mine.lineage && new.epoch <= mine.epoch => return false,
             // An operator has said which side goes on.
             Some(mine) if new.lineage > mine.lineage => self.fork = None,
@@ -90,16 +96,18 @@ impl Register {
         }
         let ring = Arc::new(ring);
         self.kept.ring = Some(Arc::clone(&ring));
+        // The votes belong to the instance that is now closed. The next one starts without any.
         self.kept.votes = Votes::default();
         self.mark = Some(new);
         self.version += 1;
         (self.attempt, self.spreading) = (None, None);
+        // Only nodes that have this ring, or a later one, count towards its quorum.
         self.have.retain(|_, have| (have.lineage, have.epoch) >= (new.lineage, new.epoch));
         self.announce_ring(Output::Learnt(ring), out);
         true
     }
 
-    /// Says that this node has a ring, once that is on the disk.
+    /// Releases an output that says that this node has a ring, once that ring is fsynced.
     fn announce_ring(&mut self, told: Output, out: &mut Vec<Output>) {
         if holds(Rule::SyncRing) {
             self.after_fsync(told);
@@ -111,14 +119,15 @@ impl Register {
         }
     }
 
-    /// Whether a ring lists all retired actor IDs that this node's ring lists: folded ones stay folded.
+    /// Whether a ring lists all retired actor IDs that this node's ring lists, in the same order.
+    /// Folding an actor ID cannot be undone.
     fn lists_our_retired_actors(&self, ring: &Ring) -> bool {
         let mine = self.kept.ring.as_ref().map_or(&[][..], |mine| mine.dead.actors());
         ring.dead.actors().starts_with(mine)
     }
 
-    /// Whether another ring contradicts this node's: it is a different one of the same epoch, or of the epoch before,
-    /// which this one follows.
+    /// Whether another ring contradicts this node's. It does if it is a different ring of the same
+    /// epoch, or of the previous epoch but not the one that this node's ring follows.
     pub(super) fn contradicts(&self, other: RingId) -> bool {
         let (Some(mine), Some(ring)) = (self.mark, &self.kept.ring) else { return false };
         if (other.cluster, other.lineage) != (mine.cluster, mine.lineage) {
@@ -128,7 +137,7 @@ impl Register {
         same || (other.epoch.0 + 1 == mine.epoch.0 && other.hash != ring.previous)
     }
 
-    /// Whether a ring is the next one by its epoch, but follows another than this node's.
+    /// Whether a ring has the next epoch, but follows another ring than this node's.
     fn follows_another(&self, ring: &Ring) -> bool {
         let next = |mine: RingId| {
             (mine.cluster, mine.lineage, mine.epoch.0 + 1)
@@ -142,32 +151,37 @@ impl Register {
         if self.contradicts(mark) || self.follows_another(&ring) {
             return self.alarm(from, mark, out);
         }
+        // Acknowledge a ring that this node already has, too, because the first ack may have been
+        // lost.
         if self.mark == Some(mark) || self.learn(ring, out) {
             if from != self.me {
                 self.announce_ring(Output::Tell(from, ControlMessage::Have(mark)), out);
+                // If the ring is already durable, no further fsync would release the ack.
                 self.flush(out);
             }
         } else if let Some(mine) = self.mark
             && mine.cluster == mark.cluster
             && mine.lineage < mark.lineage
         {
-            // This node was given up. The latest such ring is noted, so that it is not asked for again.
+            // This node was given up. The latest such ring is noted, so that it is not asked for
+            // again.
             self.attempt = None;
             self.fork = Some(Fork { mine, other: mark, who: from, knows_dead });
         }
     }
 
-    /// A member's heartbeat says which ring it has.
+    /// Acts on the ring that a member's heartbeat names.
     pub fn heard_of(&mut self, from: NodeId, epoch: Epoch, hash: u64, out: &mut Vec<Output>) {
         let Some(mine) = self.mark else { return };
         let theirs = RingId { epoch, hash, ..mine };
         if epoch > mine.epoch {
+            // A forced ring that this node has refused would be refused again.
             let refused = self.fork.map(|fork| (fork.other.epoch, fork.other.hash));
             if refused != Some((epoch, hash)) {
                 self.pull(from, out);
             }
         } else if epoch == mine.epoch && hash != mine.hash {
-            // The receiver of heartbeats has logged the alarm.
+            // Membership has already logged the alarm for this heartbeat.
             self.suspend(from, theirs);
         } else if self.contradicts(theirs) {
             self.alarm(from, theirs, out);
@@ -201,22 +215,27 @@ impl Register {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == cluster) else { return };
         match theirs {
             Some(theirs) if theirs == mine => {
+                // A node that has left pulls to learn whether a quorum has the ring, so the ack is
+                // enough.
                 self.on_have(from, theirs, out);
                 self.announce_ring(Output::Tell(from, ControlMessage::Have(mine)), out);
                 self.flush(out);
             }
             Some(theirs) if self.contradicts(theirs) => self.alarm(from, theirs, out),
-            // Also to a node of an earlier lineage, or ahead: it decides what that means.
+            // Send it even to a node that is ahead or in an earlier lineage. That node decides what
+            // it means.
             Some(_) | None => self.show_ring(from, out),
         }
     }
 
+    /// Notes that a node has a ring on its disk, and reports when that completes a quorum.
     pub(super) fn on_have(&mut self, from: NodeId, theirs: RingId, out: &mut Vec<Output>) {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == theirs.cluster) else { return };
         let at = |mark: RingId| (mark.lineage, mark.epoch);
         if self.contradicts(theirs) {
             return self.alarm(from, theirs, out);
         }
+        // Acks may be reordered, and an old one must not replace a newer one.
         if at(theirs) < at(mine) || self.have.get(&from).is_some_and(|have| at(*have) > at(theirs))
         {
             return;
@@ -227,28 +246,28 @@ impl Register {
         }
     }
 
-    /// Whether a quorum of this node's ring is known to have it, or a later one, on the disk: then the next ring can be
-    /// decided without any other node.
+    /// Whether a quorum of this node's ring is known to have that ring, or a later one, on disk.
+    /// The next ring can then be decided without any other node.
     pub fn is_active(&self) -> bool {
         let Some(ring) = &self.kept.ring else { return false };
         quorum(ring, |id| self.have.contains_key(&id))
     }
 
-    /// Whether this node may be switched off for good: the ring that it has does not name it, and can go on
-    /// without it.
+    /// Whether this node may be switched off for good: its ring does not name it, and a quorum of
+    /// the members has that ring.
     pub fn may_go(&self) -> bool {
         let Some(ring) = &self.kept.ring else { return false };
         ring.member_by_id(self.me).is_none() && (self.is_active() || !holds(Rule::LastOut))
     }
 
-    /// Two rings of one epoch: logs the alarm.
+    /// Records a fork, and logs the alarm the first time.
     pub(super) fn alarm(&mut self, who: NodeId, other: RingId, out: &mut Vec<Output>) {
         if let Some(fork) = self.suspend(who, other) {
             out.push(Output::Say(log::Level::Error, fork.sentence(&who.to_string())));
         }
     }
 
-    /// Two rings of one epoch: nothing is changed any more. Returns the fork, if it is new.
+    /// Records a fork, which stops all ring changes. Returns the fork if it is new.
     fn suspend(&mut self, who: NodeId, other: RingId) -> Option<Fork> {
         let mine = self.mark?;
         if self.fork.is_some() {

@@ -1,21 +1,26 @@
-//! The ring register: which nodes may decide the next ring, and why it cannot fork.
+//! The ring register: Paxos decides each ring, so that the ring cannot fork.
 //!
-//! Ring e+1 is chosen by one instance of single-decree Paxos (Lamport 1998) among the members of ring e. Any member may
-//! *propose*; all members *accept*; a node that hears of a chosen ring *learns* it, and with it that the instance is
-//! closed: its votes are thrown away, and later requests for a vote are answered with the ring. Each ring names the
-//! members that decide on the next, so there is no joint consensus and no log.
+//! Ring e+1 is chosen by one instance of single-decree Paxos (Lamport 1998) among the members of
+//! ring e. Any member may *propose*, and all members *accept*. A node that hears of a chosen ring
+//! *learns* it, which closes the instance: the node discards its votes, and answers later requests
+//! for a vote with the ring. Each ring names the members that decide on the next, so there is no
+//! joint consensus and no log.
 //!
-//! Invariants.
-//! - One epoch of one lineage has one ring. Two quorums of ring e share a node, and it keeps its promises.
-//! - What a node says binds it over restarts: a promise, an acceptance, a ring is on the synced disk before it is told
-//!   ([`Output`]s wait for [`Register::persisted`]).
+//! Invariants:
+//!
+//! - One epoch of one lineage has one ring, because two quorums of ring e share a node, and that
+//!   node keeps its promises.
+//! - What a node says binds it across restarts. A promise, an acceptance or a ring is fsynced
+//!   before it is announced ([`Output`]s wait for [`Register::persisted`]).
 //! - A node that may have forgotten a vote gives none until it has a new node ID.
-//! - A node is bound to one cluster at most, from the moment when it says that it is ready to join, and takes no
-//!   other cluster's ring.
+//! - From the moment when a node says that it is ready to join a cluster, it adopts no other
+//!   cluster's ring.
 //!
-//! Two leaders cost duplicated work, never two rings. Without a quorum there is no next ring; the one in force stays.
-//! Not here: which node should propose and when (the leader, `control`), what a good next ring is (the planner), the
-//! founding ring (`control::founding`), time, and how messages travel.
+//! Two leaders cost duplicated work, but never produce two rings. Without a quorum there is no next
+//! ring, and the one in force stays.
+//!
+//! The register knows nothing of time or of the network. The rest of `control` decides which node
+//! proposes and when, and founds the first ring. The planner decides what a good next ring is.
 
 mod acceptor;
 mod follows;
@@ -45,52 +50,55 @@ use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use proposer::Attempt;
 
-/// What a node must not forget of the instance after its ring. Learning a ring empties it.
+/// An acceptor's durable state in the instance after its ring. Learning a ring resets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Votes {
-    /// It votes for nothing older than this.
+    /// The highest ballot promised. The node accepts no lower one.
     pub promised: Option<Ballot>,
-    /// What it voted for last.
+    /// The last proposal that the node accepted.
     pub accepted: Option<Vote>,
 }
 
 /// What the register keeps on the disk, apart from the node's identity.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// The last ring it learnt.
+    /// The last ring that the node learnt.
     pub ring: Option<Arc<Ring>>,
-    /// Its votes for the ring after it.
+    /// The node's votes for the next ring.
     pub votes: Votes,
-    /// The cluster that it told that it is ready to join.
+    /// The cluster that the node has said it is ready to join.
     pub bound: Option<ClusterId>,
-    /// Whether it may have given votes that it does not remember: its disk was rolled back.
+    /// Whether the node may have given votes that it does not remember, because its disk was rolled
+    /// back.
     pub forgot: bool,
 }
 
-/// An effect of the register. Each leaves only when all that it depends on is on the disk.
+/// An effect of the register. It is released only when all that it depends on is on the disk.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Say this to that node; it may be this one. May be lost.
+    /// Send this message to that node, which may be this one. It may be lost.
     Tell(NodeId, ControlMessage),
     /// This ring is in force.
     Learnt(Arc<Ring>),
-    /// A quorum of the ring of this epoch, which this node proposed, has it.
+    /// A quorum of the members has the ring of this epoch, which this node proposed.
     Done(Epoch),
-    /// Log this.
+    /// Log this text.
     Say(log::Level, String),
 }
 
-/// Two rings of one epoch, or two of successive epochs that do not follow each other, which is the same an epoch later:
-/// the gravest alarm. Or an operator forced a ring that this node cannot adopt. Ring changes stop.
+/// Conflicting rings, which stop all ring changes. Either two rings have the same epoch, or rings
+/// of successive epochs do not follow each other, or an operator forced a ring that this node
+/// cannot adopt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fork {
     /// The ring that this node has.
     pub mine: RingId,
-    /// The other.
+    /// The conflicting ring.
     pub other: RingId,
-    /// The node that has it.
+    /// The node that has the conflicting ring.
     pub who: NodeId,
-    /// Whether it lists all retired actor IDs that this node's ring lists: otherwise the data here cannot join it.
+    /// Whether the other ring lists all retired actor IDs that this node's ring lists. Otherwise
+    /// the data here cannot join it.
     pub knows_dead: bool,
 }
 
@@ -131,26 +139,26 @@ impl Fork {
     }
 }
 
-/// The register as one node holds it.
+/// One node's Paxos state, as proposer, acceptor and learner.
 #[derive(Debug)]
 pub struct Register {
     me: NodeId,
-    /// A random number of this process.
+    /// A random ID of this process. It keeps ballots unique across restarts.
     run_id: u64,
     kept: Kept,
-    /// The mark of the ring that is kept.
+    /// The identity of the ring that is kept.
     mark: Option<RingId>,
-    /// Counts the changes of what is kept.
+    /// A counter of the changes to the durable state.
     version: u64,
-    /// The numbers handed out to be written and not on the disk yet, each with its version.
+    /// The writes in flight: each one's number, with the version that it saves.
     in_flight: VecDeque<(u64, u64)>,
     /// The last version that is on the disk.
     durable: u64,
     /// Outputs that wait for a version to be on the disk.
     awaiting_fsync: VecDeque<(u64, Output)>,
-    /// The attempt to decide that this node drives.
+    /// This node's current attempt as proposer.
     attempt: Option<Attempt>,
-    /// The highest round seen, in whatever ballot.
+    /// The highest round seen in any ballot.
     round: u64,
     /// The latest ring that each node is known to have on the disk.
     have: BTreeMap<NodeId, RingId>,
@@ -160,7 +168,8 @@ pub struct Register {
 }
 
 impl Register {
-    /// The register of node `me`, going on from what it kept. `life` is a random number of the process.
+    /// Creates the register of node `me` from its saved state. The second argument is a random ID
+    /// of the process.
     pub fn new(me: NodeId, run_id: u64, kept: Kept) -> Self {
         let mark = kept.ring.as_deref().map(RingId::of);
         let promised = kept.votes.promised.map_or(0, |ballot| ballot.round);
@@ -187,12 +196,13 @@ impl Register {
         &self.kept
     }
 
-    /// The ring that this node has, if it has one. It may not be on the disk yet: see [`Output::Learnt`].
+    /// The ring that this node has, if it has one. It may not be on the disk yet: see
+    /// [`Output::Learnt`].
     pub fn ring(&self) -> Option<&Arc<Ring>> {
         self.kept.ring.as_ref()
     }
 
-    /// The mark of [`Register::ring`].
+    /// The identity of [`Register::ring`].
     pub fn mark(&self) -> Option<RingId> {
         self.mark
     }
@@ -202,17 +212,18 @@ impl Register {
         self.fork.as_ref()
     }
 
-    /// Whether what is kept differs from what was handed out last.
+    /// Whether the durable state has changed since its last write was started.
     pub fn unwritten(&self) -> bool {
         self.in_flight.back().map_or(self.durable, |(_, version)| *version) < self.version
     }
 
-    /// The kept state is being written under this number. Numbers ascend.
+    /// Notes that the durable state is being written under this number. Numbers ascend.
     pub fn handed_out(&mut self, number: u64) {
         self.in_flight.push_back((number, self.version));
     }
 
-    /// All that was handed out under this number or an earlier one is on the synced disk.
+    /// Notes that the writes up to this number are fsynced, and releases the outputs that waited
+    /// for them.
     pub fn persisted(&mut self, number: u64, out: &mut Vec<Output>) {
         while let Some((first, version)) = self.in_flight.front().copied()
             && first <= number
@@ -223,7 +234,8 @@ impl Register {
         self.flush(out);
     }
 
-    /// What was handed out under this number could not be written: it is [`Register::unwritten`] again.
+    /// Notes that the write with this number has failed, so that the state is
+    /// [`Register::unwritten`] again.
     pub fn refused(&mut self, number: u64) {
         self.in_flight.retain(|(handed, _)| *handed != number);
     }
@@ -234,14 +246,15 @@ impl Register {
             let (_, output) = self.awaiting_fsync.pop_front().expect("just looked at");
             let latest = matches!((&output, &self.kept.ring), (Output::Learnt(ring), Some(mine)) if Arc::ptr_eq(ring, mine));
             out.push(output);
+            // This node counts towards the ring's quorum only now that its own copy is durable.
             if let Some(mark) = self.mark.filter(|_| latest) {
                 self.on_have(self.me, mark, out);
             }
         }
     }
 
-    /// This node's disk was rolled back: it may have given votes that it does not remember. It gives none any more, and
-    /// drops those that wait for the disk. Returns whether that is new.
+    /// Stops voting, because this node's disk was rolled back and it may have forgotten votes.
+    /// Returns whether that is new.
     pub fn forget(&mut self) -> bool {
         if self.kept.forgot {
             return false;
@@ -249,6 +262,7 @@ impl Register {
         self.kept.forgot = true;
         self.version += 1;
         self.attempt = None;
+        // Votes that wait for the disk were given without knowledge of the forgotten promises.
         let vote = |output: &Output| {
             use ControlMessage::{Accepted, Promise};
             matches!(output, Output::Tell(_, Promise { .. } | Accepted { .. }))
@@ -276,7 +290,7 @@ impl Register {
             ControlMessage::Pull { cluster, mine } => self.on_pull(from, cluster, mine, out),
             ControlMessage::Ring(ring) => self.on_ring(from, *ring, out),
             ControlMessage::Have(mark) => self.on_have(from, mark, out),
-            // For the leader, or for members, and not for the register.
+            // These are for other parts of the control machine.
             ControlMessage::Reports(_)
             | ControlMessage::Lives(_)
             | ControlMessage::RefuseLives(_)
@@ -288,13 +302,14 @@ impl Register {
         }
     }
 
-    /// The kept state has changed, and `output` depends on it. A disk may refuse for long, so only the last waiting
-    /// output of each kind stays: a later message to a node replaces earlier ones, and a ring replaces the one before.
-    /// But the first ring may be the one that makes this node a member, and stays first.
+    /// Holds an output back until the current version of the durable state is fsynced.
     fn after_fsync(&mut self, output: Output) {
+        // A disk may fail for a long time, so the queue must stay bounded. A later message to a
+        // node replaces an earlier one of its kind, and a ring replaces the one before.
         let mut rings = 0;
         self.awaiting_fsync.retain(|(_, held)| match (held, &output) {
             (Output::Learnt(_), Output::Learnt(_)) => {
+                // The first ring stays, because it may be the one that makes this node a member.
                 rings += 1;
                 rings == 1
             }
@@ -307,7 +322,7 @@ impl Register {
     }
 }
 
-/// A ring, as sentences name it.
+/// A ring's epoch and hash, as messages show them.
 fn shown(mark: RingId) -> String {
     format!("epoch {} ({:016x})", mark.epoch, mark.hash)
 }

@@ -1,10 +1,12 @@
-//! Proposing: asking the members of the ring in force for the next one.
+//! The Paxos proposer: asks the members of the ring in force to choose the next ring.
 //!
-//! An attempt has a ballot that no other attempt has. Once a quorum has promised to vote for nothing older, it proposes
-//! the ring of the highest vote among these promises, because that may be chosen already; only if there is none, its
-//! own. A ring that a quorum accepts is chosen. Losing, or hearing nothing, costs another attempt.
+//! Each attempt has a unique ballot. Once a quorum has promised to accept no lower ballot, the
+//! attempt proposes the ring of the highest acceptance among those promises, because that ring may
+//! already be chosen. It proposes its own candidate only if there is none. A ring that a quorum
+//! accepts is chosen. An attempt that is preempted or gets no answers is simply followed by
+//! another.
 //!
-//! Invariant: one attempt proposes one ring. Not here: when to try again (the leader).
+//! Invariant: one attempt proposes one ring. The leader decides when to try again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +23,7 @@ pub(super) struct Attempt {
     after: RingId,
     ballot: Ballot,
     candidate: Box<Ring>,
-    /// Nodes that promised, with their earlier votes.
+    /// The nodes that have promised, each with its last acceptance.
     promises: BTreeMap<NodeId, Option<Vote>>,
     /// The proposed ring, once a quorum promised, and its hash.
     proposed: Option<(Box<Ring>, u64)>,
@@ -42,20 +44,21 @@ pub enum NotProposed {
     /// Two rings of one epoch were seen.
     #[error("two rings of epoch {} were seen; nothing is changed before an operator decides", .0.mine.epoch.min(.0.other.epoch))]
     Forked(Fork),
-    /// It cannot come after the ring in force.
+    /// The candidate cannot follow the ring in force.
     #[error("{0}")]
     NoRing(#[from] RingError),
     /// These nodes have not said lately that they are ready to join.
     #[error("{} new members have not said lately that they are ready to join", .0.len())]
     NotReady(Vec<NodeId>),
-    /// Too few members of the new ring answer: it could decide nothing any more.
+    /// Too few members of the new ring answer, so it could never decide another.
     #[error("too few members of the new ring answer, and without them it could never change again")]
     NoQuorum,
 }
 
 impl Register {
-    /// Tries to make `candidate` the next ring, and drops any earlier attempt. `lately` says which nodes answered
-    /// lately, under that ID. Another ring may be decided: see [`Output::Learnt`].
+    /// Starts an attempt to make `candidate` the next ring, and drops any earlier attempt. `lately`
+    /// says which nodes have answered recently under their current ID. Another ring may be chosen
+    /// instead: see [`Output::Learnt`].
     pub fn propose(
         &mut self,
         candidate: Ring,
@@ -73,6 +76,8 @@ impl Register {
             return Err(NotProposed::Forked(fork));
         }
         follows(&candidate, &ring)?;
+        // Only the new ring's members can decide the ring after it. If too few of them exist, the
+        // cluster could never change again.
         if holds(Rule::Ready) {
             let answers = |id| id == self.me || lately(id);
             let new =
@@ -85,8 +90,11 @@ impl Register {
                 return Err(NotProposed::NoQuorum);
             }
         }
+        // Start above every round seen, including this node's own promise, because acceptors refuse
+        // lower ballots.
         let promised = self.kept.votes.promised.filter(|_| holds(Rule::BallotNonce));
         self.round = self.round.max(promised.map_or(0, |ballot| ballot.round)) + 1;
+        // The process's random ID keeps the ballot unique even if a restart repeats the round.
         let ballot = Ballot { round: self.round, node: self.me, run_id: self.run_id };
         for member in &ring.members {
             out.push(Output::Tell(member.id, ControlMessage::Prepare { after, ballot }));
@@ -112,6 +120,7 @@ impl Register {
         out: &mut Vec<Output>,
     ) {
         let (Some(ring), Some(attempt)) = (&self.kept.ring, &mut self.attempt) else { return };
+        // A late promise must not make the same ballot propose a second ring.
         if (attempt.after, attempt.ballot) != (after, ballot) || attempt.proposed.is_some() {
             return;
         }
@@ -119,6 +128,8 @@ impl Register {
         if !quorum(ring, |id| attempt.promises.contains_key(&id)) {
             return;
         }
+        // A ring that was already chosen was accepted by some node of this quorum, and is the
+        // acceptance with the highest ballot. Proposing anything else could choose two rings.
         let votes = attempt.promises.values().flatten();
         let highest = votes.max_by_key(|vote| vote.ballot).filter(|_| holds(Rule::Adopt));
         let next = highest.map_or(&attempt.candidate, |vote| &vote.ring).clone();
@@ -146,6 +157,7 @@ impl Register {
             return;
         }
         attempt.accepted.insert(from);
+        // The old ring decides. Quorums of two different candidates need not overlap.
         let electorate: &Ring = if holds(Rule::OldRing) { ring } else { next };
         if quorum(electorate, |id| attempt.accepted.contains(&id)) {
             let (next, before) = (next.clone(), ring.clone());
@@ -153,7 +165,8 @@ impl Register {
         }
     }
 
-    /// The attempt succeeded: tells the members of both rings, so removed ones, too.
+    /// Learns the chosen ring, and sends it to the members of both rings, so that removed members
+    /// hear of it, too.
     fn chosen(&mut self, next: Ring, before: &Ring, out: &mut Vec<Output>) {
         let epoch = next.epoch;
         let now = next.members.iter().map(|member| member.id);
@@ -174,6 +187,8 @@ impl Register {
         promised: Ballot,
         out: &mut Vec<Output>,
     ) {
+        // The next attempt must exceed this ballot. The current one continues, because the other
+        // acceptors may still form a quorum.
         self.round = self.round.max(promised.round);
         if let Some(attempt) = &mut self.attempt
             && (attempt.after, attempt.ballot) == (after, ballot)

@@ -1,20 +1,22 @@
-//! Quorums: a majority of a ring's members, or half of an even ring with the oldest among it.
+//! Quorums of a ring's members: a majority, or exactly half if that half includes the oldest
+//! member.
 //!
-//! Invariant: two quorums of one ring overlap. Not here: what they decide.
+//! Invariant: any two quorums of one ring overlap.
 
 use crate::ring::{Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
 
-/// The oldest of some members: by the epoch that brought it in, then by number.
+/// The oldest member: by the epoch in which it joined, then by number.
 fn oldest(ring: &Ring) -> Option<&Member> {
     ring.members.iter().min_by_key(|member| (member.since, member.number))
 }
 
-/// Whether the members of the ring for which `has` is true are a quorum. Two members of two can decide, and so can one
-/// of them: the older one.
+/// Whether the members for which `has` is true are a quorum of the ring. In a ring of two, the
+/// older member alone is one.
 pub fn quorum(ring: &Ring, has: impl Fn(NodeId) -> bool) -> bool {
     let count = ring.members.iter().filter(|member| has(member.id)).count();
     let half = 2 * count == ring.members.len();
+    // Two halves need not overlap, but two halves that both contain the oldest member do.
     let with_oldest = || oldest(ring).is_some_and(|member| has(member.id));
     2 * count > ring.members.len() || (half && (with_oldest() || !holds(Rule::OldestHalf)))
 }

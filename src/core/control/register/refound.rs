@@ -1,14 +1,18 @@
-//! The ring that successors found when so many members were restored from backups that no quorum is left.
+//! The ring that successors found when so many members were restored from backups that no quorum is
+//! left.
 //!
-//! A successor takes the place of the member that it was: its number, its weight and its partitions, with the data that
-//! it has. The ring has a new *lineage*, like one that an operator forced, so all nodes that know it refuse the earlier
-//! rings.
+//! A successor takes the place of the member that it was: it gets that member's number, weight and
+//! partitions, and brings the data that it has. The ring has a new *lineage*, like a forced ring,
+//! so all nodes that know it refuse the earlier rings.
 //!
-//! Two foundings after one ring must not be confused, so the epoch also depends on the founders' IDs.
+//! Invariants:
 //!
-//! Invariants. No member's place is given to two nodes. If each member has its own successor, partitions stay in their
-//! step. Retired actor IDs that no founder's data know of are not listed: copies older than the list start over, empty,
-//! and here no node has a newer one. Not here: which nodes may found the ring, and when (`control::succession`).
+//! - No member's place is given to two nodes.
+//! - If each member has its own successor, partitions stay in their current step.
+//! - Retired actor IDs that no founder's data knows of are not listed. A replica that is older than
+//!   the list is reset and copied again, and here no node has a newer one to copy from.
+//!
+//! `control::succession` decides which nodes may found the ring, and when.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
@@ -25,11 +29,12 @@ use crate::wire::datagram::FounderInfo;
 /// The nodes that found the ring after another.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Founders {
-    /// The members whose places they take, with the founders' cards.
+    /// For each member whose place is taken, the founder that takes it.
     pub places: BTreeMap<NodeId, FounderInfo>,
-    /// Earlier members that a founder was, with the place that it has now.
+    /// Earlier members that a founder also was, each with the member whose place that founder
+    /// takes.
     pub earlier: BTreeMap<NodeId, NodeId>,
-    /// How many retired actor IDs their data know of, at most.
+    /// The most retired actor IDs that any founder's data knows of.
     pub retired: u32,
 }
 
@@ -39,6 +44,7 @@ pub fn refound(base: &Ring, founders: &Founders) -> Result<Ring, ForceError> {
     if places.is_empty() || places.keys().any(|id| base.member_by_id(*id).is_none()) {
         return Err(ForceError::NotLeft);
     }
+    // Two foundings after one ring must not be confused, so the epoch depends on the founders' IDs.
     let mut hasher = SipHasher24::new();
     places.values().for_each(|card| hasher.write(&card.id.0.to_le_bytes()));
     let ahead = FORCED_EPOCH_JUMP + (hasher.finish128().h1 % u64::from(FORCED_EPOCH_JUMP)) as u32;
@@ -47,6 +53,8 @@ pub fn refound(base: &Ring, founders: &Founders) -> Result<Ring, ForceError> {
     let mut next = if places.len() == base.members.len() {
         Ring { epoch, highest: highest(base), lineage, ..base.clone() }
     } else {
+        // Some members have no successor, so their partitions need new replicas, as in a forced
+        // ring.
         let inherited = inherited(base, &founders.earlier);
         let mut left = restricted_to(&inherited, &places.keys().copied().collect(), epoch, lineage);
         set_goals(&mut left, |_| true);
@@ -64,7 +72,8 @@ pub fn refound(base: &Ring, founders: &Founders) -> Result<Ring, ForceError> {
     Ok(next)
 }
 
-/// The same ring, where the data of an earlier member counts as that of the later one that has its disk.
+/// A copy of the ring in which each earlier member's partitions belong to the later member that has
+/// its disk.
 fn inherited(base: &Ring, earlier: &BTreeMap<NodeId, NodeId>) -> Ring {
     let number = |id: &NodeId| base.member_by_id(*id).map(|member| member.number);
     let heirs: BTreeMap<MemberNumber, MemberNumber> =
@@ -89,7 +98,7 @@ fn inherited(base: &Ring, earlier: &BTreeMap<NodeId, NodeId>) -> Ring {
     Ring { partitions: base.partitions.iter().map(inherit).collect(), ..base.clone() }
 }
 
-/// Leaves out retired actor IDs that no founder knows of. Tokens from before would count them, and are not valid any more.
+/// Truncates the list of retired actor IDs to the `known` ones.
 fn keep_known_retired_actors(next: &mut Ring, known: u32) {
     let listed = next.dead.actors();
     let Some(first) = listed.get(..known as usize).filter(|first| first.len() < listed.len())
@@ -97,6 +106,8 @@ fn keep_known_retired_actors(next: &mut Ring, known: u32) {
         return;
     };
     next.dead = RetiredActors::new(first.to_vec()).unwrap_or_default();
+    // Contexts that clients still hold count the dropped actor IDs as retired. A new secret makes
+    // those contexts invalid.
     let mut hasher = SipHasher24::new();
     hasher.write(b"secret after a restore");
     hasher.write(&next.secret.0);

@@ -1,4 +1,4 @@
-//! Short tests of the register; the simulator tests that it cannot fork.
+//! Short tests of the register. The simulator tests that it cannot fork.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -47,7 +47,8 @@ fn with(ring: &Ring, id: u128) -> Ring {
     next
 }
 
-/// Machines whose disks are quick and whose messages arrive in order, except those to and from `away`.
+/// Registers with instant disks. Messages arrive in order, except that those to and from `away` are
+/// lost.
 struct Net {
     nodes: Vec<Register>,
     away: BTreeSet<NodeId>,
@@ -159,7 +160,7 @@ fn what_may_be_chosen_already_is_proposed_again() {
     let ring = ring_of(&[1, 2, 3]);
     let mut net = Net::of(&ring, &[4, 5]);
     net.propose(1, with(&ring, 4)).expect("nothing is against it");
-    // 1 hears of no acceptance, though 1 and 2 accept.
+    // Nodes 1 and 2 accept, but node 1 hears of no acceptance.
     while let Some((from, to, message)) = net.queue.pop_front() {
         if matches!(message, ControlMessage::Accepted { .. }) || to == NodeId(3) {
             continue;
@@ -171,7 +172,7 @@ fn what_may_be_chosen_already_is_proposed_again() {
     net.away.insert(NodeId(1));
     net.propose(3, with(&ring, 5)).expect("nothing is against it");
     net.run();
-    // 3 lost its first attempt against 2's promise, or adopted at once.
+    // Node 3 lost its first attempt to node 2's promise, or adopted the accepted ring at once.
     net.propose(3, with(&ring, 5)).ok();
     net.run();
     let ring = net.node(3).ring().expect("a ring").clone();
@@ -197,7 +198,8 @@ fn nothing_is_told_before_it_is_on_the_disk() {
     assert_eq!(out, [Output::Tell(NodeId(1), promise)]);
 }
 
-/// A ring is neither in force nor announced before it is saved. The test notices a broken rule.
+/// A ring is neither in force nor announced before it is saved. The test also checks that it
+/// notices when that rule is broken.
 #[test]
 fn a_ring_is_on_the_disk_before_it_is_used() {
     let early = || {
@@ -276,7 +278,7 @@ fn two_rings_of_one_epoch_stop_everything() {
     assert_eq!(net.epoch(2), 1, "1 votes no more");
 }
 
-/// The other ring is of the previous epoch or the next one: its node is a step behind or ahead, in another history.
+/// The other ring has the previous or the next epoch, but belongs to another history.
 #[test]
 fn a_ring_that_follows_another_than_ours_stops_everything() {
     let ring = ring_of(&[1, 2, 3]);
@@ -301,7 +303,7 @@ fn a_ring_that_follows_another_than_ours_stops_everything() {
     }
 }
 
-/// An operator says which side goes on: all members left vote again.
+/// After an operator has chosen the side that continues, all remaining members vote again.
 #[test]
 fn a_forced_epoch_ends_a_fork() {
     let ring = ring_of(&[1, 2, 3, 4, 5]);

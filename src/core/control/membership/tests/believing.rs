@@ -1,11 +1,11 @@
-//! Which datagrams a node believes, about what, and how much it does for others.
+//! Which datagrams a node trusts, and how much work it does for other members.
 
 use super::world::World;
 use super::*;
 use crate::wire::gossip::IndirectProbe;
 
-/// Outside of heartbeats a member's new address is believed only with a new boot counter, because any node that knows
-/// its ID could claim it.
+/// A new address in a hello is trusted only with a new boot counter, because any node that knows
+/// the member's ID could claim it.
 #[test]
 fn only_a_new_life_can_be_elsewhere() {
     let of = MemberNumber(3);
@@ -21,7 +21,7 @@ fn only_a_new_life_can_be_elsewhere() {
     }
 }
 
-/// One member cannot have another probed without end.
+/// A member cannot cause an unlimited number of indirect probes.
 #[test]
 fn errands_are_bounded() {
     let (by, target) = (MemberNumber(2), MemberNumber(3));

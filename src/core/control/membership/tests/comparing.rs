@@ -1,10 +1,10 @@
-//! Which members a node compares with, and what follows from that.
+//! Reconciliation of the membership state: with which members it starts, and how much is sent.
 
 use super::world::World;
 use super::*;
 use crate::wire::gossip::{BUCKETS, BucketHashes, Digest, Digests, FactVersion, Pull};
 
-/// The members with which comparing has begun.
+/// The members with which a comparison has begun.
 fn compared(world: &World) -> Vec<u16> {
     let roots = world.said.iter().filter(|(_, said)| matches!(said, Datagram::Root(_)));
     roots.map(|(with, _)| with.0).collect()
@@ -28,8 +28,8 @@ fn facts_that_came_unasked_leave_nothing_due() {
     }
 }
 
-/// A comparison that brought something is followed by the next, unless the other has left by then. The test world
-/// objects to a node that is due and does nothing.
+/// A comparison that brought something is followed by the next, unless the other member has left by
+/// then. The test world fails if a node has a timer due and does nothing.
 #[test]
 fn nothing_is_due_with_who_has_left() {
     for leaves in [false, true] {
@@ -47,9 +47,9 @@ fn nothing_is_due_with_who_has_left() {
     }
 }
 
-/// A member that sends from another address than it advertises is compared with like all others. Answers go to the
-/// address that it advertises, so that no other node can get them by posing as that member: the test world knows no
-/// other addresses.
+/// A member that sends from another address than it advertises is compared with like all others.
+/// Answers go to the advertised address, so that no other node can get them by posing as that
+/// member. The test world accepts no other addresses.
 #[test]
 fn members_are_compared_with_wherever_they_speak_from() {
     let mut world = World::new(3, &["a"; 4]);
@@ -72,7 +72,7 @@ fn members_are_compared_with_wherever_they_speak_from() {
     assert_eq!(pulls.count(), 1);
 }
 
-/// A member that was not asked for differences is not asked for more, either.
+/// Digests from a member that was not asked for them cause no pull.
 #[test]
 fn only_who_was_asked_is_pulled_from() {
     let mut world = World::new(4, &["a"; 4]);
@@ -90,7 +90,8 @@ fn only_who_was_asked_is_pulled_from() {
     }
 }
 
-/// However much there is to say, one datagram is answered by a few, and only so many are answered in a second.
+/// However much differs, one datagram is answered by only a few, and only a limited number are
+/// answered per second.
 #[test]
 fn answers_are_bounded() {
     let count = 200;

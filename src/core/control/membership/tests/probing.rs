@@ -8,8 +8,8 @@ use crate::wire::gossip::{IndirectProbe, MemberState};
 
 const ELEVEN: [&str; 11] = ["a", "a", "a", "a", "a", "a", "b", "b", "b", "a", "a"];
 
-/// Three others are asked to try a silent member: preferably in other zones, and in each round ones that were not asked
-/// before.
+/// Three relays are asked to probe a silent member. Those in other zones are preferred, and in each
+/// round those that were not asked before.
 #[test]
 fn relays_are_fresh_and_rather_elsewhere() {
     let target = MemberNumber(11);
@@ -53,8 +53,8 @@ fn only_who_was_asked_can_vouch() {
     }
 }
 
-/// Relays that say "no answer here either" show that the way to them works: the silence is not this node's own trouble. If
-/// they are silent, too, it may be, and the node becomes slower to judge.
+/// A nack shows that the path to the relay works, so the silence is not this node's own fault. If
+/// the relays are silent too, it may be, and the node's local health worsens.
 #[test]
 fn a_no_spares_the_node_doubts_of_itself() {
     let target = MemberNumber(11);
@@ -74,7 +74,7 @@ fn a_no_spares_the_node_doubts_of_itself() {
     }
 }
 
-/// An answer that comes after its time changes nothing.
+/// An ack that arrives after its timeout changes nothing.
 #[test]
 fn an_answer_counts_for_a_while_only() {
     let target = MemberNumber(4);
@@ -92,7 +92,7 @@ fn an_answer_counts_for_a_while_only() {
     }
 }
 
-/// Each member is probed once in a turn, in an order that is another one each time.
+/// Each member is probed once per cycle, in a different order each time.
 #[test]
 fn the_order_of_probes_changes_from_turn_to_turn() {
     let mut world = World::new(13, &ELEVEN);
@@ -102,7 +102,8 @@ fn the_order_of_probes_changes_from_turn_to_turn() {
     };
     world.run(60.0, |world| probes(world).len() >= 40);
     let probes = probes(&world);
-    // The first turn begins in the order of the founding; a call of a witness may come between.
+    // The first cycle begins in the order of the founding. A probe of a witness may come in
+    // between.
     let turns: Vec<&[u16]> = probes.chunks(10).collect();
     let mut counts: BTreeMap<u16, usize> = BTreeMap::new();
     probes[..40].iter().for_each(|of| *counts.entry(*of).or_default() += 1);
@@ -110,8 +111,8 @@ fn the_order_of_probes_changes_from_turn_to_turn() {
     assert!(turns[1] != turns[2] && turns[2] != turns[3], "{turns:?}");
 }
 
-/// A node tells its log positions to a few members within seconds, the same ones after every start: they will notice if
-/// its disk was rolled back.
+/// A node sends its log positions to a few members within seconds, and to the same ones after every
+/// start. They will notice if its disk was rolled back.
 #[test]
 fn witnesses_hear_within_seconds_how_far_the_logs_are() {
     let zones = vec!["a"; 60];
@@ -134,7 +135,7 @@ fn witnesses_hear_within_seconds_how_far_the_logs_are() {
     assert!(witnesses.iter().filter(|of| told(of)).count() < 30, "not everybody");
 }
 
-/// The last probe of a member, by its number.
+/// The sequence number of the last probe of a member.
 fn probed(world: &World, target: MemberNumber) -> Option<u64> {
     world.said.iter().rev().find_map(|(to, datagram)| match datagram {
         Datagram::Probe(beat) if *to == target => Some(beat.seq),
@@ -142,7 +143,7 @@ fn probed(world: &World, target: MemberNumber) -> Option<u64> {
     })
 }
 
-/// What the node told members that had it probe another.
+/// The acks and nacks that the node sent as a relay.
 fn told(world: &World) -> Vec<(u16, bool)> {
     let told = world.said.iter().filter_map(|(to, datagram)| match datagram {
         Datagram::Told(errand) => Some((to.0, errand.answered)),
@@ -151,8 +152,8 @@ fn told(world: &World) -> Vec<(u16, bool)> {
     told.collect()
 }
 
-/// A paused node goes on as if no time had passed: what it had asked may still be answered, to it and through it, no
-/// member is doubted meanwhile, and no answer is taken for a slow one.
+/// A paused node continues as if no time had passed. Its own probes and those that it relays may
+/// still be acked, no member is doubted, and no ack counts as slow.
 #[test]
 fn what_was_asked_before_a_pause_may_be_answered_after_it() {
     let (target, other) = (MemberNumber(4), MemberNumber(5));
@@ -185,7 +186,7 @@ fn what_was_asked_before_a_pause_may_be_answered_after_it() {
     assert_eq!(world.members.others[&target].round_trip.timeout(), late);
 }
 
-/// A relay that gets no answer says so in time: before the asking member's round is over.
+/// A relay that gets no ack sends its nack before the requester's round is over.
 #[test]
 fn a_relay_says_no_in_time() {
     let target = MemberNumber(4);
@@ -203,7 +204,8 @@ fn a_relay_says_no_in_time() {
     assert_eq!(told(&world), [(2, false)]);
 }
 
-/// A silent member gets no data before any other member hears of it, and gets data again once a relay has heard it.
+/// A silent member gets no data before any other member hears of the doubt, and gets data again
+/// once a relay has reached it.
 #[test]
 fn doubts_are_private_and_end_with_a_sign() {
     let target = MemberNumber(11);
@@ -216,7 +218,7 @@ fn doubts_are_private_and_end_with_a_sign() {
     assert!(world.members.others[&target].answers());
 }
 
-/// How long an unrefuted suspicion stands, with this many accusers.
+/// The timeout of an unrefuted suspicion with this many accusers.
 fn stands(accusers: u16, prepare: impl Fn(&mut World)) -> Duration {
     let target = MemberNumber(11);
     let mut world = World::new(12, &ELEVEN);
@@ -232,8 +234,8 @@ fn stands(accusers: u16, prepare: impl Fn(&mut World)) -> Duration {
     world.now - since
 }
 
-/// The more members accuse, the sooner a member is down; a node with troubles of its own, or on a lossy network, gives
-/// it longer.
+/// The more members confirm a suspicion, the sooner its subject is down. A node in poor local
+/// health, or on a lossy network, waits longer.
 #[test]
 fn a_suspicion_stands_as_long_as_it_may_be_wrong() {
     let typical = stands(4, |_| {});
@@ -246,8 +248,8 @@ fn a_suspicion_stands_as_long_as_it_may_be_wrong() {
     );
 }
 
-/// A member that sends but does not answer is alive: the link to it is cut, which concerns this node alone. It is tried
-/// every second, because the link may recover long before its turn.
+/// A member that sends but does not answer is alive. Only the link to it is broken, which concerns
+/// this node alone. It is probed every second, because the link may recover long before its turn.
 #[test]
 fn who_speaks_is_alive_though_it_does_not_answer() {
     let target = MemberNumber(60);

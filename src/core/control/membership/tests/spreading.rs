@@ -1,10 +1,10 @@
-//! What a node passes on, to which members, and for how long.
+//! Which rumours a node gossips, to which members, and for how long.
 
 use super::world::World;
 use super::*;
 use crate::wire::gossip::Heartbeat;
 
-/// The news of members in a datagram.
+/// The updates about members in a datagram.
 fn news(said: &Datagram) -> &[News] {
     match said {
         Datagram::Probe(beat) | Datagram::Ack(beat) => &beat.news,
@@ -15,7 +15,8 @@ fn news(said: &Datagram) -> &[News] {
     }
 }
 
-/// The only other member needs no news about itself: the node does not try for ever to tell it.
+/// The only other member needs no rumour about itself, so the node does not keep trying to send
+/// one.
 #[test]
 fn a_cluster_of_two_is_quiet_when_all_is_told() {
     let mut world = World::new(5, &["a"; 2]);
@@ -25,11 +26,11 @@ fn a_cluster_of_two_is_quiet_when_all_is_told() {
         steps += 1;
         false
     });
-    // There are two probes a second, and one look at members that are down.
+    // There are two probes per second, and one check for members that are down.
     assert!(steps < 40, "{steps} steps in ten seconds");
 }
 
-/// An accused member hears so before all others, and in every datagram to it, because it may well be alive.
+/// A suspect is told first, and again in every datagram to it, because it may well be alive.
 #[test]
 fn who_is_accused_hears_it_first_and_again() {
     let target = MemberNumber(11);
@@ -46,7 +47,8 @@ fn who_is_accused_hears_it_first_and_again() {
     assert!(news(said).first().is_some_and(accuses), "{said:?}");
 }
 
-/// News from comparisons is not passed on, because all compare. News from rumours is.
+/// Updates from a comparison are not gossiped on, because all members compare. Updates from rumours
+/// are.
 #[test]
 fn only_rumours_are_passed_on() {
     for rumour in [false, true] {
@@ -62,8 +64,8 @@ fn only_rumours_are_passed_on() {
     }
 }
 
-/// A process with an outdated boot counter is told of the later one, once a second. After a while it is no longer a
-/// straggler, but a second process.
+/// A process with an outdated boot counter is told of the later one, once a second. After a while
+/// its datagrams no longer count as delayed, but as those of a second process.
 #[test]
 fn who_speaks_in_an_earlier_life_is_told() {
     let of = MemberNumber(3);
@@ -86,8 +88,8 @@ fn who_speaks_in_an_earlier_life_is_told() {
     }
 }
 
-/// A second process with the same boot counter hears that its disk was rolled back, unless it has written more than the
-/// first.
+/// A second process with the same boot counter hears that its disk was rolled back, unless it has
+/// written more than the first.
 #[test]
 fn the_second_process_of_a_life_is_told_if_it_is_behind() {
     for (first, second, told) in [(5, 4, true), (5, 5, true), (5, 6, false)] {

@@ -1,4 +1,4 @@
-//! One node among members that are played by hand.
+//! A test world of one real node, among members that the test simulates.
 
 use super::*;
 use crate::wire::gossip::{ContactInfo, FactVersion, Gossip, IndirectProbe, MemberState};
@@ -14,7 +14,7 @@ pub struct World {
 }
 
 impl World {
-    /// All members are known to be alive.
+    /// Creates a world in which all members are known to be alive.
     pub fn new(seed: u64, zones: &[&str]) -> Self {
         let mut ring = ring(1, 1..=zones.len() as u16);
         for (member, zone) in ring.members.iter_mut().zip(zones) {
@@ -50,12 +50,12 @@ impl World {
             incarnation: 0,
             epoch: ring.epoch,
             ring: ring.hash(),
-            // As the node's own, so nothing is compared.
+            // The node's own fingerprint, so that no comparison starts.
             fingerprint: self.members.fingerprints.all(),
         }
     }
 
-    /// A member says something.
+    /// Delivers a datagram from a member.
     pub fn hear(&mut self, from: MemberNumber, datagram: Datagram) {
         assert_eq!(self.try_hear(from, datagram), Ok(()));
     }
@@ -65,7 +65,7 @@ impl World {
         self.hear_at(addr, datagram)
     }
 
-    /// A datagram comes from this address.
+    /// Delivers a datagram from this address.
     pub fn hear_at(&mut self, addr: SocketAddr, datagram: Datagram) -> Result<(), Ignored> {
         let mut effects = Vec::new();
         let heard = self.members.on_datagram(self.now, addr, datagram, &mut effects);
@@ -102,14 +102,14 @@ impl World {
         self.hear(from, Datagram::Ack(beat));
     }
 
-    /// A member says whether another answered.
+    /// Delivers a relay's ack or nack.
     pub fn tell(&mut self, by: MemberNumber, target: MemberNumber, seq: u64, answered: bool) {
         let head = self.head(by);
         let errand = IndirectProbe { head, seq, target, answered, news: Vec::new() };
         self.hear(by, Datagram::Told(errand));
     }
 
-    /// Runs for this many seconds, or until this holds.
+    /// Runs for this many seconds, or until the condition holds.
     pub fn run(&mut self, length: f64, mut until: impl FnMut(&World) -> bool) {
         let end = self.now + Duration::from_secs_f64(length);
         while !until(self) && self.now < end {
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// The relays asked to try a member, with the number of the probe.
+    /// The relays that were asked to probe a member, with the probe's sequence number.
     pub fn asked(&self, target: MemberNumber) -> Vec<(MemberNumber, u64)> {
         let asked = self.said.iter().filter_map(|(to, datagram)| match datagram {
             Datagram::Ask(errand) if errand.target == target => Some((*to, errand.seq)),
