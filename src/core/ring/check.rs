@@ -1,4 +1,4 @@
-//! Whether a ring is valid. It may come from a node with a fault.
+//! Validation of a ring, which may come from a faulty node.
 
 use thiserror::Error;
 
@@ -10,7 +10,7 @@ use super::{Change, Feature, MemberNumber, Partition, Ring, is_name};
 pub struct RingError(pub String);
 
 impl Ring {
-    /// Whether the ring is valid. No code uses one that this refuses.
+    /// Checks that the ring is valid. No code uses a ring that fails this check.
     pub fn check(&self) -> Result<(), RingError> {
         let refuse = |why: &str| Err(RingError(why.to_owned()));
         if self.members.is_empty() || self.members.len() > usize::from(u16::MAX) {
@@ -51,7 +51,7 @@ impl Ring {
         if self.settings.copies == 0 { refuse("at least one copy is wanted") } else { Ok(()) }
     }
 
-    /// Whether a partition's change is valid.
+    /// Checks a partition's step, former replicas and goal.
     fn check_change(&self, partition: &Partition) -> Result<(), RingError> {
         let refuse = |why: &str| Err(RingError(why.to_owned()));
         let member = |number: &MemberNumber| self.member(*number).is_some();

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The ring's generation number: 1 for the founding ring, one more with every change.
+/// The ring's generation clock: 1 for the founding ring, and higher with every change.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Epoch(pub u32);
 
 impl Epoch {
-    /// Whether it is 0, which means unchanged since the founding.
+    /// Whether the epoch is 0, which marks a partition as unchanged since the founding.
     pub(super) fn is_founding(&self) -> bool {
         self.0 == 0
     }

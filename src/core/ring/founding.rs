@@ -1,18 +1,20 @@
 //! The first ring of a cluster.
 //!
-//! Invariant: all founders, given the same members, compute the same table; every member holds the same number of
-//! partitions, as far as zones allow; replica sets have distinct members, as many as copies or members.
+//! Invariants: all founders compute the same table from the same members. Every member holds the
+//! same number of partitions, as far as zones allow. A replica set has `copies` distinct members,
+//! or all members if there are fewer.
 
 use super::planner::plan;
 use super::{ClusterId, Epoch, Member, MemberNumber, Partition, Ring, SLOTS, Settings, Slot};
 use crate::causality::{RetiredActors, Secret};
 
-/// How many partitions there are for each member: enough that shares are even and a new member can take a little from
-/// each, few enough that the table stays small.
+/// How many partitions there are for each member: enough that shares are even and a new member can
+/// take a little from each, few enough that the table stays small.
 pub const PARTITIONS_PER_MEMBER: usize = 16;
 
-/// The founding ring of these members, in epoch 1. Seats are dealt out in rounds; if founders share a zone, the planner
-/// then spreads each set over zones, as it would at the first change after that.
+/// The founding ring of these members, in epoch 1. Replicas are assigned round robin. If founders
+/// share a zone, the planner then spreads each replica set over the zones, as it would at the first
+/// change.
 ///
 /// # Panics
 /// When `members` is empty or not in the ascending order of their numbers.
@@ -59,7 +61,7 @@ fn share_a_zone(members: &[Member]) -> bool {
     shared && zones.first() != zones.last()
 }
 
-/// The same ring with the planner's replica sets. No data have to move yet.
+/// A copy of the ring with the planner's replica sets. There is no data to move yet.
 fn planned(ring: Ring) -> Ring {
     let Some(target) = plan(&ring, |_| true) else { return ring };
     let replica_sets =
@@ -67,8 +69,9 @@ fn planned(ring: Ring) -> Ring {
     Ring { partitions: replica_sets.collect(), ..ring }
 }
 
-/// How many slots partition `index` of `count` has. The remainder goes, one slot each, to the partitions of whole
-/// rounds, in which all members have equally many seats, and then evenly over one more round.
+/// How many slots partition `index` of `count` has. The remainder of the division goes first to
+/// whole rounds of partitions, one slot each, because all members have equally many replicas in a
+/// round. What is left is spread evenly over one more round.
 fn slots(index: usize, count: usize, members: usize) -> u16 {
     let (least, over) = (usize::from(SLOTS) / count, usize::from(SLOTS) % count);
     let (round, place) = (index / members, index % members);
@@ -77,13 +80,15 @@ fn slots(index: usize, count: usize, members: usize) -> u16 {
     (least + usize::from(round < whole || (round == whole && spread))) as u16
 }
 
-/// The replica set of partition `index`. In each round of as many partitions as members, seat k goes round the members
-/// once, at a distance from seat 0 that changes each round, so that a member shares partitions with many others.
+/// The replica set of partition `index`. A round has as many partitions as there are members. In
+/// each round, the k-th replica visits every member once. Its distance from the first replica
+/// changes from round to round, so that a member shares partitions with many others.
 fn replica_set(index: usize, members: &[Member], copies: usize) -> Vec<MemberNumber> {
     let (round, place, size) = (index / members.len(), index % members.len(), members.len());
     let copies = copies.min(size);
     let mut distances: Vec<usize> = vec![0];
-    // Distances step by 1 + round, skipping those taken; with `size` values there are always enough.
+    // Distances step by 1 + round, skipping those taken; with `size` values there are always
+    // enough.
     let mut distance = 0;
     while distances.len() < copies {
         distance = (distance + 1 + round) % size;
@@ -123,7 +128,8 @@ mod tests {
     fn the_owners_of_a_row_stand_in_different_zones() {
         for count in [3, 4, 6, 9, 20] {
             let mut members = Vec::from_iter((1..=count).map(member));
-            // Neighbours by number share a zone: dealt out in rounds, replica sets would repeat it.
+            // Neighbours by number share a zone, so a plain round robin would repeat it in a
+            // replica set.
             let zone = |at: usize| if at < usize::from(count) / 3 { 1 } else { 2 + at % 2 };
             let zoned = members.iter_mut().enumerate();
             zoned.for_each(|(at, member)| member.zone = format!("z{}", zone(at)));

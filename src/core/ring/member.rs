@@ -67,27 +67,28 @@ pub fn is_name(text: &str) -> bool {
 /// A node that is in the ring.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Member {
-    /// Its short ID in this cluster.
+    /// The member's short ID in this cluster.
     pub number: MemberNumber,
-    /// Its data directory's ID.
+    /// The ID of the member's data directory.
     pub id: NodeId,
-    /// Its name for people.
+    /// The member's display name.
     pub name: String,
-    /// Its address, for TCP and UDP alike.
+    /// The member's address, for both TCP and UDP.
     pub addr: SocketAddr,
-    /// Replicas of a partition should not share a zone.
+    /// The member's failure zone. Replicas of a partition should not share a zone.
     pub zone: String,
-    /// Its share of the data, relative to the others'.
+    /// The member's share of the data, relative to the other members' weights.
     pub weight: u32,
-    /// The epoch when it joined. The oldest live member drives ring changes.
+    /// The epoch in which the member joined. The oldest live member drives ring changes.
     pub since: Epoch,
-    /// Whether it is leaving: it first hands over its data. Left out of the bytes while it stays.
+    /// Whether the member is handing over its data in order to leave. Not serialized while false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
 }
 
 impl Member {
-    /// Whether this node lost its directory and rejoined as `later`, which has the same name and address.
+    /// Whether this node lost its directory and rejoined as `later`, which has the same name and
+    /// address.
     pub fn became(&self, later: &Member) -> bool {
         self.number < later.number && (&self.name, self.addr) == (&later.name, later.addr)
     }

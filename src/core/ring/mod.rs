@@ -1,14 +1,17 @@
 //! Which member holds which data: tokens, slots, partitions, members, and their table.
 //!
-//! A key's [`Token`] is a fixed hash of its bucket and key. The top 14 bits are its [`Slot`], the unit of causality,
-//! repair and transfer, which never splits. A *partition* is a run of slots with one replica set, its `row`; there are
-//! about 16 per member (proportional partitions), so a cluster of any size is balanced and a change moves little. The
-//! table is explicit: sets are written down, not found by walking along tokens (consistent hashing after Karger et al.
-//! 1997, with an explicit preference list as in Dynamo, SOSP 2007, section 6.2, strategy 3).
+//! A key's [`Token`] is a fixed hash of its bucket and key. The top 14 bits are its [`Slot`], the
+//! unit of causality, repair and transfer, which is never split. A *partition* is a run of slots
+//! with one replica set. There are about 16 partitions per member (proportional partitions), so a
+//! cluster of any size is balanced and a change moves little data. The table is explicit: replica
+//! sets are stored, not found by walking along the tokens. This is consistent hashing (Karger et
+//! al. 1997) with an explicit preference list, as in Dynamo (SOSP 2007, section 6.2, strategy 3).
 //!
-//! Invariant: a [`Ring`] is a value, never edited in place; every slot lies in exactly one partition, and replica sets
-//! have distinct members. Not here: choosing the next ring (`control`), and which members are up: a guess, kept in the
-//! [`View`].
+//! Invariants: a [`Ring`] is a value that is never edited in place. Every slot lies in exactly one
+//! partition, and a replica set has distinct members.
+//!
+//! `control` chooses the next ring. Which members are up is not part of the ring, but a guess that
+//! the [`View`] holds.
 
 mod check;
 mod epoch;

@@ -1,6 +1,6 @@
 //! A partition: its replica set, and the step by which that is changing.
 //!
-//! Not here: which step comes next (`steps`).
+//! `steps` decides which step comes next.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,22 +9,22 @@ use super::{Epoch, MemberNumber, Slot};
 /// A run of consecutive slots with one replica set. It ends where the next begins.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Partition {
-    /// Its first slot.
+    /// The partition's first slot.
     pub first: Slot,
-    /// The replica set. All replicas are equal, whatever their order; a place in it is a *seat*.
+    /// The replica set: the members that hold the partition. All are equal, whatever their order.
     pub row: Vec<MemberNumber>,
-    /// The epoch of the replica set's last change or step: requests are fenced by it. Left out of the bytes while it is
-    /// 0: since the founding.
+    /// The epoch of the replica set's last change or step. Requests with an older epoch are fenced.
+    /// It is 0, and not serialized, if nothing has changed since the founding.
     #[serde(default, skip_serializing_if = "Epoch::is_founding")]
     pub since: Epoch,
-    /// The replica change under way, if any. One at a time.
+    /// The replica change in progress, if any. There is one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<Change>,
     /// The planned replica set, if it differs from the present one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Vec<MemberNumber>>,
-    /// Former replicas that still have a copy, from which the replicas pull. Each is removed from here once it reports
-    /// its copy dropped.
+    /// Former replicas that still have a copy, from which the replicas pull. Each is removed from
+    /// this list once it reports that it has dropped its copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<MemberNumber>,
 }
@@ -42,7 +42,8 @@ impl Partition {
         }
     }
 
-    /// Whether a member is a replica, was one before a change that is not settled, or will become one.
+    /// Whether a member is a replica, was one before a change that is not settled, or will become
+    /// one.
     pub fn concerns(&self, member: MemberNumber) -> bool {
         let changes = match &self.change {
             None => false,
@@ -58,7 +59,7 @@ impl Partition {
             || self.goal.as_ref().is_some_and(|goal| goal.contains(&member))
     }
 
-    /// Its replica set after the change under way, if any.
+    /// The replica set that the partition will have after the change in progress, if any.
     pub fn heading(&self) -> Vec<MemberNumber> {
         let mut replica_set = self.row.clone();
         match &self.change {
@@ -71,7 +72,7 @@ impl Partition {
         replica_set
     }
 
-    /// The new replica, which copies and has no vote yet.
+    /// The new replica that is still copying, and does not count for quorums yet.
     pub fn incoming(&self) -> Option<MemberNumber> {
         match &self.change {
             Some(Change::Prepare { incoming, .. }) => Some(*incoming),
@@ -79,7 +80,7 @@ impl Partition {
         }
     }
 
-    /// The replica that may still be settling, and the replica sets it must pull from.
+    /// The replica that may still be settling, and the earlier replica sets that it must pull from.
     pub fn settling(&self) -> Option<(MemberNumber, &[Vec<MemberNumber>])> {
         match &self.change {
             Some(Change::Settle { incoming, before }) => Some((*incoming, before)),
@@ -87,7 +88,7 @@ impl Partition {
         }
     }
 
-    /// Each replica set since the last settled one, without the present.
+    /// Each replica set since the last settled one, without the current set.
     pub fn before(&self) -> &[Vec<MemberNumber>] {
         match &self.change {
             Some(Change::Settle { before, .. }) => before,
@@ -96,12 +97,13 @@ impl Partition {
         }
     }
 
-    /// Whether writes are sent to a member: to replicas and to a new one.
+    /// Whether writes are sent to a member, because it is a replica or an incoming one.
     pub fn is_sent(&self, member: MemberNumber) -> bool {
         self.row.contains(&member) || self.incoming() == Some(member)
     }
 
-    /// Whether a member has a copy, or part of one: whether it is one of the [`Partition::parties`].
+    /// Whether a member has a copy, or part of one: whether it is one of the
+    /// [`Partition::parties`].
     pub fn is_party(&self, member: MemberNumber) -> bool {
         let before = self.settling().map_or(&[][..], |(_, before)| before);
         self.is_sent(member)
@@ -123,8 +125,9 @@ impl Partition {
     }
 }
 
-/// How many of a set of `owners` replicas a new one must pull from, so that it misses no write quorum of that set, and
-/// none can form once so many refuse it: `owners - majority + 1`.
+/// How many members of a replica set of this size a new replica must pull from: `size - majority +
+/// 1`. That many overlap every write quorum of the set, and once they are fenced no further quorum
+/// can form.
 pub fn enough(replicas: usize) -> usize {
     replicas - (replicas / 2 + 1) + 1
 }
@@ -132,28 +135,30 @@ pub fn enough(replicas: usize) -> usize {
 /// A step in the change from one replica to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// Writes also go to `incoming`, which copies the data. It has no vote, and is no replica yet.
+    /// Writes also go to `incoming`, which copies the data. It is not a replica yet, and does not
+    /// count for quorums.
     Prepare {
         /// The new replica.
         incoming: MemberNumber,
-        /// The old replica, which still votes; `None` when one is added.
+        /// The old replica, which still counts; `None` if a replica is added.
         outgoing: Option<MemberNumber>,
     },
-    /// `incoming` is a replica, but does not count before it has pulled from enough fenced replicas of each set in
-    /// `before`.
+    /// `incoming` is a replica, but does not count before it has pulled from enough fenced replicas
+    /// of each set in `before`.
     Settle {
         /// The new replica.
         incoming: MemberNumber,
-        /// Each replica set since the last settled one, oldest first. Members named here may have left the cluster.
+        /// Each replica set since the last settled one, oldest first. Members named here may have
+        /// left the cluster.
         before: Vec<Vec<MemberNumber>>,
     },
-    /// The set is one replica smaller. All others count, but none of them changes before a majority has pulled from
-    /// `lost`, after its fence, or from enough of `before`: until then a write may be on fewer than a majority of the
-    /// set.
+    /// The replica set has lost one member. The others all count. The set does not change again
+    /// until a majority of it has pulled from `lost`, after its fence, or from enough of `before`.
+    /// Until then a write may be on less than a majority of the set.
     Cover {
         /// The removed replica. It has a copy, but may have left the cluster.
         lost: MemberNumber,
-        /// The replica set before.
+        /// The previous replica set.
         before: Vec<MemberNumber>,
     },
 }

@@ -1,8 +1,8 @@
 //! The effects of a ring change, before it is decided.
 //!
-//! Invariant: it depends only on two rings and on which members are up, and changes nothing. It counts slots and
-//! replicas; bytes and seconds follow from the size of a slot and the speed at which members copy. Not here:
-//! formatting.
+//! Invariant: a preview depends only on two rings and on which members are up, and changes nothing.
+//! It counts slots and replicas. The caller derives bytes and seconds from the size of a slot and
+//! the speed at which members copy.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,12 @@ pub struct Preview {
     pub members: Vec<Share>,
     /// Copies between members, by ascending numbers.
     pub links: Vec<Link>,
-    /// Partitions, old and new: a cut moves nothing.
+    /// The number of partitions before and after. A split moves no data.
     pub partitions: (usize, usize),
     /// Partitions with a replica change.
     pub replica_sets: usize,
-    /// How many of these have so few live replicas that one more failure during the change stops quorums.
+    /// How many of these have so few live replicas that one more failure during the change stops
+    /// quorums.
     pub at_risk: usize,
     /// Partitions with two replicas in one zone afterwards.
     pub zones_shared: usize,
@@ -30,9 +31,9 @@ pub struct Preview {
 pub struct Share {
     /// The member.
     pub member: MemberNumber,
-    /// Its slots now.
+    /// The member's slots now.
     pub before: u32,
-    /// Its planned slots.
+    /// The member's planned slots.
     pub after: u32,
     /// Slots copied from others.
     pub copies: u32,
@@ -42,7 +43,8 @@ pub struct Share {
     pub leaves: bool,
 }
 
-/// The slots one member would copy from another. An estimate: it pulls from any node that is up.
+/// The slots that one member would copy from another. This is an estimate, because a member pulls
+/// from any replica that is up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
     /// Sender.
@@ -119,7 +121,8 @@ pub fn preview(ring: &Ring, planned: &Ring, is_up: impl Fn(MemberNumber) -> bool
     }
 }
 
-/// The source of a copy: the outgoing replica, if it is up, else the live replica that sends least so far.
+/// The source of a copy: the outgoing replica, if it is up, else the live replica that sends least
+/// so far.
 fn source(
     shares: &BTreeMap<MemberNumber, Share>,
     replica_set: &[MemberNumber],

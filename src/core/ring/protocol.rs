@@ -1,10 +1,11 @@
-//! Features that every member must have before any member uses them, and the protocol that turns each on.
+//! Features that every member must have before any member uses them, and the protocol that turns
+//! each on.
 //!
-//! A ring records the protocol that its cluster has switched to. The leader raises it once every member speaks a newer
-//! one, and older nodes are refused from then on. A new feature is a variant of [`Feature`] with the next number, and
-//! an entry in [`Feature::ALL`].
+//! A ring records the protocol that its cluster has switched to. The leader raises it once every
+//! member speaks a newer one, and older nodes are refused from then on. A new feature is a variant
+//! of [`Feature`] with the next number, and an entry in [`Feature::ALL`].
 //!
-//! Invariant: the protocol of a cluster never falls. Not here: when the leader switches (`control`).
+//! Invariant: the protocol of a cluster never decreases. `control` decides when to switch.
 
 use super::Ring;
 

@@ -1,7 +1,7 @@
 //! The ring: one epoch's members, partitions and settings.
 //!
-//! Invariant (`check` sees to it before any ring is used): partitions ascend from slot 0 and cover all slots; a
-//! replica set has distinct members; numbers and IDs are unique.
+//! Invariants, which `check` enforces before any ring is used: partitions ascend from slot 0 and
+//! cover all slots, a replica set has distinct members, and member numbers and IDs are unique.
 
 use std::hash::Hasher;
 use std::net::SocketAddr;
@@ -18,17 +18,17 @@ use crate::pack::{is_zero, pack};
 /// Settings on which all members agree.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Settings {
-    /// The wanted number of copies.
+    /// The replication factor.
     pub copies: u8,
-    /// Whether rebalancing waits for an operator when a node joins. Left out of the bytes if not.
+    /// Whether rebalancing waits for an operator when a node joins. Not serialized while false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub manual: bool,
-    /// The numbers of clients' tokens that are revoked. Left out of the bytes while empty.
+    /// The numbers of revoked access tokens. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<u32>,
 }
 
-/// The most tokens that can be revoked at a time.
+/// The most access tokens that can be revoked at a time.
 pub const REVOKED_MAX: usize = 1_000;
 
 impl Default for Settings {
@@ -52,47 +52,48 @@ pub struct Ring {
     pub partitions: Vec<Partition>,
     /// Other settings.
     pub settings: Settings,
-    /// The key that authenticates context tokens.
+    /// The key that authenticates the causal contexts given to clients.
     pub secret: Secret,
-    /// Retired actors, which never write again. A later ring lists these first, in this order, then more. Left out of
-    /// the bytes while it is empty.
+    /// Retired actors, which never write again. A later ring only appends to this list. Not
+    /// serialized while empty.
     #[serde(default, skip_serializing_if = "RetiredActors::is_empty")]
     pub dead: RetiredActors,
-    /// The highest member number that was ever given: none is given twice. Left out of the bytes while it is 0, as in
-    /// the founding ring.
+    /// The highest member number that was ever assigned, so that none is assigned twice. Not
+    /// serialized while 0, as in the founding ring.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub highest: u16,
     /// Whether the operator has paused rebalancing between two steps.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
-    /// How often an operator forced an epoch without a quorum. Nodes on the other side have another lineage and are
-    /// kept out.
+    /// How often an operator forced an epoch without a quorum. Nodes on the other side have another
+    /// lineage and are kept out.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lineage: u16,
-    /// Members whose copies an operator has given up, in that order. Some may have left. No node waits for data that
-    /// only they had.
+    /// Members whose copies an operator has given up, in that order. Some may have left. No node
+    /// waits for data that only they had.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<MemberNumber>,
-    /// Members that left while down and were not given up. Left out of the bytes while empty.
+    /// Members that left while they were down, and were not given up. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub away: Vec<Away>,
-    /// The protocol that the cluster has switched to: every member speaks it (see [`Ring::has`]). 0 before the first
-    /// switch, and then left out of the bytes, so that earlier releases compute the same hash.
+    /// The protocol that the cluster has switched to, which every member speaks (see
+    /// [`Ring::has`]). It is 0 before the first switch, and then not serialized, so that earlier
+    /// releases compute the same hash.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub protocol: u16,
 }
 
-/// A member that left while it did not answer. Only its disk may hold some writes, so its actors are not retired before
-/// it rejoins or an operator gives it up.
+/// A member that left while it did not answer. Only its disk may hold some writes, so its actors
+/// are not retired before it rejoins or an operator gives it up.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Away {
-    /// Its number as a member.
+    /// The number that the node had as a member.
     pub number: MemberNumber,
-    /// Its data directory's ID.
+    /// The ID of the node's data directory.
     pub id: NodeId,
-    /// Its name for people.
+    /// The node's display name.
     pub name: String,
-    /// Its last address. A node that joins with this name and address is its successor.
+    /// The node's last address. A node that joins with this name and address is its successor.
     pub addr: SocketAddr,
 }
 
@@ -110,7 +111,7 @@ impl Ring {
         &self.partitions[self.partition_index(slot)]
     }
 
-    /// The place of a slot's partition among [`Ring::partitions`].
+    /// The index of a slot's partition in [`Ring::partitions`].
     pub fn partition_index(&self, slot: Slot) -> usize {
         self.partitions.partition_point(|partition| partition.first <= slot) - 1
     }
@@ -122,13 +123,14 @@ impl Ring {
         (first..end).filter_map(Slot::new)
     }
 
-    /// The members that should hold a slot.
+    /// The replica set of a slot.
     pub fn replica_set(&self, slot: Slot) -> &[MemberNumber] {
         &self.partition(slot).row
     }
 
-    /// The other members in the order in which they stand in for a key's down replicas: by rendezvous hash (Thaler,
-    /// Ravishankar 1998), so that every coordinator picks the same ones. Leaving members take no new hints.
+    /// The fallbacks for hinted handoff: the other members, in the order in which they stand in for
+    /// a key's down replicas. The order is by rendezvous hash (Thaler, Ravishankar 1998), so that
+    /// every coordinator picks the same ones. Leaving members take no new hints.
     pub fn fallbacks(&self, token: Token) -> Vec<MemberNumber> {
         let replica_set = self.replica_set(token.slot());
         let others =
@@ -138,15 +140,15 @@ impl Ring {
         others
     }
 
-    /// How many of a replica set a new replica must pull from: [`enough`] of them, or all that are not lost if those
-    /// are fewer.
+    /// How many of a replica set a new replica must pull from: [`enough`] of them, or all that are
+    /// not lost if those are fewer.
     pub fn needed(&self, replicas: &[MemberNumber]) -> usize {
         let left = replicas.iter().filter(|replica| !self.lost.contains(replica)).count();
         enough(replicas.len()).min(left)
     }
 
-    /// How many of a replica set this new replica must pull from. It may have been in that set before, and does not
-    /// pull from itself.
+    /// How many of a replica set this new replica must pull from. It may have been in that set
+    /// before, and does not pull from itself.
     pub fn needed_by(&self, newcomer: MemberNumber, replicas: &[MemberNumber]) -> usize {
         let others =
             replicas.iter().filter(|replica| **replica != newcomer && !self.lost.contains(replica));
@@ -158,8 +160,8 @@ impl Ring {
         self.members.iter().any(|other| member.became(other))
     }
 
-    /// Records of members that go: they may have data that no other node has, unless an operator gave them up, or they
-    /// have rejoined.
+    /// The records to keep of departing members, which may have data that no other node has.
+    /// Members that an operator gave up, or that have rejoined, need none.
     pub fn left_behind(&self, goes: impl Fn(&Member) -> bool) -> Vec<Away> {
         let nothing =
             |member: &Member| self.lost.contains(&member.number) || self.is_reborn(member);
@@ -170,7 +172,8 @@ impl Ring {
             .collect()
     }
 
-    /// The wanted size of a replica set: the number of copies, or of members that stay if that is less.
+    /// The wanted size of a replica set: the number of copies, or of members that stay if that is
+    /// less.
     pub fn wanted(&self) -> usize {
         let staying = self.members.iter().filter(|member| !member.leaving).count();
         usize::from(self.settings.copies).min(staying)
@@ -188,7 +191,7 @@ impl Ring {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// A hash of everything in it. Equal epochs with different hashes are a fork.
+    /// A hash of the whole ring. Equal epochs with different hashes are a fork.
     pub fn hash(&self) -> u64 {
         let bytes = pack(self);
         let mut hasher = SipHasher24::new();

@@ -1,8 +1,8 @@
 //! Where a key lies: its token, and the slot that the token falls into.
 //!
-//! Invariant: the token of a bucket and key is the same on every machine and in every release; the
-//! frozen vectors in `tokens.txt` hold it to that. The key of the hash is public: it spreads keys, it
-//! does not protect.
+//! Invariant: the token of a bucket and key is the same on every machine and in every release. The
+//! frozen vectors in `tokens.txt` check that. The hash key is public: the hash spreads keys, but
+//! does not protect against chosen keys.
 
 use std::fmt;
 use std::hash::Hasher;
@@ -18,7 +18,7 @@ pub const SLOTS: u16 = 1 << 14;
 
 const HASH_KEY: [u8; 16] = *b"ringdove token 1";
 
-/// A key's place on the ring: SipHash-2-4 of its bucket and key under a fixed key.
+/// A key's position on the ring: SipHash-2-4 of its bucket and key under a fixed hash key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
@@ -34,7 +34,7 @@ impl Token {
         Token(SipHasher24::new_with_key(&HASH_KEY).hash(key))
     }
 
-    /// The token of a key in a bucket, without a copy of both.
+    /// The token of a key in a bucket, computed without concatenating the two.
     pub fn of_parts(bucket: &str, key: &[u8]) -> Self {
         let mut hasher = SipHasher24::new_with_key(&HASH_KEY);
         [&[bucket.len() as u8], bucket.as_bytes(), key]
@@ -43,7 +43,7 @@ impl Token {
         Token(hasher.finish())
     }
 
-    /// The slot it falls into.
+    /// The slot that the token falls into.
     pub fn slot(self) -> Slot {
         Slot((self.0 >> 50) as u16)
     }
@@ -88,7 +88,7 @@ impl Slot {
         (number < SLOTS).then_some(Slot(number))
     }
 
-    /// Its number, below [`SLOTS`].
+    /// The slot's number, below [`SLOTS`].
     pub fn number(self) -> u16 {
         self.0
     }
@@ -98,15 +98,15 @@ impl Slot {
         (0..SLOTS).map(Slot)
     }
 
-    /// The lowest token that falls into it.
+    /// The lowest token that falls into the slot.
     pub fn first_token(self) -> Token {
         Token(u64::from(self.0) << 50)
     }
 
-    /// Which of a node's `shards` (a power of two) holds it.
+    /// Which of a node's `shards` (a power of two) holds the slot.
     #[inline]
     pub fn shard(self, shards: u16) -> u16 {
-        // Each frame asks several times, and a division takes long.
+        // This runs several times per frame, and a division is slow.
         if shards.is_power_of_two() { self.0 & (shards - 1) } else { self.0 % shards.max(1) }
     }
 }

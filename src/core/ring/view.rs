@@ -1,8 +1,9 @@
 //! The cluster as shards know it: a ring, and a guess at which nodes are up.
 //!
-//! The control machine publishes a new view whenever either changes; shards keep the last one they were given.
-//! Invariant: the ring part is decided and the same everywhere; the liveness part is this node's own opinion, used only
-//! to choose which nodes to ask.
+//! The control machine publishes a new view whenever either changes, and shards keep the last one.
+//!
+//! Invariant: the ring is decided, and the same on every node. Liveness is this node's own opinion,
+//! and is used only to choose which nodes to ask.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,18 +13,18 @@ use super::{MemberNumber, Ring, Slot};
 /// This node's opinion of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Liveness {
-    /// It answers heartbeats and its data lanes are open.
+    /// The member answers heartbeats, and its data lanes are open.
     Up,
-    /// It does not, for now.
+    /// The member does not answer at present, or its data lanes are closed.
     Down,
 }
 
 /// The facts a shard needs to talk to another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Peer {
-    /// Whether it seems to be up.
+    /// Whether the member seems to be up.
     pub liveness: Liveness,
-    /// How many shards it has: a slot lies in its shard `slot mod shards`.
+    /// How many shards the member has. A slot lies in its shard `slot mod shards`.
     pub shards: u16,
 }
 
@@ -34,14 +35,15 @@ pub struct View {
     pub me: MemberNumber,
     /// The ring in force.
     pub ring: Arc<Ring>,
-    /// Whether a member remembers more of this node's logs than they hold: synced data are missing.
+    /// Whether a member remembers more of this node's logs than they hold, so that durable data is
+    /// missing.
     pub rolled_back: bool,
     /// Every other member. One that is missing has never answered, and is down.
     pub peers: BTreeMap<MemberNumber, Peer>,
 }
 
 impl View {
-    /// Whether this node owns a slot.
+    /// Whether this node is a replica of a slot.
     pub fn is_replica(&self, slot: Slot) -> bool {
         self.ring.replica_set(slot).contains(&self.me)
     }

@@ -1,22 +1,24 @@
-//! Passing on: replicas that move in this plan anyway are redirected, for free, until the loads are even.
+//! Redirects replicas that this plan moves anyway, which costs nothing, until the loads are even.
 //!
-//! A new replica in this plan may as well go to another member. Often the member that lacks slots has that partition
-//! already. Then a third one takes it, and passes on another of its new replicas, and so on: an augmenting path (Ford,
-//! Fulkerson 1956). Only imbalance that no such path removes costs a move.
+//! A replica that is new in this plan may as well go to another member. Often the member that lacks
+//! slots already has that partition. Then a third member takes it and passes on another of its own
+//! new replicas, and so on. This is an augmenting path (Ford, Fulkerson 1956). Only imbalance that
+//! no such path removes costs an extra move, in `balance`.
 //!
-//! Invariant: every path takes slots from a member with too many to one with too few, and the load of those between
-//! stays the same; so it ends. Parts with a change under way are left alone. Not here: replicas that move for balance
-//! alone (`balance`).
+//! Invariants: every path takes slots from a member with too many to one with too few, and leaves
+//! the load of those in between unchanged, so the process ends. Partitions with a change in
+//! progress are left alone.
 
 use std::collections::VecDeque;
 
 use super::draft::Draft;
 use super::pairs::MemberIndex;
 
-/// Paths are sought for at most so many new seats times members; beyond that only direct moves.
+/// Paths are searched only while the number of new replicas times members is at most this. Beyond
+/// it, only direct transfers are made.
 const PAIRS_MAX: usize = 1 << 20;
 
-/// A seat in a part, and its new member.
+/// One edge of a path: a new replica of a partition goes to another member.
 #[derive(Debug, Clone, Copy)]
 struct Pass {
     at: usize,
@@ -25,8 +27,8 @@ struct Pass {
 }
 
 impl Draft<'_> {
-    /// Passes new seats on until no path leads from a member with a slot too many to one with one too few; cuts parts
-    /// up to `most`.
+    /// Redirects new replicas until no path leads from a member above its quota to one below it.
+    /// Splits partitions until there are `most`.
     pub(super) fn pass_on(&mut self, most: usize) {
         let new = (0..self.parts.len()).flat_map(|at| self.new_replicas(at)).count();
         if new.saturating_mul(self.load.len()) > PAIRS_MAX {
@@ -53,7 +55,8 @@ impl Draft<'_> {
         members.max_by(|a, b| self.excess(*a).total_cmp(&self.excess(*b)).then(b.cmp(a)))
     }
 
-    /// The shortest path of new seats from `from` to a member that lacks slots.
+    /// The shortest path of new replicas from `from` to a member that lacks slots, by breadth-first
+    /// search.
     fn path(&self, from: MemberIndex, most: usize) -> Option<Vec<Pass>> {
         let mut came: Vec<Option<Pass>> = vec![None; self.load.len()];
         let mut next = VecDeque::from([from]);
@@ -63,7 +66,7 @@ impl Draft<'_> {
                     continue;
                 }
                 let path = trace(&came, from, giver);
-                // Every pass may cut a part.
+                // Every edge of the path may split a partition.
                 if self.parts.len() + path.len() >= most {
                     return None;
                 }
@@ -78,7 +81,8 @@ impl Draft<'_> {
         None
     }
 
-    /// The largest part in which `giver` has a new seat that `to` could take, and that is not on the path yet.
+    /// The largest partition, not yet on the path, of which `giver` has a new replica that `to`
+    /// could take.
     fn movable_part(&self, giver: MemberIndex, to: MemberIndex, path: &[Pass]) -> Option<usize> {
         let fits = |at: &usize| {
             let part = &self.parts[*at];

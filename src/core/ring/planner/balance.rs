@@ -1,29 +1,31 @@
-//! Evening out: members with too much give seats to others.
+//! Evens out the load: members above their quota give replicas to members below it.
 //!
-//! Invariant: every step brings the two members nearer to their quotas than they were, taken together, so it ends; a
-//! seat that is new in this plan anyway moves first, because that costs nothing.
+//! Invariants: every step brings its two members, taken together, closer to their quotas, so the
+//! process ends. A replica that is new in this plan moves first, because redirecting it costs
+//! nothing.
 
 use std::cmp::Reverse;
 
 use super::draft::Draft;
 use super::pairs::MemberIndex;
 
-/// The most parts per member after cuts for balance.
+/// The most partitions per member that splitting for balance may create.
 pub(super) const MAX_PARTS_PER_MEMBER: usize = 24;
-/// How many more per member if there are that many already.
+/// How many more partitions per member may be created if there are that many already.
 pub(super) const EXTRA_PARTS_PER_MEMBER: usize = 4;
 
-/// How far from its quota a member may stay: one part in a hundred, or half a slot.
+/// How far from its quota a member may stay: 1%, or half a slot if that is more.
 const TOLERANCE: f64 = 0.01;
 
 /// How many others are tried for a detour through a third member.
 const MAX_DETOURS: usize = 4;
 
-/// A part, and the seat in it that moves.
+/// A partition, and the position in its replica set that changes hands.
 type Position = (usize, usize);
 
 impl Draft<'_> {
-    /// Evens out until all members are near their quota, or nothing helps; cuts parts up to `most`.
+    /// Moves replicas until all members are near their quota, or no move helps. Splits partitions
+    /// until there are `most`.
     pub(super) fn even_out(&mut self, most: usize) {
         let mut stuck = vec![false; self.load.len()];
         while let Some(member) = self.furthest(&stuck) {
@@ -31,7 +33,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Brings a member nearer to its quota, with the furthest one on the other side that can.
+    /// Brings a member closer to its quota by one transfer, with the most unbalanced partner that
+    /// allows one. Returns whether it did.
     fn rebalance_member(&mut self, member: MemberIndex, most: usize) -> bool {
         let over = self.excess(member) > 0.0;
         let mut tried = vec![false; self.load.len()];
@@ -40,6 +43,7 @@ impl Draft<'_> {
         while let Some(other) = self.other_side(over, &tried) {
             tried[other] = true;
             let (from, to) = if over { (member, other) } else { (other, member) };
+            // A slot is the smallest unit, so a transfer could not narrow this gap.
             if self.excess(from) - self.excess(to) <= 1.0 {
                 break;
             }
@@ -62,14 +66,15 @@ impl Draft<'_> {
         members.filter(beyond).max_by(|a, b| rate(a).total_cmp(&rate(b)).then(b.cmp(a)))
     }
 
-    /// The furthest on the other side, in slots.
+    /// The untried member that is furthest from its quota in the opposite direction, in slots.
     fn other_side(&self, over: bool, tried: &[bool]) -> Option<MemberIndex> {
         let away = |member: &MemberIndex| self.excess(*member) * if over { -1.0 } else { 1.0 };
         let members = (0..self.load.len()).filter(|m| !tried[*m] && self.quota.slots[*m] > 0.0);
         members.max_by(|a, b| away(a).total_cmp(&away(b)).then(b.cmp(a)))
     }
 
-    /// Gives one seat of `from` to `to`, if that helps: a part that fits, or a piece cut off one.
+    /// Transfers one replica from `from` to `to`, if that helps. It is a whole partition of a
+    /// fitting size, or a piece split off a larger one.
     fn transfer(&mut self, from: MemberIndex, to: MemberIndex, most: usize) -> bool {
         let apart = self.excess(from) - self.excess(to);
         let (spare, lack) = (self.excess(from).max(0.0), (-self.excess(to)).max(0.0));
@@ -77,8 +82,8 @@ impl Draft<'_> {
         let wanted = wanted.round().max(1.0);
         let fitting = |at: &usize| self.fits(&self.parts[*at], to, Some(from));
         let size = |at: usize| f64::from(self.parts[at].slots);
-        // First parts that are new to `from`, then those whose replicas share little with `to`, then the largest that
-        // fits.
+        // Prefer partitions whose transfer copies no extra data, then those whose replicas share
+        // little with `to`, then the largest that fits.
         let free = |at: usize| {
             let base = &self.parts[at].base;
             base.contains(&to) || !base.contains(&from)
@@ -93,6 +98,7 @@ impl Draft<'_> {
         let cut = fitting.iter().copied().filter(|at| size(*at) > wanted).filter(whole);
         let cut =
             cut.min_by_key(|at| (!free(*at), alike(*at), self.parts[*at].slots, spread(*at, to)));
+        // As a last resort overshoot, as long as the gap between the two members still narrows.
         let least = fitting.iter().copied().filter(|at| size(*at) < apart);
         let least = least.min_by_key(|at| (self.parts[*at].slots, spread(*at, to)));
         let at = match (best, cut, least) {
@@ -109,7 +115,8 @@ impl Draft<'_> {
         true
     }
 
-    /// Gives a seat of `from` to a third member, which gives one just as large to `to`: where zones leave no other way.
+    /// Transfers a replica from `from` to a third member, which gives an equally large one to `to`.
+    /// Used where zones forbid a direct transfer.
     fn transfer_via_third(&mut self, from: MemberIndex, to: MemberIndex) -> bool {
         let apart = self.excess(from) - self.excess(to);
         let fits = |at: usize, giver, taker| self.fits(&self.parts[at], taker, Some(giver));
@@ -140,7 +147,8 @@ impl Draft<'_> {
     }
 }
 
-/// Hashes a part and a member, so that a member shares parts with many others, not with one.
+/// Hashes a partition and a member to break ties, so that a member shares partitions with many
+/// others.
 fn spread(at: usize, member: MemberIndex) -> u64 {
     let mut x = (at as u64) << 20 ^ member as u64;
     // The finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).

@@ -1,6 +1,7 @@
 //! A draft of the table: partitions with their present and their planned replica sets.
 //!
-//! Members are given by their place in the ring's list. Invariant: `held` and `load` match `parts`.
+//! Members are identified by their index in the ring's list. Invariant: `held` and `load` match
+//! `parts`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -15,11 +16,11 @@ use crate::ring::{Partition, Ring, SLOTS, Slot};
 pub(super) struct Part {
     pub first: u16,
     pub slots: u16,
-    /// Whether it may be cut: no change is under way or was just undone.
+    /// Whether the partition may be split: no change is in progress, and none was just undone.
     pub splittable: bool,
-    /// Its present or next replica set.
+    /// The partition's replica set, after any change in progress.
     pub base: Vec<MemberIndex>,
-    /// The planned replica set. A seat that is not filled yet is `None`.
+    /// The planned replica set. A position that is not filled yet is `None`.
     pub replica_set: Vec<Option<MemberIndex>>,
 }
 
@@ -77,7 +78,7 @@ impl<'a> Draft<'a> {
         draft
     }
 
-    /// Cuts the largest partitions in halves until there are `wanted`, or none is left to cut.
+    /// Splits the largest partitions in half until there are `wanted`, or none can be split.
     pub(super) fn cut(&mut self, wanted: usize) {
         let size = |(at, part): (usize, &Part)| (part.slots, Reverse(part.first), at);
         let parts = self.parts.iter().enumerate();
@@ -96,7 +97,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Cuts a partition after its first `slots`; the place of the rest.
+    /// Splits a partition after its first `slots`, and returns the index of the rest.
     pub(super) fn cut_off(&mut self, at: usize, slots: u16) -> usize {
         let part = &mut self.parts[at];
         assert!(part.splittable && 0 < slots && slots < part.slots, "a cut leaves two parts");
@@ -116,7 +117,8 @@ impl<'a> Draft<'a> {
         self.load[member] - self.quota.slots[member]
     }
 
-    /// The same relative to the quota: infinite for a member that should hold nothing.
+    /// A member's excess relative to its quota. It is infinite for a member that should hold
+    /// nothing but does.
     pub(super) fn excess_rate(&self, member: MemberIndex) -> f64 {
         let quota = self.quota.slots[member];
         if quota > 0.0 { self.excess(member) / quota } else { self.load[member] * f64::INFINITY }
@@ -127,7 +129,8 @@ impl<'a> Draft<'a> {
         part.replicas().filter(|replica| self.quota.zones[*replica] == zone).count()
     }
 
-    /// Takes seats from leaving members, from zones that repeat too often, and from sets that are too large.
+    /// Removes replicas from leaving members, from zones that repeat too often, and from sets that
+    /// are too large.
     pub(super) fn remove_excess_replicas(&mut self) {
         for at in 0..self.parts.len() {
             while let Some(seat) = self.one_too_many(at) {
@@ -149,7 +152,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The seat that a part has to give up first, if any.
+    /// The position of the replica that a partition must give up first, if any.
     fn one_too_many(&self, at: usize) -> Option<usize> {
         let part = &self.parts[at];
         let too_long = part.replicas().count() > self.quota.copies;
@@ -166,7 +169,8 @@ impl<'a> Draft<'a> {
         must.or_else(|| seats().max_by(worst).filter(|_| too_long)).map(|(seat, _)| seat)
     }
 
-    /// Fills free seats, largest parts first, from the zone, and then the member, that lacks most.
+    /// Fills the empty positions, largest partitions first. Each goes to the zone, and then the
+    /// member, that is furthest below its quota.
     pub(super) fn fill(&mut self) {
         let mut lacking = Lacking::of(self);
         let mut order: Vec<usize> = (0..self.parts.len()).collect();
@@ -183,8 +187,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The member for a seat that only down members could have if zones were kept apart, preferably one that has the
-    /// part already. A ring that can change now is better than one that waits; it is soon planned again.
+    /// The member for a position that only down members could fill without repeating a zone. One
+    /// that already has the partition is preferred. A ring that can change now is better than one
+    /// that waits, and it is soon planned again.
     fn stand_in(
         &self,
         part: &Part,
@@ -195,7 +200,8 @@ impl<'a> Draft<'a> {
         free.min_by_key(|member| (repeats(*member), !part.base.contains(member)))
     }
 
-    /// Whether a member may take a seat in a part from `instead`.
+    /// Whether a member may become a replica of a partition, in place of `instead` if that is
+    /// given.
     pub(super) fn fits(
         &self,
         part: &Part,
@@ -216,7 +222,7 @@ impl<'a> Draft<'a> {
         self.pairs.with(member, others)
     }
 
-    /// Gives a seat to a member.
+    /// Puts a member at a position of a partition's replica set, replacing any member there.
     pub(super) fn assign(&mut self, at: usize, assign: usize, member: MemberIndex) {
         let part = &mut self.parts[at];
         let slots = f64::from(part.slots);
@@ -245,15 +251,15 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Zones and their members, those that lack most first.
+/// Zones and their members, ordered by how far they are below their quotas.
 struct Lacking {
     zones: BTreeSet<(i64, usize)>,
-    /// By zone.
+    /// The excess of each zone, which is negative if the zone lacks slots.
     lacks: Vec<i64>,
     members: Vec<BTreeSet<(i64, MemberIndex)>>,
 }
 
-/// Slots as a whole number, fine enough to sort by.
+/// A fractional number of slots as an integer, precise enough to sort by.
 fn sort_key(slots: f64) -> i64 {
     (slots * 1024.0).round() as i64
 }

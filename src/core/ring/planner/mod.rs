@@ -1,18 +1,31 @@
 //! Plans the replica sets of a ring.
 //!
-//! It turns a ring, whose members have a weight, a zone and may be leaving, into a target for every partition. First
-//! the largest partitions are cut until there are [`PARTITIONS_PER_MEMBER`] for each member that stays; a cut is
-//! metadata. Then replicas are taken from leaving members, from sets that are too large, and from zones that repeat.
-//! Missing replicas go to the members that lack most, and are passed on along paths while that is free. The rest is
-//! evened out replica by replica, from members with too much to those with too little, so that nothing moves twice, and
-//! replica sets differ. Each set is chosen by itself, not by walking along tokens, which makes this simple: the
-//! explicit table is an idea of Garage's layout and Dynamo (SOSP 2007, 6.2, strategy 3).
+//! The planner turns a ring, whose members have a weight and a zone and may be leaving, into a
+//! target for every partition:
 //!
-//! Invariant: pure and deterministic; a replica set has distinct members that stay, as many as copies are wanted and
-//! there are members; no zone repeats more often than it must. A partition with a change under way is not cut, and its
-//! target follows from what it is changing to. Nothing moves because a member is merely down; but a down member gets no
-//! new partitions, unless the others are too few, because these could not go on. Not here: the steps on the way
-//! (`steps`).
+//! 1. The largest partitions are split until there are [`PARTITIONS_PER_MEMBER`] for each member
+//!    that stays. A split moves no data.
+//! 2. Replicas are removed from leaving members, from sets that are too large, and from zones that
+//!    repeat.
+//! 3. Missing replicas go to the members furthest below their quota, and are redirected along
+//!    augmenting paths while that costs nothing.
+//! 4. The remaining imbalance is evened out one replica at a time, so that nothing moves twice and
+//!    replica sets differ from each other.
+//!
+//! Each replica set is chosen by itself, not by walking along tokens, which keeps this simple. The
+//! explicit table is an idea of Garage's layout and of Dynamo (SOSP 2007, 6.2, strategy 3).
+//!
+//! Invariants:
+//!
+//! - Planning is pure and deterministic.
+//! - A replica set has `copies` distinct members that stay, or all of them if there are fewer. No
+//!   zone repeats more often than it must.
+//! - A partition with a change in progress is not split, and is planned from the replica set that
+//!   it is changing to.
+//! - Nothing moves because a member is merely down. But a down member gets no new partitions, which
+//!   could make no progress, unless the others are too few.
+//!
+//! `steps` takes partitions to their targets.
 
 mod augment;
 mod balance;
@@ -30,9 +43,10 @@ use self::quota::Quota;
 /// The planner's target for a ring.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Target {
-    /// Every partition after the cuts, by ascending first slot.
+    /// Every partition after the splits, by ascending first slot.
     pub partitions: Vec<Planned>,
-    /// The slots that each member should hold, by ascending number; fractional. Down members gain none.
+    /// The slots that each member should hold, by ascending number; fractional. Down members gain
+    /// none.
     pub ideal: Vec<f64>,
     /// How many replicas of a set may be in one zone: 1 where all can be in different zones.
     pub zone_repeats: usize,
@@ -41,11 +55,12 @@ pub struct Target {
 /// The target of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Planned {
-    /// Its first slot.
+    /// The partition's first slot.
     pub first: Slot,
     /// How many slots it has.
     pub slots: u16,
-    /// Its replica set. Members that stay keep their seats; a new one takes the seat of one that goes.
+    /// The planned replica set. Members that stay keep their positions, and a new member takes the
+    /// position of one that goes.
     pub replica_set: Vec<MemberNumber>,
 }
 
@@ -62,7 +77,8 @@ pub fn plan(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Target>
     draft.cut(staying.saturating_mul(PARTITIONS_PER_MEMBER).min(usize::from(SLOTS)));
     draft.remove_excess_replicas();
     draft.fill();
-    // Partitions are not joined again. A ring that shrinks has many, and may still cut a few.
+    // Partitions are never merged. A ring that has shrunk has many per member, and may still split
+    // a few.
     let many = draft.parts.len() + balance::EXTRA_PARTS_PER_MEMBER * staying;
     let most = many.max(balance::MAX_PARTS_PER_MEMBER * staying).min(usize::from(SLOTS));
     draft.pass_on(most);

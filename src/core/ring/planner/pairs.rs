@@ -1,15 +1,16 @@
 //! Slots that pairs of members share.
 //!
-//! When a member leaves, its partitions go to members that do not hold them yet. If the same few members share many
-//! partitions, some cannot get their share of these, and others have to move for balance alone. So the planner makes
-//! replica sets differ from each other. This also spreads the data at risk when two members fail together.
+//! When a member leaves, its partitions go to members that do not hold them yet. If the same few
+//! members share many partitions, some members cannot get their share of those, and other
+//! partitions have to move for balance alone. So the planner makes replica sets differ from each
+//! other. This also spreads the data at risk when two members fail together.
 //!
-//! Invariant: a pair counts the same both ways round. Not here: the choice of members (`balance`).
+//! Invariant: the count of a pair is symmetric. `balance` uses the counts to choose members.
 
 /// With more members replica sets differ anyway, and the pairs would take much memory.
 const MEMBERS_MAX: usize = 2048;
 
-/// A place in the ring's list of members.
+/// An index into the ring's list of members.
 pub(super) type MemberIndex = usize;
 
 /// Slots by pair of members.

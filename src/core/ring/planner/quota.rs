@@ -1,8 +1,9 @@
 //! Each member's quota: its share by weight, as far as zones and replica sets allow.
 //!
-//! Invariant: the shares add up to all copies of all slots; no member's is above one copy of everything, and no zone's
-//! above the copies that a replica set may have there. The others share the excess, by weight. A down member takes no
-//! more than it has; if zones have no room for the rest, the shares add up to less.
+//! Invariants: the quotas add up to all copies of all slots. No member's quota exceeds one copy of
+//! everything, and no zone's exceeds the replicas that a set may have there. The others share the
+//! excess by weight. A down member's quota is at most what it has. If the zones have no room for
+//! the rest, the quotas add up to less.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,9 @@ use crate::ring::{MemberNumber, Ring, SLOTS};
 /// The shares of a ring's members, by ascending number.
 #[derive(Debug)]
 pub(super) struct Quota {
-    /// The slots each should hold; 0 for one that leaves.
+    /// The slots that each member should hold; 0 for a leaving member.
     pub slots: Vec<f64>,
-    /// The zone of each. One without a zone is in a zone of its own.
+    /// The zone of each member. A member without a zone is in a zone of its own.
     pub zones: Vec<usize>,
     /// The size of a replica set.
     pub copies: usize,
@@ -47,7 +48,8 @@ impl Quota {
         let mut slots = vec![0.0; ring.members.len()];
         let all = f64::from(SLOTS);
         let (mut left, mut free) = (copies as f64 * all, staying);
-        // A zone, or else a member, that would get too much gets its maximum, and the rest is shared again.
+        // A zone, or else a member, that would get too much gets its maximum, and the rest is
+        // shared again.
         while !free.is_empty() {
             let sum: f64 = free.iter().map(|at| weight(*at)).sum();
             let share = |at: usize| left * weight(at) / sum;
@@ -123,7 +125,8 @@ fn share_out(
     }
 }
 
-/// The zone of each member: that of the first member in it, and its own where none is named.
+/// The zone of each member, as the index of the first member in it. A member without a zone gets
+/// its own index.
 fn zones(ring: &Ring) -> Vec<usize> {
     let mut known: BTreeMap<&str, usize> = BTreeMap::new();
     let mut zones = Vec::with_capacity(ring.members.len());

@@ -1,4 +1,5 @@
-//! Random clusters through random changes: balance, movement, zones, and that plans are deterministic.
+//! Random clusters through random changes: balance, movement, zones, and that plans are
+//! deterministic.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -34,8 +35,8 @@ fn loads(ring: &Ring, target: &Target) -> Vec<f64> {
     ring.members.iter().map(load).collect()
 }
 
-/// The quality of a plan: the worst relative distance from the ideal; slots moved, and the least possible; partitions
-/// that repeat a zone more often than they must.
+/// The quality of a plan: the worst relative distance from the ideal; slots moved, and the least
+/// possible; partitions that repeat a zone more often than they must.
 struct Judged {
     away: f64,
     moved: f64,
@@ -178,8 +179,8 @@ fn random_clusters_stay_balanced_and_move_little() {
     sums.iter().for_each(|(moved, least)| assert!(*moved <= least * 1.10, "{sums:?}"));
 }
 
-/// Small clusters leave the planner least room: a new replica must not have the partition yet. And a change may come
-/// before the last one is complete.
+/// Small clusters leave the planner least room, because a new replica must not have the partition
+/// yet. Also, a change may come before the last one is complete.
 #[test]
 fn small_clusters_that_grow_and_shrink_move_little() {
     let mut worst: (f64, String) = (1.0, "the least, always".to_owned());
@@ -260,7 +261,7 @@ fn zones_that_are_too_few_are_said_and_spread_all_the_same() {
     assert_eq!(judge(&ring, &target).zones, 0, "both zones are in every row");
 }
 
-/// Partitions planned for a down member could not go on.
+/// Partitions that were planned for a down member could make no progress.
 #[test]
 fn who_is_down_keeps_its_seats_and_gets_no_others() {
     let mut worst = 0.0;

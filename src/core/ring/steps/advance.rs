@@ -5,10 +5,13 @@
 //!    └──── Cover ──── whole                  a replica is removed
 //! ```
 //!
-//! Invariant: a step is taken only when the member it depends on has reported that it is done, and if enough replicas
-//! are up for the step after it. Nothing else waits for down members: a partition with too few live replicas delays no
-//! other, and a member can leave although its planned successor is missing. While paused, a partition ends a step that
-//! it cannot stay in.
+//! Invariants:
+//!
+//! - A step is taken only when the member that it depends on has reported that it is done, and only
+//!   if enough replicas are up for the step after it.
+//! - Nothing else waits for down members. A partition with too few live replicas delays no other,
+//!   and a member can leave although its planned successor is missing.
+//! - While rebalancing is paused, a partition still finishes a step in which it cannot stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +20,13 @@ use crate::ring::{Change, Epoch, Member, MemberNumber, Partition, Ring};
 use super::change::{successor, undo};
 use super::{Progress, Stage, same_members};
 
-/// How much may be under way at once.
+/// Limits on how much changes at once.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Partitions that one member copies at a time.
     pub copies: usize,
-    /// Members that are up and may leave the ring at a time. Lower where too few would be left to decide anything.
+    /// How many live members may be removed in one ring. It is lowered where too few would be left
+    /// for a quorum.
     pub departures: usize,
 }
 
@@ -80,6 +84,7 @@ pub fn advance(
 impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
     fn step(&mut self, partition: &mut Partition) {
         let now = partition.clone();
+        // Reports name the step that they were made in, so they are checked before it changes.
         partition.former.retain(|former| !self.progress.has(&now, *former, Stage::Dropped));
         match &now.change {
             None => self.start(partition),
@@ -109,7 +114,8 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         })
     }
 
-    /// A planned new replica that is up, has room to copy, and could settle after these replica sets.
+    /// A planned new replica that is up, is below its limit of copies, and could settle after these
+    /// replica sets.
     fn newcomer(&self, partition: &Partition, sets: &[Vec<MemberNumber>]) -> Option<MemberNumber> {
         let mut goal = partition.goal.iter().flatten().copied();
         goal.find(|member| {
@@ -125,7 +131,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         self.copying.get(&member).copied().unwrap_or(0) < self.limits.copies
     }
 
-    /// Whether a replica is leaving, and all planned new ones are missing: they have been down for long.
+    /// Whether a replica is leaving, and all planned new replicas have been down for long.
     fn is_stuck(&self, partition: &Partition) -> bool {
         let mut coming = partition.goal.iter().flatten().filter(|it| !partition.row.contains(it));
         self.loses_one(partition) && coming.all(|member| self.progress.misses(*member))
@@ -135,8 +141,8 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         partition.row.iter().any(|replica| self.leaving.contains(replica))
     }
 
-    /// The member with the fewest partitions that could take this one and settle after these sets. Members that wait
-    /// for an operator to get data come last.
+    /// The member with the fewest partitions that could take this one and settle after these sets.
+    /// Members that wait for an operator to give them data come last.
     fn stand_in(&self, partition: &Partition, sets: &[Vec<MemberNumber>]) -> Option<MemberNumber> {
         let could = |number: &MemberNumber| {
             (self.is_up)(*number)
@@ -153,9 +159,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         self.ring.members.iter().map(|member| member.number).filter(could).min_by_key(replica_sets)
     }
 
-    /// Begins the next replica change towards the goal: moves and additions before removals. If all planned successors
-    /// of a leaving member are missing, any other member stands in until they are back; and if there is no other, the
-    /// replica set is smaller until then.
+    /// Begins the next replica change towards the goal. Moves and additions go before removals.
     fn start(&mut self, partition: &mut Partition) {
         let Some(goal) = partition.goal.clone() else {
             return;
@@ -169,6 +173,8 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         }
         let replica_set = partition.row.clone();
         let lacks = goal.iter().any(|member| !replica_set.contains(member));
+        // A leaving member does not wait for missing successors. Another member stands in until
+        // they are back, and if there is none, the replica set shrinks until then.
         let stuck = lacks && self.is_stuck(partition);
         let incoming =
             if stuck { self.stand_in(partition, &[]) } else { self.newcomer(partition, &[]) };
@@ -179,11 +185,13 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         let outgoing =
             replica_set.iter().copied().filter(goes).min_by_key(|replica| (self.is_up)(*replica));
         if lacks && (!stuck || incoming.is_some()) {
+            // Do not start a copy that could not settle.
             let incoming =
                 incoming.filter(|it| self.has_room(*it) && self.can_settle(&replica_set));
             let Some(incoming) = incoming else {
                 return;
             };
+            // A set below its planned size grows first, without losing a replica.
             let gains = !stuck && replica_set.len() < goal.len();
             let outgoing = if gains { None } else { outgoing };
             partition.former.retain(|former| *former != incoming);
@@ -193,18 +201,22 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         } else if let Some(lost) = outgoing {
             let rest: Vec<MemberNumber> =
                 replica_set.iter().copied().filter(|replica| *replica != lost).collect();
-            // A copy that no other member can take is not given up if too few would be left.
+            // A copy that no other member can take is not given up if too few would be left. The
+            // cover step also needs a live majority of the smaller set.
             let few = stuck && rest.len() < self.ring.wanted() / 2 + 1;
             if self.count_up(&rest) < rest.len() / 2 + 1 || few && !self.ring.lost.contains(&lost) {
                 return;
             }
             partition.row = rest;
             partition.former.push(lost);
+            // A write may now be on less than a majority of the rest, so they must pull before the
+            // set changes again.
             partition.change = Some(Change::Cover { lost, before: replica_set });
             partition.since = self.epoch;
         }
     }
 
+    /// Ends a prepare step: makes the incoming replica a member of the set, or undoes the step.
     fn switch(
         &mut self,
         partition: &mut Partition,
@@ -217,23 +229,29 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             undo(partition, self.epoch);
             return;
         }
+        // After the switch the outgoing replica no longer counts, and the incoming one does not
+        // count until it has settled. So switch only if settling can finish soon.
         let copied = self.progress.has(partition, incoming, Stage::Copied);
         let settles = self.can_settle(&partition.row);
         if self.paused || !copied || !settles || !(self.is_up)(incoming) {
             return;
         }
+        // The incoming replica must still pull what the old set acknowledged up to its fence.
         let before = vec![partition.row.clone()];
         match outgoing {
             Some(outgoing) => {
                 replace(&mut partition.row, outgoing, incoming);
+                // The outgoing replica keeps its copy until the new set has everything in it.
                 partition.former.push(outgoing);
             }
             None => partition.row.push(incoming),
         }
         partition.change = Some(Change::Settle { incoming, before });
+        // The new epoch is the fence: replicas that know it refuse requests for the old set.
         partition.since = self.epoch;
     }
 
+    /// Ends a settle step, or gives the position of a replica that cannot settle to another member.
     fn settle(
         &mut self,
         partition: &mut Partition,
@@ -244,8 +262,8 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             (partition.change, partition.since) = (None, self.epoch);
             return;
         }
-        // This waits for a member that is merely down: the others have a quorum. It does not wait for a leaving one,
-        // nor for a missing one that keeps another from leaving.
+        // Wait for a member that is merely down, because the others have a quorum. Do not wait for
+        // a leaving member, nor for a missing one that keeps another from leaving.
         let parties = partition.parties();
         let in_the_way =
             || self.progress.misses(incoming) && parties.iter().any(|it| self.leaving.contains(it));
@@ -253,9 +271,11 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         if !gone {
             return;
         }
+        // The current set may have acknowledged writes, too, so the next replica pulls from every
+        // set since the last settled one.
         let mut before = before.to_vec();
         before.push(partition.row.clone());
-        // The former replica has a copy: it takes over again until the next plan.
+        // A former replica still has a copy, so it can take over again until the next plan.
         let mut had = partition.former.iter().copied();
         let had = had.find(|it| (self.is_up)(*it) && self.could_settle(*it, &before));
         let other = self.newcomer(partition, &before).or(had);
@@ -268,6 +288,8 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         }
     }
 
+    /// Ends a cover step once a majority has pulled, or adds a replica if too few are left for
+    /// that.
     fn cover(&mut self, partition: &mut Partition, before: &[MemberNumber]) {
         let covered =
             |replica: &&MemberNumber| self.progress.has(partition, **replica, Stage::Covered);
@@ -295,10 +317,10 @@ fn replace(replica_set: &mut [MemberNumber], old: MemberNumber, new: MemberNumbe
 }
 
 impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
-    /// Removes leaving members that hold no partitions and no hints. A lost or missing one need not drop its copies
-    /// first, because partitions are complete without it, nor deliver its hints. A merely missing one may bring them
-    /// back one day.
+    /// Removes leaving members that hold no partitions and no hints.
     fn remove_departed(&self, next: &mut Ring) {
+        // A lost or missing member need not drop its copies first, because partitions are complete
+        // without it. Nor need it deliver its hints.
         let nobody_waits =
             |number: MemberNumber| self.ring.lost.contains(&number) || self.progress.misses(number);
         let mut busy: Vec<MemberNumber> = Vec::new();
@@ -319,7 +341,8 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             member.leaving && !busy.contains(&number) && (delivered(number) || nobody_waits(number))
         };
         let ready = Vec::from_iter(next.members.iter().filter(goes));
-        // A wiped node's old entry goes no later than its new one: otherwise `abort` makes it a full member.
+        // A wiped node's old entry goes no later than its new one. Otherwise `abort` would make the
+        // old entry a full member again.
         let outlives = |member: &Member| {
             let stays = |other: &Member| other.leaving && !ready.contains(&other);
             let mut former = next.members.iter().filter(|other| other.became(member));
@@ -327,8 +350,10 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         };
         let ready = ready.iter().filter(|member| !outlives(member)).map(|member| member.number);
         let (answer, mut gone): (Vec<_>, Vec<_>) = ready.partition(|number| (self.is_up)(*number));
-        // The oldest goes last: half of the members can decide if it is among them.
+        // The oldest goes last, because half of the members are a quorum if it is among them.
         gone.extend(answer.into_iter().rev().take(self.limits.departures));
+        // A member that goes with copies or hints may bring them back one day, so the ring
+        // remembers it.
         let copies = next.partitions.iter().flat_map(|at| at.former.iter().copied());
         let copies: BTreeSet<MemberNumber> = copies.collect();
         let keeps = |number| copies.contains(&number) || !delivered(number);

@@ -17,15 +17,15 @@ use super::same_members;
 /// A node that will become a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Newcomer {
-    /// Its data directory's ID.
+    /// The ID of the node's data directory.
     pub id: NodeId,
-    /// Its name for people.
+    /// The node's display name.
     pub name: String,
-    /// Its address.
+    /// The node's address.
     pub addr: SocketAddr,
-    /// Its zone; empty if it has none.
+    /// The node's zone; empty if it has none.
     pub zone: String,
-    /// Its share of the data, relative to the others'.
+    /// The node's share of the data, relative to the other members' weights.
     pub weight: u32,
 }
 
@@ -38,41 +38,43 @@ pub enum RingChange {
     Succeed {
         /// The old member, which is down, or was removed while it was down.
         old: MemberNumber,
-        /// Successor.
+        /// The node that replaces it.
         new: Newcomer,
     },
     /// A member hands over all its partitions, and then leaves. It may be down.
     Leave(MemberNumber),
     /// A member leaves, and another one takes its weight. The other one has been admitted before.
     Replace {
-        /// The old one, maybe down.
+        /// The old member, which may be down.
         old: MemberNumber,
-        /// Successor.
+        /// The member that replaces it.
         new: MemberNumber,
     },
     /// A member gets another weight.
     Weight(MemberNumber, u32),
     /// A member gets another zone.
     Zone(MemberNumber, String),
-    /// A member is lost for good, with all data that only it had: no step waits for it. It leaves, too.
+    /// A member is lost for good, with all data that only it had. It leaves, and no step waits for
+    /// it.
     Lost(MemberNumber),
-    /// Replan all partitions.
+    /// All partitions are planned again.
     Rebalance,
     /// Whether joins wait for an operator to rebalance.
     Manual(bool),
-    /// These clients' tokens are valid no more.
+    /// These access tokens are no longer valid.
     Revoke {
-        /// Their numbers.
+        /// The numbers of the tokens.
         tokens: Vec<u32>,
-        /// Whether those revoked before are forgotten.
+        /// Whether the tokens that were revoked before are forgotten.
         only: bool,
     },
     /// Steps that can wait are paused.
     Pause,
-    /// They go on.
+    /// Paused steps continue.
     Resume,
-    /// Pending changes are cancelled: prepared replicas are undone, goals are dropped, and leaving members stay, unless
-    /// they are lost or have rejoined with a new node ID. Completed replica changes stay.
+    /// Pending changes are cancelled: prepared replicas are undone, goals are dropped, and leaving
+    /// members stay, unless they are lost or have rejoined with a new node ID. Completed replica
+    /// changes stay.
     Abort,
 }
 
@@ -90,7 +92,8 @@ fn refused<T>(what: impl Into<String>, next: impl Into<String>) -> Result<T, Ref
     Err(Refused { what: what.into(), next: next.into() })
 }
 
-/// The next ring with all these changes applied, and goals that follow from them and from which members are up.
+/// The next ring with all these changes applied, and goals that follow from them and from which
+/// members are up.
 pub fn apply_changes(
     ring: &Ring,
     ring_changes: &[RingChange],
@@ -112,6 +115,7 @@ pub fn apply_changes(
         // A joining node has said that it is ready.
         let may_own = |number| ring.member(number).is_none() || is_up(number);
         set_goals(&mut next, may_own);
+        // An abort needs goals for the members that still leave, but must start no other move.
         if ring_changes.iter().all(|ring_change| matches!(ring_change, RingChange::Abort)) {
             give_up_other_goals(&mut next, may_own);
         }
@@ -127,7 +131,7 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
     match ring_change {
         // These change no goal.
         RingChange::Pause | RingChange::Resume | RingChange::Revoke { .. } => false,
-        // Abort leaves no goals, except for members that leave anyway.
+        // An abort leaves no goals, except for members that leave anyway.
         RingChange::Abort => next.members.iter().any(|member| member.leaving),
         RingChange::Admit(_) | RingChange::Manual(_) => !next.settings.manual,
         RingChange::Leave(_)
@@ -176,6 +180,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         RingChange::Succeed { old, new } => succeed(next, *old, new),
         RingChange::Leave(number) => {
             member(next, *number)?.leaving = true;
+            // A copy to a leaving member would only have to move again.
             undo_for(next, *number);
             Ok(())
         }
@@ -203,6 +208,8 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             Ok(())
         }
         RingChange::Lost(number) => {
+            // A node that was removed while it was down is no member any more. It is only
+            // forgotten.
             let left = next.away.len();
             next.away.retain(|away| away.number != *number);
             if next.away.len() == left {
@@ -228,6 +235,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             Ok(())
         }
         RingChange::Abort => {
+            // A lost member, or the old ID of a node that has rejoined, cannot come back.
             let goes = |member: &Member| {
                 next.lost.contains(&member.number) || member.leaving && next.is_reborn(member)
             };
@@ -243,7 +251,8 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
     }
 }
 
-/// Names are shown to people, and sent with every ring.
+/// Refuses an invalid name. Names are limited because they are shown to people and sent with every
+/// ring.
 fn invalid_name(name: &str) -> Result<(), Refused> {
     let shown: String = name.chars().take(MAX_NAME).collect();
     let next = format!("names and zones have at most {MAX_NAME} bytes, without control characters");
@@ -258,12 +267,13 @@ fn member(ring: &mut Ring, number: MemberNumber) -> Result<&mut Member, Refused>
 }
 
 fn succeed(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Refused> {
+    // The old member is already removed, so it has no weight or partitions to hand over.
     if let Some(at) = next.away.iter().position(|away| away.number == old) {
         next.away.remove(at);
         return admit(next, new);
     }
-    // A ring tells by name and address that a member has rejoined, so all earlier entries of the node move with it.
-    // Otherwise they would count as disks that may come back.
+    // A ring recognises a rejoined member by its name and address, so all earlier entries of the
+    // node get the new ones. Otherwise they would count as disks that may come back.
     let before = member(next, old)?.clone();
     let earlier =
         |member: &&mut Member| member.number == old || member.leaving && member.became(&before);
@@ -284,6 +294,7 @@ fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
     if let Some(name) = [&newcomer.name, &newcomer.zone].into_iter().find(|name| !is_name(name)) {
         return invalid_name(name);
     }
+    // Actor IDs contain the member number, so no number is ever given twice.
     let Some(number) = next.highest.checked_add(1) else {
         return refused("all 65535 member numbers have been given", "found a new cluster");
     };
@@ -303,8 +314,9 @@ fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Keeps only those new goals that partitions need because of members that leave anyway, or have left. Their seats go
-/// to the node as which they rejoined, or else to the planned one. Other goals would bring back cancelled changes.
+/// Keeps only the new goals that partitions need because of members that leave anyway, or have
+/// left. Other goals would bring back the cancelled changes. A leaving member is replaced by the
+/// member as which it rejoined, or else by the planned one.
 fn give_up_other_goals(next: &mut Ring, may_own: impl Fn(MemberNumber) -> bool) {
     let (members, wanted) = (next.members.clone(), next.wanted());
     let leaver = |number: &MemberNumber| {
@@ -341,16 +353,17 @@ fn undo_for(next: &mut Ring, leaving: MemberNumber) {
     }
 }
 
-/// Undoes a prepared change. The new replica may have a part of a copy.
+/// Undoes a prepare step.
 pub(super) fn undo(partition: &mut Partition, epoch: Epoch) {
     if let Some(Change::Prepare { incoming, .. }) = partition.change {
         (partition.change, partition.since) = (None, epoch);
+        // The incoming replica may have part of a copy, which it must hand back and drop.
         partition.former.push(incoming);
     }
 }
 
-/// The next ring with other goals for partitions planned for members that are `gone`, as far as others can take them.
-/// `None` where joins are manual: members that wait for an operator would get a share, too.
+/// The next ring, with new goals for the partitions that were planned for members that are `gone`,
+/// as far as others can take them. `None` if that helps no partition.
 pub fn plan_around(
     ring: &Ring,
     gone: impl Fn(MemberNumber) -> bool,
@@ -361,6 +374,7 @@ pub fn plan_around(
         at.incoming().is_some_and(&gone) || coming.any(|replica| gone(*replica))
     };
     let waiting = |ring: &Ring| ring.partitions.iter().filter(waits).count();
+    // With manual joins, a new plan would also give data to members that wait for an operator.
     if ring.paused || ring.settings.manual || waiting(ring) == 0 {
         return None;
     }
@@ -369,10 +383,12 @@ pub fn plan_around(
     let prepared = |at: &&mut Partition| at.incoming().is_some_and(&gone);
     next.partitions.iter_mut().filter(prepared).for_each(|at| undo(at, epoch));
     set_goals(&mut next, is_up);
+    // Without this test the leader would propose the same useless plan for ever.
     (waiting(&next) < waiting(ring)).then_some(next)
 }
 
-/// Plans again: cuts partitions as planned, and gives each its planned replica set as a goal.
+/// Runs the planner, splits partitions as planned, and gives each its planned replica set as a
+/// goal.
 pub fn set_goals(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
     let Some(target) = plan(next, is_up) else { return };
     let planned = target.partitions.into_iter().map(|planned| {

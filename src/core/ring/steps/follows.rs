@@ -1,7 +1,7 @@
-//! Valid changes of replica sets.
+//! Checks that replica sets change only by valid steps.
 //!
-//! Invariant: code that keeps to this, and to the reports that steps wait for, keeps to the model of moves. Not here:
-//! members and epochs (the register).
+//! Invariant: code that passes this check, and waits for the reports that each step needs, follows
+//! the model in `tests/core/moves`. The register checks members and epochs.
 
 use crate::ring::{Change, Partition, Ring, RingError};
 
@@ -21,9 +21,12 @@ pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
         let old_at = ring.partition_index(new.first);
         let old = &ring.partitions[old_at];
         let cut = next.slots_of(at).count() != ring.slots_of(old_at).count();
+        // Progress reports name a partition by its first slot, and cover all of its slots.
         if cut && old.change.is_some() {
             return refuse("it is split while its replicas change", new);
         }
+        // The epoch is the fence for requests, so it must change exactly when the replicas or the
+        // step do.
         if (&new.row, &new.change) == (&old.row, &old.change) {
             if new.since != old.since {
                 return refuse("it is marked as changed, but is the same", new);
@@ -33,6 +36,7 @@ pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
         } else if !is_step(old, new) {
             return refuse("its replicas skipped a step", new);
         }
+        // An unlisted copy would never be pulled from, and it may have the only copy of a write.
         if has_unlisted_former_replica(next, old, new) {
             return refuse("a former replica is not listed any more", new);
         }

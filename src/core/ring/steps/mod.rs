@@ -1,11 +1,13 @@
 //! From one ring to the next: requested changes, and the steps towards them.
 //!
-//! [`apply_changes`] takes in requests and sets goals; [`advance`] takes partitions step by step to their goals, as
-//! members report progress; [`rows_follow`] says whether replica sets of one ring may come after those of another. The
-//! steps and their numbers are those of the model in `tests/core/moves`.
+//! [`apply_changes`] applies requests and sets goals. [`advance`] takes partitions to their goals
+//! step by step, as members report progress. [`replica_sets_follow`] checks that the replica sets
+//! of one ring may follow those of another. The steps and their quorums are those of the model in
+//! `tests/core/moves`.
 //!
-//! Invariant: every function is pure, and returns a ring that passes [`Ring::check`] and [`rows_follow`]. A partition
-//! changes one replica at a time. Not here: planning replica sets (`planner`), and decisions (`control`).
+//! Invariants: every function is pure, and returns a ring that passes [`Ring::check`] and
+//! [`replica_sets_follow`]. A partition changes one replica at a time. `planner` chooses the
+//! replica sets, and `control` gets rings decided.
 
 mod advance;
 mod change;
@@ -28,33 +30,34 @@ pub use follows::replica_sets_follow;
 /// A member's progress with its own replica change, or another's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// It has copied the replicas' data, and may become one.
+    /// The member has copied the replicas' data, and may become a replica.
     Copied,
-    /// It has pulled from enough replicas of each set before, and counts.
+    /// The member has pulled from enough replicas of each earlier set, and counts for quorums.
     Settled,
-    /// It has pulled from the removed replica, or from enough of the larger set.
+    /// The member has pulled from the removed replica, or from enough of the larger set.
     Covered,
-    /// It was a replica, and has dropped its copy.
+    /// The member was a replica, and has dropped its copy.
     Dropped,
-    /// It is leaving, and has no hints any more. Reported for the first partition, because it is about none.
+    /// The member is leaving, and has no hints left. This concerns no partition, so it is reported
+    /// for the first.
     Delivered,
 }
 
-/// A member's report on a partition, valid until that changes.
+/// A member's report on a partition. It is valid until the partition takes its next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Report {
     /// The first slot of the partition.
     pub first: Slot,
     /// The epoch of the partition's last step, as the member knew it.
     pub since: Epoch,
-    /// Its sender.
+    /// The member that reports.
     pub by: MemberNumber,
-    /// Its progress.
+    /// How far the member has got.
     pub stage: Stage,
 }
 
 impl Report {
-    /// Whether a ring still waits for this: the partition is unchanged, and has not taken it in.
+    /// Whether a ring still waits for this report: the partition is in the same step, and needs it.
     pub fn is_awaited(&self, ring: &Ring) -> bool {
         let at = ring.partition(self.first);
         let awaited = match self.stage {
@@ -73,15 +76,16 @@ impl Report {
 /// A shard's answer about an actor that may be retired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// It writes as this actor: it must not be listed.
+    /// The shard still writes as this actor, so it must not be retired.
     Mine,
-    /// It refuses the actor, but not durably yet, or has hints of it.
+    /// The shard's fence of the actor is not durable yet, or the shard has hints of it.
     NotYet,
     /// The actor can be retired.
     MayList,
 }
 
-/// Reports of members, at most a few for each partition that changes; and members that have been down for long.
+/// The members' progress reports, at most a few per changing partition, and the members that have
+/// been down for long.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
     reports: BTreeSet<Report>,
@@ -89,7 +93,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Takes a report in, if the ring waits for it.
+    /// Records a report, if the ring waits for it.
     pub fn note(&mut self, ring: &Ring, report: Report) {
         if report.is_awaited(ring) {
             self.reports.insert(report);
@@ -101,7 +105,7 @@ impl Progress {
         self.missing.insert(member);
     }
 
-    /// Whether a member has been down for so long.
+    /// Whether a member was noted with [`Progress::miss`].
     pub fn misses(&self, member: MemberNumber) -> bool {
         self.missing.contains(&member)
     }
@@ -111,7 +115,7 @@ impl Progress {
         self.reports.iter().copied().collect()
     }
 
-    /// Forgets all other reports than these.
+    /// Keeps only the reports for which `these` is true.
     pub fn keep(&mut self, these: impl Fn(&Report) -> bool) {
         self.reports.retain(these);
     }

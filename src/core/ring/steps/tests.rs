@@ -1,4 +1,5 @@
-//! Rings that grow, shrink and lose members, driven to their goals by members that report in any order.
+//! Rings that grow, shrink and lose members, driven to their goals by members that report in any
+//! order.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
@@ -116,7 +117,8 @@ fn random_wishes_come_true_with_members_down() {
             let numbers: Vec<MemberNumber> = ring.members.iter().map(|m| m.number).collect();
             let some = *numbers.choose(&mut rng).expect("members");
             number += 1;
-            // Only a member that will leave for good is down, and only where the others have a quorum without it.
+            // Only a member that will leave for good is down, and only where the others have a
+            // quorum without it.
             let few = usize::from(copies).min(numbers.len()) < 3;
             let dies = !few && rng.random_bool(0.5);
             let ring_changes = match rng.random_range(0..4) {
@@ -152,7 +154,8 @@ fn random_wishes_come_true_with_members_down() {
     println!("{epochs} epochs");
 }
 
-/// Holds for any step that a partition was in when planned anew, and any member that was or is down.
+/// Rebalancing ends whatever step a partition was in when it was planned again, and whichever
+/// member was or is down.
 #[test]
 fn changes_end_though_more_is_wished_and_somebody_goes_on_the_way() {
     for seed in some_of(0..60) {
@@ -218,7 +221,7 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
     assert!(arrived(&ring) && ring.members.len() == 4);
 }
 
-/// A partition is not cut in the epoch in which a new replica is undone.
+/// A partition is not split in the epoch in which a new replica is undone.
 #[test]
 fn whoever_is_only_just_coming_can_leave_or_be_planned_around() {
     for (count, old, gone) in
@@ -268,7 +271,7 @@ fn a_newcomer_that_dies_while_it_settles_is_replaced_when_it_is_to_leave() {
     ring.partitions[0].former = vec![replica_set[0]];
     ring.check().expect("a ring");
     let is_up = |number: MemberNumber| number != others[0];
-    // It is merely down: the step waits.
+    // The new replica is merely down, so the step waits.
     let none = advance(&ring, &Progress::default(), is_up, Limits::default());
     assert!(none.is_none_or(|next| next.partitions[0] == ring.partitions[0]));
     let ring = apply_changes(&ring, &[RingChange::Leave(others[0])], |_| true).expect("granted");
@@ -347,7 +350,7 @@ fn who_is_to_leave_goes_when_it_says_that_it_keeps_nothing() {
     assert_eq!(step_with(&progress, true, 0), None, "its vote is needed");
     let mut progress = Progress::default();
     progress.miss(leaver);
-    // While down it has no vote to lose.
+    // A member that is down has no vote that its removal could cost.
     assert!(step_with(&progress, false, 0).expect("it goes").member(leaver).is_none());
 }
 
@@ -356,7 +359,8 @@ fn is_there(partition: &Partition) -> bool {
     partition.change.is_none() && partition.goal.is_none()
 }
 
-/// Partitions with two replicas down wait, and delay no others, begun or not.
+/// Partitions with two replicas down wait, whether their step has begun or not, and delay no
+/// others.
 #[test]
 fn a_newcomer_gets_all_rows_that_can_move_though_two_of_five_are_down() {
     let down = [4, 5].map(MemberNumber);
@@ -419,7 +423,8 @@ fn rows_go_elsewhere_when_their_newcomer_is_gone() {
     assert_eq!(around(&next), None, "once is enough");
     drive(&mut next, &[gone], &mut ChaCha8Rng::seed_from_u64(3));
     assert!(next.partitions.iter().all(is_there) && next.member(old).is_none());
-    // With manual joins others may wait for an operator; with no other member left, the goal waits for this one.
+    // With manual joins others may wait for an operator; with no other member left, the goal waits
+    // for this one.
     let manual = Settings { manual: true, ..ring.settings.clone() };
     assert_eq!(around(&Ring { settings: manual, ..ring.clone() }), None);
     let few =
@@ -427,7 +432,8 @@ fn rows_go_elsewhere_when_their_newcomer_is_gone() {
     assert_eq!(around(&few), None);
 }
 
-/// The replica set has its minimum size, and one of its two members dies: one that is back joins it.
+/// The replica set has its minimum size, and one of its two members dies. A member that has come
+/// back joins the set.
 #[test]
 fn a_row_is_covered_though_one_of_its_last_owners_is_gone() {
     let [first, gone, lost, back] = [1, 2, 3, 4].map(MemberNumber);
@@ -452,8 +458,8 @@ fn a_row_is_covered_though_one_of_its_last_owners_is_gone() {
     assert_eq!(next.settling().map(|(incoming, _)| incoming), Some(back), "{next:?}");
 }
 
-/// A former replica takes over from a new one that is gone only if it could settle: it has to pull from all others of
-/// its set, and would wait for the down one while only one replica counts.
+/// A former replica takes over from a new one that is gone only if it could settle. It has to pull
+/// from all others of its set, and would wait for the down one while only one replica counts.
 #[test]
 fn a_seat_goes_to_nobody_who_cannot_settle() {
     let [first, down, old, gone] = [1, 2, 3, 4].map(MemberNumber);
