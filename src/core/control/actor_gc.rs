@@ -1,4 +1,5 @@
-//! Retiring actor IDs: which ones are out of use, and when the ring may list them. The member's part, and the leader's.
+//! Retiring actor IDs: which ones are out of use, and when the ring may list them. The member's
+//! part, and the leader's.
 //!
 //! ```text
 //!   shards ─ actor IDs in clocks ────▶ member ─ Lives ─▶ leader
@@ -12,13 +13,15 @@
 //!                                                   the next ring lists it
 //! ```
 //!
-//! Reports and questions are repeated until they are settled, so a message or a leader may be lost at any time. A
-//! member's confirmation holds for good, because it is in its log. Members that are down are waited for; an operator
-//! removes one that is gone for good, and that retires its actor IDs. A node that left while it did not answer may
-//! bring back writes that only it has, under any actor ID: none is listed before it rejoins or an operator gives it up.
+//! Reports and questions are repeated until they are settled, so a message or a leader may be lost
+//! at any time. A member's confirmation holds for good, because it is in its log. Members that are
+//! down are waited for; an operator removes one that is gone for good, and that retires its actor
+//! IDs. A node that left while it did not answer may bring back writes that only it has, under any
+//! actor ID: none is listed before it rejoins or an operator gives it up.
 //!
-//! Invariant: an actor ID is listed only after all shards of all members of the ring in force confirmed that it may be.
-//! Not here: what a shard does before it confirms (`shard::listing`), and later (`shard::closing`).
+//! Invariant: an actor ID is listed only after all shards of all members of the ring in force
+//! confirmed that it may be. Not here: what a shard does before it confirms (`shard::listing`), and
+//! later (`shard::closing`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -208,8 +211,8 @@ impl ActorGc {
         }
     }
 
-    /// Asks members to refuse actor IDs that may be out of use, if all are up: while one is down, nothing can be
-    /// listed.
+    /// Asks members to refuse actor IDs that may be out of use, if all are up: while one is down,
+    /// nothing can be listed.
     fn request_votes(&mut self, core: &mut Core) {
         let Phase::Member(members) = &core.phase else { return };
         if core.me.now < self.next_ask {
@@ -238,7 +241,8 @@ impl ActorGc {
         self.send_all(core, asked);
     }
 
-    /// Actor IDs that may be out of use, beginning after those that were asked about last, so that each gets its turn.
+    /// Actor IDs that may be out of use, beginning after those that were asked about last, so that
+    /// each gets its turn.
     fn next_candidates<'a>(
         &'a self,
         ring: &'a Ring,
@@ -291,7 +295,8 @@ impl ActorGc {
                 by_member.entry(MemberNumber(actor.member())).or_default().insert(*actor);
             }
         }
-        // Each of a member's shards may have its own actor ID, and leaves only that out of its report.
+        // Each of a member's shards may have its own actor ID, and leaves only that out of its
+        // report.
         let shards = |number: &MemberNumber| {
             let known = members.others.get(number).and_then(|known| known.essentials);
             known.map_or(1, |essentials| usize::from(essentials.shards))
@@ -311,7 +316,8 @@ impl ActorGc {
         by_member.iter().map(over).sum()
     }
 
-    /// Members that have not confirmed some retired actor ID, as far as this node was told: only a leader is.
+    /// Members that have not confirmed some retired actor ID, as far as this node was told: only a
+    /// leader is.
     pub(super) fn unconfirmed(&self, core: &Core) -> BTreeSet<MemberNumber> {
         let Phase::Member(members) = &core.phase else { return BTreeSet::new() };
         let ring = &members.ring;
@@ -326,8 +332,8 @@ impl ActorGc {
     }
 }
 
-/// Whether a member has left the ring for good. A number above all that were given so far may belong to a member of a
-/// ring that is not known here yet.
+/// Whether a member has left the ring for good. A number above all that were given so far may
+/// belong to a member of a ring that is not known here yet.
 fn is_gone(ring: &Ring, number: MemberNumber) -> bool {
     let given = ring.members.last().map_or(0, |last| last.number.0).max(ring.highest);
     ring.member(number).is_none() && number.0 <= given && !is_away(ring, number)

@@ -1,8 +1,8 @@
-//! How many partitions have enough replicas, and the effect on reads, writes and the next failure.
+//! How many partitions have enough replicas, and what that means for reads, writes and further
+//! failures.
 //!
-//! Invariant: it follows from the ring and from the members that answer; a catching-up replica counts only if it can
-//! finish.
-//! Not here: what is wrong, and what to do about it (`problems`).
+//! Invariant: the result depends only on the ring and on the state of its members. A replica that
+//! is catching up counts only if it can finish. Causes and remedies are in `problems`.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +19,19 @@ pub(super) struct Availability {
     pub unable: u32,
     /// Whether a member has no memory for new keys.
     pub keys_full: bool,
-    /// How many partitions have fewer replicas than they should, and the number that they should have.
+    /// How many partitions have fewer replicas than they should, and the number that they should
+    /// have.
     pub short: u32,
     pub wanted: usize,
-    /// How many partitions have a quorum of replicas, but none that takes writes.
+    /// How many partitions have a quorum of replicas, but too few that accept writes.
     pub unwritable: u32,
-    /// How many more members, whichever they are, may fail while each partition keeps a quorum that takes writes.
+    /// How many more members may fail, whichever they are, while each partition keeps a writable
+    /// quorum.
     pub slack: u32,
 }
 
 impl Availability {
-    /// A member that is `recovering` answers, but counts for no read.
+    /// Computes the availability. A member that is `recovering` answers, but counts for no read.
     pub fn of(members: &Membership, recovering: &BTreeMap<MemberNumber, RecoveryState>) -> Self {
         let is_up = |number: &MemberNumber| {
             *number == members.me || members.others.get(number).is_some_and(|known| known.usable())
@@ -69,7 +71,8 @@ impl Availability {
             let able = able.count();
             availability.unwritable += u32::from(able < quorum && up >= quorum);
             availability.short += u32::from(partition.row.len() < availability.wanted);
-            // One failure more than the former replicas can spare also costs the one that is catching up.
+            // Losing more former replicas than can be spared also loses the replica that is
+            // catching up from them.
             let without = without.saturating_sub(quorum).max(spare.unwrap_or(0));
             let slack = able.saturating_sub(quorum).min(without);
             availability.slack = availability.slack.min(slack as u32);
@@ -77,7 +80,8 @@ impl Availability {
         availability
     }
 
-    /// `healthy`, `degraded` or `unavailable`; `apart` when this node runs alone and should not.
+    /// `healthy`, `degraded` or `unavailable`. `apart` says that this node runs alone although it
+    /// should be in a cluster.
     pub fn health(&self, apart: bool) -> &'static str {
         match self {
             Availability { unavailable: 1.., .. } => "unavailable",
@@ -150,8 +154,9 @@ impl Availability {
     }
 }
 
-/// How many more former replicas may fail while enough are left to give the new one every acknowledged write; `None` if
-/// there are too few already. Any number may fail if no replica is catching up.
+/// How many more former replicas may fail while enough remain to give the new replica every
+/// acknowledged write. `None` if there are too few already, and `usize::MAX` if no replica is
+/// catching up.
 fn spare_before(
     ring: &Ring,
     partition: &Partition,

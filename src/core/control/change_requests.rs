@@ -1,14 +1,17 @@
-//! Changes of the ring that clients ask a node for: their way to the leader, and the outcome back.
+//! Ring changes that clients request: forwarding them to the leader, and returning the outcome.
 //!
-//! The node that was asked tells the leader repeatedly until it hears the outcome or the client's time is up. The
-//! leader grants one change after the other, before all its other changes, and remembers outcomes for a while, so that
-//! a repeated request is granted once. A leader that dies loses its list, and the next one is told. A change that the
-//! first had decided then changes nothing, or no longer fits the ring. So the node that was asked checks for itself
-//! whether the next ring is the requested one.
+//! The node that received a request resends it to the leader until it learns the outcome or the
+//! client times out. The leader applies requests one at a time, ahead of its own changes, and
+//! caches recent outcomes so that a resent request is applied only once. The queue and the cache
+//! are lost with the leader. If it had already decided the change, the next leader finds that the
+//! request changes nothing or no longer fits the ring. So the receiving node also checks for itself
+//! whether each new ring is the requested one.
 //!
-//! Invariant: every client is answered exactly once. "Decided" means that the ring is on the synced disks of this node
-//! and of a quorum of its members, "refused" that no leader can have decided the change. Both lists are bounded. Not
-//! here: the ring that a change leads to (`planning`), and how it is decided (`register`).
+//! Invariants: every client is answered exactly once. "Decided" means that the ring is fsynced on
+//! this node and on a quorum of its members. "Refused" means that no leader can have decided the
+//! change. Both queues are bounded.
+//!
+//! `planning` turns a request into ring changes, and `register` decides the resulting ring.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -26,17 +29,17 @@ use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
 use crate::wire::{ChangeOutcome, ProposedChange};
 
-/// How long a client waits at most. If a leader has just died, the others must notice, and the next one waits for it to
-/// return; and the new ring must reach the members' disks.
+/// The longest that a client waits. It allows for a leader that has just died: the others must
+/// notice, the next leader waits for it to return, and the new ring must reach the members' disks.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The same while nothing can be decided. A leader forgets a change that was not repeated for this long, because its
-/// client has given up.
+/// The longest that a client waits while no ring can be decided. A leader also drops a request that
+/// was not resent for this long, because its client has given up.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(4);
-/// How often the leader is told again until it names the outcome.
+/// How often a request is resent to the leader until the outcome arrives.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
-/// Changes that may wait here, and as many again at the leader.
+/// The most requests that may be pending on this node, and the most in the leader's queue.
 const MAX_PENDING: usize = 64;
-/// Outcomes that a leader remembers.
+/// How many outcomes a leader caches.
 const MAX_OUTCOMES: usize = 256;
 
 const NO_RING: &str = "there is no ring yet; nothing was changed; run `ringdove status`";
@@ -44,31 +47,31 @@ const NO_RING: &str = "there is no ring yet; nothing was changed; run `ringdove 
 /// A leader's answer to a change.
 type Verdict = Result<ChangeOutcome, String>;
 
-/// Changes under way.
+/// The change requests in flight, both as the node that received them and as the leader.
 #[derive(Debug, Default)]
 pub(super) struct ChangeRequests {
-    /// Changes that this node was asked for, by the number that it gave them.
+    /// Requests from this node's clients, by the random request number that it gave them.
     pending: BTreeMap<u64, PendingChange>,
-    /// Changes that this node must drive as the leader, in order of arrival.
+    /// Requests that this node must have decided as the leader, in order of arrival.
     queue: VecDeque<QueuedChange>,
-    /// The clients that wait for a forced epoch to be on the disk, and until when.
+    /// Clients that wait for a forced epoch to reach the disk, each with its deadline.
     forced: Vec<(u64, Epoch, Now)>,
-    /// Outcomes of finished changes.
+    /// Outcomes of finished requests, by requesting node and request number.
     outcomes: VecDeque<(NodeId, u64, Verdict)>,
 }
 
 #[derive(Debug)]
 struct PendingChange {
-    /// The client that waits.
+    /// The number under which the client waits for its answer.
     client: u64,
     wanted: ChangeRequest,
     since: Now,
     next_send: Now,
-    /// The leader that was told last, with its boot counter.
+    /// The leader that the request was last sent to, with its boot counter.
     sent_to: Option<(NodeId, u64)>,
-    /// Whether another leader, or boot counter, was told before.
+    /// Whether the request was earlier sent to another leader, or to an earlier run of this one.
     leader_changed: bool,
-    /// The decided change, until enough members have its ring.
+    /// The outcome once the change is decided. It is held until a quorum has the new ring.
     decided: Option<ChangeOutcome>,
 }
 
@@ -76,14 +79,14 @@ struct PendingChange {
 struct QueuedChange {
     from: NodeId,
     wanted: ChangeRequest,
-    /// The hash of the ring that it would make, once that was proposed.
+    /// The hash of the resulting ring, once that was proposed.
     proposed: Option<u64>,
-    /// When it is forgotten, unless it is told again.
+    /// When the request is dropped, unless it is resent.
     until: Now,
 }
 
 impl ChangeRequests {
-    /// Accepts a change, if it is possible.
+    /// Validates a client's request and sends it to the leader.
     pub(super) fn submit(
         &mut self,
         core: &mut Core,
@@ -93,11 +96,15 @@ impl ChangeRequests {
         changes: Vec<ProposedChange>,
     ) -> Result<(), String> {
         let ring = core.register.ring().ok_or(NO_RING)?;
+        // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
+        // Refuse here what no leader could grant, so that the client gets a definite answer.
         check_preconditions(core, &ring_changes(ring, &changes, true)?)?;
         if self.pending.len() >= MAX_PENDING {
             return Err("too many changes at once; nothing was changed; try again later".to_owned());
         }
+        // The leader's cache of outcomes outlives a restart of this node, so a counter that starts
+        // again would match old requests.
         let number = core.random.random();
         let (since, next_told) = (core.me.now, core.me.now);
         let wanted = ChangeRequest { number, basis, changes };
@@ -116,7 +123,8 @@ impl ChangeRequests {
         Ok(())
     }
 
-    /// Tells the leader what this node was asked for, and tells clients whose time is over that the outcome is unknown.
+    /// Resends pending requests to the leader, and tells clients that have timed out that the
+    /// outcome is unknown.
     pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
         self.answer_decided(core);
         // Finding the leader takes a walk through all members.
@@ -124,6 +132,7 @@ impl ChangeRequests {
             return;
         }
         let now = core.me.now;
+        // Without a quorum, or after a fork, waiting for the full timeout would not help.
         let hopeless = matches!(leading.leader(core), Err(NoLeader::NoQuorum | NoLeader::Forked));
         let is_over = |asked: &PendingChange| {
             let short = hopeless && asked.decided.is_none();
@@ -140,6 +149,7 @@ impl ChangeRequests {
                 ),
                 None => self.undecided_reason(core, leading),
             };
+            // A timeout is never a refusal: a leader may still decide the change.
             self.answer(core, number, Outcome::Undecided(why));
         }
         for (waits, epoch, _) in self.forced.extract_if(.., |(.., until)| now >= *until) {
@@ -158,6 +168,8 @@ impl ChangeRequests {
         let told: Vec<ChangeRequest> = due
             .map(|asked| {
                 asked.next_send = now + RESEND_INTERVAL;
+                // Remember a change of leader: from then on a refusal does not prove that the
+                // change was not decided.
                 let before = asked.sent_to.replace((leader, boot));
                 asked.leader_changed |= before.is_some_and(|before| before != (leader, boot));
                 asked.wanted.clone()
@@ -182,14 +194,17 @@ impl ChangeRequests {
         format!("the outcome is not known yet, because {why}")
     }
 
-    /// A member, perhaps this one, wants a change decided.
+    /// Handles a request from a member, which may be this node, as the leader.
     pub(super) fn on_request(&mut self, core: &mut Core, from: NodeId, wanted: ChangeRequest) {
         let ended =
             self.outcomes.iter().find(|(by, number, _)| (*by, *number) == (from, wanted.number));
+        // The outcome may have been lost on its way. Repeat it, and do not apply the change twice.
         if let Some((_, number, outcome)) = ended.cloned() {
             return self.send_outcome(core, from, number, outcome);
         }
         let until = core.me.now + NO_LEADER_TIMEOUT;
+        // A resent request keeps its place in the queue. One that finds the queue full is dropped,
+        // and its sender tries again.
         let same = |one: &&mut QueuedChange| (one.from, one.wanted.number) == (from, wanted.number);
         if let Some(waits) = self.queue.iter_mut().find(same) {
             waits.until = until;
@@ -199,16 +214,18 @@ impl ChangeRequests {
         }
     }
 
-    /// The leader names the outcome of a change.
+    /// Handles the leader's outcome for a request of this node.
     pub(super) fn on_outcome(&mut self, core: &mut Core, number: u64, outcome: Verdict) {
         let outcome = match outcome {
             Ok(changed) => {
+                // The client is answered only once this node and a quorum have the ring on disk.
                 if let Some(asked) = self.pending.get_mut(&number) {
                     asked.decided.get_or_insert(changed);
                 }
                 return self.answer_decided(core);
             }
-            // Another leader refuses, which cannot know that the ring in force came from this change.
+            // The refusal comes from a later leader, which cannot know that the current ring
+            // resulted from this request.
             Err(_) if self.pending.get(&number).is_some_and(|asked| asked.decided.is_some()) => {
                 return;
             }
@@ -233,8 +250,8 @@ impl ChangeRequests {
         }
     }
 
-    /// Whether a leader that was since replaced or restarted was told, too: it may have decided the change before the
-    /// refusal.
+    /// Whether the request also went to a leader that has since been replaced or restarted. That
+    /// leader may have decided the change before the refusal was sent.
     fn may_be_decided(&self, core: &Core, number: u64) -> bool {
         let (Some(asked), Phase::Member(members)) = (self.pending.get(&number), &core.phase) else {
             return false;
@@ -260,10 +277,11 @@ impl ChangeRequests {
         }
     }
 
-    /// The next ring for the leader to propose, with the first wanted change granted. Changes that cannot be granted,
-    /// or that change nothing, end here.
+    /// The ring that results from the first queued request, for the leader to propose. Requests
+    /// that cannot be granted or change nothing are finished here.
     pub(super) fn requested_ring(&mut self, core: &mut Core, ring: &Ring) -> Option<Ring> {
         while let Some(first) = self.queue.front() {
+            // The request is no longer resent, so the client has given up.
             if core.me.now >= first.until {
                 self.queue.pop_front();
                 continue;
@@ -271,6 +289,8 @@ impl ChangeRequests {
             let Phase::Member(members) = &core.phase else { return None };
             match grant(ring, &first.wanted, |number| members.may_own(number, core.me.now)) {
                 Ok(Some(next)) => {
+                    // The request stays queued until this very ring is adopted, because Paxos may
+                    // choose another proposal.
                     let hash = next.hash();
                     self.queue[0].proposed = Some(hash);
                     return Some(next);
@@ -282,7 +302,8 @@ impl ChangeRequests {
         None
     }
 
-    /// A ring is in force, perhaps one that was wanted or forced. `before` is the previous ring, if any.
+    /// Finishes the requests that a newly adopted ring fulfils. `before` is the previous ring, if
+    /// there was one.
     pub(super) fn on_ring_adopted(&mut self, core: &mut Core, before: Option<&Ring>, ring: &Ring) {
         let here = |(_, epoch, _): &mut (u64, Epoch, Now)| *epoch <= ring.epoch;
         for (waits, ..) in self.forced.extract_if(.., here) {
@@ -292,6 +313,8 @@ impl ChangeRequests {
         let now = core.me.now;
         let may_own =
             |number| matches!(&core.phase, Phase::Member(members) if members.may_own(number, now));
+        // The leader may die before it sends the outcome, so recognise the requested ring here,
+        // too.
         let is_it = |asked: &PendingChange| {
             let Some(before) = before else { return false };
             let granted = grant(before, &asked.wanted, may_own).ok().flatten();
@@ -332,6 +355,7 @@ impl ChangeRequests {
         let ring = members.ring_with_current_names();
         let find = |called: &String| super::planning::find(&ring, called);
         let left = left.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+        // Two running sides would each go on with a ring of their own.
         check_others_are_down(members, &left)?;
         let left = ring.members.iter().filter(|member| left.contains(&member.number));
         let left = left.map(|member| member.id).collect();
@@ -344,13 +368,13 @@ impl ChangeRequests {
         Ok(())
     }
 
-    /// Has a client wait until a forced epoch is on the disk, but not longer than this.
+    /// Makes a client wait until a forced epoch is on the disk, or until the deadline.
     pub(super) fn wait_for(&mut self, waits: u64, epoch: Epoch, until: Now) {
         self.forced.push((waits, epoch, until));
     }
 }
 
-/// Members that answer cannot be left out.
+/// Fails if a member that is not among those `left` still answers.
 fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<(), String> {
     let answer = |member: &&Member| {
         let number = member.number;
@@ -366,14 +390,15 @@ fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<
     }
 }
 
-/// The next ring with a change granted, giving partitions only to members that `may_own`; `None` if that changes
-/// nothing.
+/// The ring that results from a request, or `None` if the request changes nothing. Only members for
+/// which the predicate holds get new partitions.
 fn grant(
     ring: &Ring,
     wanted: &ChangeRequest,
     may_own: impl Fn(MemberNumber) -> bool,
 ) -> Result<Option<Ring>, String> {
     let now = basis(ring);
+    // The operator approved a plan for a certain ring. On another ring it could move other data.
     if !wanted.basis.is_empty() && wanted.basis != now {
         return Err(format!(
             "plan {} no longer holds; nothing was changed; plan the change again",
@@ -382,14 +407,18 @@ fn grant(
     }
     let next = apply_changes(ring, &ring_changes(ring, &wanted.changes, true)?, may_own)
         .map_err(|why: Refused| why.to_string())?;
+    // These three fields advance with every ring, so they do not count as a change.
     let same =
         Ring { epoch: ring.epoch, previous: ring.previous, highest: ring.highest, ..next.clone() }
             == *ring;
     Ok((!same).then_some(next))
 }
 
-/// Whether a ring is the one that was granted. Its goals also depend on which members answered its leader, which may
-/// have died since. If members or settings change, only these count.
+/// Whether `ring` is the result of the request that gave `granted` on this node.
+///
+/// The two may differ in their goals, because goals depend on which members the leader saw as up,
+/// and that leader may have died since. So if the request changes members or settings, only those
+/// are compared.
 fn is_result_of(before: &Ring, granted: &Ring, ring: &Ring) -> bool {
     let planned = |it: &Ring| (it.members.clone(), it.settings.clone(), it.paused, it.lost.clone());
     let told = planned(granted) != planned(before) && planned(granted) == planned(ring);

@@ -1,9 +1,12 @@
-//! Members whose wall clocks differ from this node's. Each node judges expiry by its own clock.
+//! Detects clock skew between members. It matters because each node judges expiry by its own wall
+//! clock.
 //!
-//! The answer to a probe has the time of its sender, which was read between the probe's departure and the answer's
-//! arrival. So the middle of the round trip gives the offset, to within half of the round trip (Cristian 1989).
+//! The ack of a probe carries its sender's time, which was read between the probe's departure and
+//! the ack's arrival. So the midpoint of the round trip gives the offset, to within half of the
+//! round trip (Cristian 1989).
 //!
-//! Invariant: a slow network never makes equal clocks look different. Nothing but reports depends on an offset.
+//! Invariant: a slow network never makes equal clocks look different. Offsets are used only for
+//! reports.
 
 use std::time::Duration;
 
@@ -14,7 +17,8 @@ use crate::ring::MemberNumber;
 /// Clocks that certainly differ by more than this are a problem.
 const TOLERATED_MS: u64 = 1000;
 
-/// The members that are up and have told their time, each with its offset in milliseconds if that is too large.
+/// The members that are up and have reported their time, each with its offset in milliseconds if
+/// that exceeds the tolerance.
 fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<i64>)> {
     members.others.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
         let clock = known.clock?;
@@ -23,7 +27,8 @@ fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<
     })
 }
 
-/// The clocks that differ. If most of the others differ from this node's in one direction, this node's is named.
+/// Reports clocks that differ. If most clocks differ from this node's in the same direction, this
+/// node's clock is reported instead.
 pub(super) fn problems(members: &Membership) -> Vec<Found> {
     let differing = Vec::from_iter(measured(members).filter_map(|(of, ms)| Some((of, ms?))));
     let problem = |number: MemberNumber, ahead_ms: i64, than: &str| {

@@ -1,7 +1,8 @@
 //! Turns the control state of a backup into that of a separate cluster of one.
 //!
-//! Invariant: the new cluster shares no cluster ID, node ID, member number or key for contexts with the old one, and
-//! knows none of its addresses. So neither takes the other's nodes for its own. Not here: the files (`server`).
+//! Invariant: the new cluster shares no cluster ID, node ID, member number or key for causal
+//! contexts with the old one, and knows none of its addresses. So neither cluster mistakes the
+//! other's nodes for its own. The files are handled by `server`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -35,7 +36,8 @@ impl ControlState {
         let settings = Settings { manual: false, ..settings };
         let mut ring = found(ClusterId(random.random()), state.share, vec![member], settings);
         if let Some(old) = old {
-            // The logs refer to retired actors by their place in this list, and may use this protocol's features.
+            // The logs refer to retired actors by their index in this list, and may use this
+            // protocol's features.
             (ring.dead, ring.protocol) = (old.dead.clone(), old.protocol);
         }
         state.ring = Some(ring);
@@ -48,8 +50,8 @@ impl ControlState {
         self.boot == 0 && matches!(members, [only] if only.addr == NOT_STARTED)
     }
 
-    /// Gives a freshly detached node the name, address and zone of its first start. The ring may be changed in place,
-    /// because no node has seen it yet.
+    /// Gives a freshly detached node the name, address and zone of its first start. The ring may be
+    /// changed in place, because no node has seen it yet.
     pub fn name_detached(&mut self, config: &ControlConfig) -> Result<(), ConfigError> {
         let config = config.clone().checked()?;
         for member in self.ring.iter_mut().flat_map(|ring| &mut ring.members) {

@@ -1,6 +1,7 @@
-//! Everything that can happen to the control machine, and everything that it can ask for.
+//! The inputs and outputs of the control machine.
 //!
-//! Time is a [`Duration`] since a fixed moment of this process. It never goes back; there is no wall clock here.
+//! Time is a monotonic [`Duration`] since a fixed moment of this process. There is no wall clock
+//! here.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,22 +17,22 @@ use crate::wire::{ChangeOutcome, ProposedChange};
 /// The secrets that protect a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Secrecy {
-    /// The ID of the newest one; 0 if there is none.
+    /// The ID of the newest secret; 0 if there is none.
     pub newest: u64,
-    /// Whether older ones are accepted, too.
+    /// Whether older secrets are accepted, too.
     pub older: bool,
     /// Whether nodes and clients without a secret are let in, too.
     pub plain: bool,
 }
 
 impl Secrecy {
-    /// Whether a secret is there, and nodes and clients without it are let in all the same.
+    /// Whether this node has a secret, but still accepts nodes and clients without one.
     pub(super) fn lets_others_in(self) -> bool {
         self.newest != 0 && self.plain
     }
 }
 
-/// The time, as the edge tells it: since a fixed moment of this process.
+/// Monotonic time since a fixed moment of this process, as the caller supplies it.
 pub type Now = Duration;
 
 /// Everything that can happen to the control machine.
@@ -39,60 +40,66 @@ pub type Now = Duration;
 pub enum Event {
     /// Time has passed: deadlines may be due. Also the first event of a process.
     Tick,
-    /// These bytes came in on the UDP socket, from there.
+    /// A datagram arrived from this address.
     Datagram(SocketAddr, Vec<u8>),
-    /// The state of this number ([`Effect::Persist`]) is on the synced disk.
+    /// The state with this number ([`Effect::Persist`]) is fsynced.
     Persisted(u64),
-    /// The state of this number could not be written, and why. The machine hands it out again, under a new number.
+    /// The state with this number could not be written, for this reason. The machine retries under
+    /// a new number.
     PersistFailed(u64, String),
     /// This seed's addresses; none when its name could not be resolved.
     Resolved(String, Vec<SocketAddr>),
-    /// The name that this node advertises leads to this address now.
+    /// The name that this node advertises now resolves to this address.
     Advertised(SocketAddr),
     /// All data lanes to this member are open (`true`), or one of them broke (`false`).
     Lane(MemberNumber, bool),
-    /// Another node's control machine said this on its connection.
+    /// This node's control connection delivered a message from another node.
     Told(NodeId, Box<ControlMessage>),
-    /// This shard has reached this step of a partition's change. The node has once all its shards have.
+    /// This shard has finished a step of a partition's change. The node has finished it once all
+    /// its shards have.
     Reported(u16, Report),
-    /// This shard's clocks name these actor IDs, and the ring does not list them.
+    /// This shard's clocks contain these actor IDs, which the ring does not list as retired.
     Seen(u16, Vec<Actor>),
-    /// Whether the ring may list actor IDs, as far as this shard is concerned.
+    /// This shard's verdicts on whether actor IDs may be retired.
     Refused(u16, Vec<(Actor, Verdict)>),
-    /// A client asks for something that takes a while, and waits under this number for [`Effect::Answer`].
+    /// A client asks for something that takes a while, and waits under this number for
+    /// [`Effect::Answer`].
     Asked(u64, Ask),
     /// Whether this shard's disk takes writes now.
     Disk(u16, DiskState),
-    /// How far each shard's log is synced. Never goes back, not even over restarts, unless the disk did.
+    /// How far each shard's log is fsynced. A position never decreases, not even across restarts,
+    /// unless the disk was rolled back.
     LogPosition(Vec<u64>),
-    /// The process shuts down cleanly: others are told, and nothing is done afterwards.
+    /// The process is shutting down cleanly. The machine notifies other members, and ignores all
+    /// later events.
     Stop,
 }
 
 /// Everything the control machine can ask for.
 #[derive(Debug, Clone)]
 pub enum Effect {
-    /// Send these bytes there over UDP. May be lost.
+    /// Send these bytes to this address over UDP. They may be lost.
     Datagram(SocketAddr, Vec<u8>),
-    /// Say this on the control connection to that node; if there is none, dial it there. May be lost.
+    /// Send a message on the control connection to a node, connecting first if necessary. It may be
+    /// lost.
     Tell {
         /// The node.
         to: NodeId,
-        /// Where it listens, if that is known.
+        /// The node's address, if it is known.
         at: Option<SocketAddr>,
-        /// What to say.
+        /// The message.
         message: Box<ControlMessage>,
     },
-    /// Replace the state on the disk by this one, sync it, then say [`Event::Persisted`] with this
-    /// number. Numbers ascend; a later state stands for all before it.
+    /// Replace the state on the disk with this one, fsync it, then report [`Event::Persisted`] with
+    /// this number. Numbers ascend, and a later state supersedes all earlier ones.
     Persist(u64, Box<ControlState>),
-    /// Look up the addresses of this seed (`host:port`), then say [`Event::Resolved`].
+    /// Resolve this seed (`host:port`), then report [`Event::Resolved`].
     Resolve(String),
     /// Give this view to every shard.
     Publish(View),
-    /// Keep data lanes to exactly these members at these addresses; dial for ever.
+    /// Keep data lanes open to exactly these members at these addresses, reconnecting for ever.
     Dial(Vec<Route>),
-    /// Tell every shard to refuse these actor IDs, and pass on each answer ([`Event::Refused`]).
+    /// Ask every shard to fence these actor IDs, and report each answer as [`Event::Refused`].
     Refuse(Vec<Actor>),
     /// Answer the client under this number.
     Answer(u64, Outcome),
@@ -103,19 +110,19 @@ pub enum Effect {
 /// The outcome of a client's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is decided, and on this node's disk.
+    /// The change is decided, and on this node's disk.
     Decided(ChangeOutcome),
-    /// Nothing was changed, nor will be; the reason, as a sentence.
+    /// Nothing was changed, and nothing will be. The text gives the reason.
     Refused(String),
-    /// Not known in time: it may have been decided, or may yet be. Or it is decided, but not on this node's disk. The
-    /// reason, as a sentence.
+    /// The outcome was not known in time. The change may have been decided or may yet be, or it is
+    /// decided but not on this node's disk. The text gives the reason.
     Undecided(String),
 }
 
 /// A client's request to change the ring, by a quorum or by force.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ask {
-    /// All these changes at once, if `basis` is empty or still matches the ring that they are planned for.
+    /// Apply all these changes at once, if `basis` is empty or still matches the ring.
     Change {
         /// See [`PlanShown::basis`](crate::wire::PlanShown::basis).
         basis: String,
@@ -129,13 +136,13 @@ pub enum Ask {
     },
 }
 
-/// Where a member's data lanes lead.
+/// The destination of the data lanes to one member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Route {
     /// The member.
     pub member: MemberNumber,
-    /// The node that must be there: the handshake checks it.
+    /// The node ID that the handshake must find at the address.
     pub id: NodeId,
-    /// Where it was last known to listen.
+    /// The member's last known address.
     pub addr: SocketAddr,
 }

@@ -1,6 +1,8 @@
-//! Finding the problems: each is noticed in one line of [`Control::problems`].
+//! Collects the problems that `status`, `doctor` and `members` report. Each kind is detected by one
+//! line of [`Control::problems`] or of a function that it calls.
 //!
-//! Invariant: they follow from the ring, from what is known of its members, and from this node itself.
+//! Invariant: problems depend only on the ring, on what is known of its members, and on this node
+//! itself.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,13 +19,14 @@ use super::{Control, Phase, Severity, clocks, secrecy, unreadable, upgrade};
 use crate::ring::{Member, MemberNumber};
 use crate::wire::datagram::FounderInfo;
 
-/// A disk that will be full earlier than this is a problem.
+/// A disk that will be full within this time is a problem.
 const DISK_FULL_WARNING: Duration = Duration::from_secs(24 * 3600);
-/// The time that members have to answer after this node's start, before their addresses are doubted.
+/// The time that members have to answer after this node's start, before their addresses are
+/// doubted.
 const FIRST_ANSWER_TIME: Duration = Duration::from_secs(2);
 
 impl Control {
-    /// Every problem, the gravest first.
+    /// Every problem, the most severe first.
     pub(super) fn problems(&self) -> Vec<Found> {
         let mut found = match &self.core.phase {
             Phase::Left(ring) => {
@@ -85,7 +88,7 @@ impl Control {
         let diagnosis = Diagnosis { members, ring: &ring, decides, locked_out, earlier };
         let mut found = self.forks(&diagnosis);
         if self.core.register.fork().is_some_and(Fork::is_forced) {
-            // No other problem of a ring that was replaced can be mended.
+            // This node's ring has been replaced, so none of its other problems can be fixed.
             return found;
         }
         found.extend(
@@ -104,6 +107,7 @@ impl Control {
         let missed: BTreeSet<MemberNumber> =
             self.core.recovering.values().flat_map(|it| it.missed.iter().copied()).collect();
         for (number, known) in &members.others {
+            // Another problem already explains why such a member is down.
             let is_told = replaced.contains(number)
                 || missed.contains(number)
                 || self.outdated.runs_at(known.addr);
@@ -115,7 +119,7 @@ impl Control {
                 None => diagnosis.member(*number, known),
             };
             found.extend(problem.filter(|_| !is_told));
-            // If no member can lead, that is told above.
+            // If no member can lead, that is reported above.
             let cannot_lead = known.up && known.cannot_lead && decides && !known.rolled_back;
             found.extend(cannot_lead.then(|| {
                 let (name, addr) = (diagnosis.name(*number), known.addr);
@@ -145,7 +149,7 @@ impl Control {
         found.extend(members.read_only().map(|(number, disks)| {
             Problem::ReadOnly { name: diagnosis.name(number), disks }.of_member(number)
         }));
-        // A full disk is told above.
+        // A full disk is reported above.
         let takes_writes = members.takes_writes(members.me);
         let soon =
             self.core.disk_full_in.filter(|after| *after < DISK_FULL_WARNING && takes_writes);
@@ -203,8 +207,8 @@ impl Control {
         two.chain(forked).collect()
     }
 
-    /// This node is at another address than the ring has for it, and misses a quorum because it has not heard members
-    /// since its start. They may have moved, too.
+    /// Reports that this node has another address than the ring has for it, and lacks a quorum
+    /// because it has not heard from some members since its start. Those may have moved, too.
     fn moved(&self, diagnosis: &Diagnosis<'_>) -> Option<Found> {
         let members = diagnosis.members;
         let (from, to) = (diagnosis.ring.member(members.me)?.addr, members.local.addr);
@@ -219,7 +223,7 @@ impl Control {
         is_lost.then(|| Problem::Moved { from, to, names }.of(Subject::Members(unheard)))
     }
 
-    /// Why there is no leader. Forked rings are told already.
+    /// Reports why there is no leader. A fork is left out, because it has a report of its own.
     fn leaderless(&self, diagnosis: &Diagnosis<'_>, replaced: &[MemberNumber]) -> Option<Found> {
         let members = diagnosis.ring.members.iter();
         match self.leadership.leader(&self.core) {
@@ -244,8 +248,8 @@ impl Control {
         }
     }
 
-    /// The members that are down, if nothing can be decided without them and each rejoined with a new node ID, so that it has no
-    /// vote and waits to be admitted.
+    /// The members that are down, if there is no quorum without them and each of them has come back
+    /// with a new node ID. Such a node has no vote, and waits to be admitted.
     fn quorum_replaced(&self, diagnosis: &Diagnosis<'_>) -> Vec<MemberNumber> {
         if self.leadership.leader(&self.core) != Err(NoLeader::NoQuorum) {
             return Vec::new();
@@ -276,7 +280,7 @@ impl Control {
         known.map(|(number, _)| *number).chain(forgot).collect()
     }
 
-    /// Nodes that speak to this one and are not members, or use a member's ID.
+    /// Reports nodes that contact this one but are not members, or that use a member's ID.
     fn strangers(&self, members: &Membership) -> Vec<Found> {
         let last = |why| self.core.ignored.recent_sender(why, self.core.me.now);
         let doubled = members.others.iter().filter(|(_, known)| known.duplicated);
@@ -295,7 +299,7 @@ impl Control {
     }
 }
 
-/// The notices that other members have told of in their heartbeats.
+/// The notices that other members have reported in their heartbeats.
 fn notices_of_members(members: &Membership) -> impl Iterator<Item = Found> {
     members.others.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
         let severity = known.notices.iter().map(|(grade, _)| Severity::of_grade(*grade)).min()?;

@@ -1,9 +1,11 @@
-//! Nodes that should share this node's cluster, and do not.
+//! Detects nodes that should be in this node's cluster but are not.
 //!
-//! Nodes that ran alone before they got common seeds are clusters of their own, and so are machines that were made from one
-//! image. Each would look healthy. Members call their seeds for a while after each start, so both show here.
+//! Nodes that ran alone before they got common seeds are separate clusters, and so are machines
+//! that were cloned from one image. Each of them would look healthy. Members send hellos to their
+//! seeds for a while after each start, which reveals both cases.
 //!
-//! Invariant: what was heard counts for a minute after the last time; it is bounded. Not here: how the clusters are joined.
+//! Invariant: a node is reported for a minute after its last hello, and the table is bounded. This
+//! module only reports; it does not merge clusters.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,17 +29,17 @@ enum Other {
     Copy,
 }
 
-/// What keeps this node apart from others.
+/// The foreign nodes and copies of this node that were seen recently.
 #[derive(Debug, Default)]
 pub(super) struct ForeignNodes {
-    /// Nodes that were heard, by the address that they name.
+    /// The nodes by their advertised address, each with the time of its last hello.
     seen: BTreeMap<SocketAddr, (Other, Now)>,
     /// Whether it was logged that this node's own address is a loopback address.
     loopback_logged: bool,
 }
 
 impl ForeignNodes {
-    /// Whether any was heard lately.
+    /// Whether any such node was seen recently.
     pub fn any_recent(&self, now: Now) -> bool {
         self.recent(now).next().is_some()
     }
@@ -47,7 +49,7 @@ impl ForeignNodes {
         lately.map(|(addr, (other, _))| (*addr, *other))
     }
 
-    /// What is wrong with them, if any was heard lately.
+    /// The problem to report, if any such node was seen recently.
     pub fn problem(&self, members: &Membership, now: Now) -> Option<Problem> {
         let alone = members.ring.members.len() == 1;
         let of = |kind| self.recent(now).filter(move |(_, it)| *it == kind).map(|(at, _)| at);
@@ -61,13 +63,13 @@ impl ForeignNodes {
 }
 
 impl ForeignNodes {
-    /// Whether this node runs alone although it has heard nodes that should be in its cluster.
+    /// Whether this node runs alone although it has seen nodes that should be in its cluster.
     pub(super) fn is_isolated(&self, core: &Core) -> bool {
         let Phase::Member(members) = &core.phase else { return false };
         members.ring.members.len() == 1 && self.any_recent(core.me.now)
     }
 
-    /// Logs that, once.
+    /// Warns, once, if this node advertises a loopback address but has remote seeds.
     pub(super) fn log_loopback(&mut self, core: &mut Core) {
         if self.loopback_logged || !core.me.config.advertise.ip().is_loopback() {
             return;
@@ -79,13 +81,16 @@ impl ForeignNodes {
         }
     }
 
-    /// A node introduces itself. If it should be in this node's cluster and is not, that is logged once.
+    /// Notes the sender of a hello if it should be in this node's cluster but is not. Only the
+    /// first such node is logged.
     pub(super) fn on_hello(&mut self, core: &mut Core, hello: &Hello) {
         let Phase::Member(members) = &core.phase else { return };
         let FoundingStage::Founded { cluster, .. } = hello.stage else { return };
         let (now, at) = (core.me.now, hello.card.addr);
         let seeds = core.me.seeds.addrs();
         let other = if cluster != members.ring.cluster {
+            // Another cluster is a problem only if the operator listed it as a seed. A seed may
+            // advertise another address than the one at which it was asked.
             let called = hello.answer && seeds.contains(&hello.at);
             if !called && !seeds.contains(&at) {
                 return;
@@ -110,8 +115,8 @@ impl ForeignNodes {
     }
 }
 
-/// This node names a loopback address, though some of its seeds are on other machines: Debian maps a machine's own
-/// name to one.
+/// Reports that this node advertises a loopback address although some of its seeds are on other
+/// machines. That happens easily, because Debian maps a machine's own name to a loopback address.
 pub(super) fn loopback(core: &Core) -> Option<Problem> {
     let addr = core.me.config.advertise;
     let is_remote = |seed: &SocketAddr| !seed.ip().is_loopback();

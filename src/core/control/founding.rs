@@ -1,21 +1,24 @@
-//! How nodes that were started with one seed list become one cluster: by unanimous vote, and in no other way.
+//! Cluster bootstrap: nodes that were started with the same seed list found a cluster by unanimous
+//! vote.
 //!
-//! Every node asks every listed address, in rounds, which node is there and what stage it is at. Once a node has a
-//! fresh card from *every* listed address, all with the same list, it votes for these cards, saves its vote, and only
-//! then announces it. A node takes the cluster as founded once it knows that all have voted as it did, or hears from
-//! one of them that it is founded.
+//! Every node sends rounds of hellos to every listed address, to learn which node is there and how
+//! far it has got. Once a node has a fresh answer from *every* listed address, all with the same
+//! seed list, it votes for that set of founders. It saves its vote before it announces it. A node
+//! considers the cluster founded once it knows that all founders have voted as it did, or once one
+//! of them says that the cluster is founded.
 //!
-//! Invariants. A node ID votes once, ever. A vote counts only if the voter confirmed it in answer to a question of the
-//! last [`FRESH`], so a voter can withdraw it by no longer confirming it. Nothing happens merely because time has
-//! passed.
+//! Invariants: a node ID votes only once. A vote counts only if the voter confirmed it in answer to
+//! a hello sent within [`ANSWER_VALIDITY`], so a voter can withdraw its vote by no longer
+//! confirming it. No timeout ever founds a cluster.
 //!
-//! **Giving way.** A node may have voted for a cluster that can no longer be founded: another founder lost its disk
-//! (and so has a new ID) or was restarted with another name. When all listed addresses answer, none of them is founded,
-//! and their cards differ from those voted for, the voter *doubts*: it stops confirming its vote. After [`QUIET`], when
-//! no node can count its vote any more and all still say that they are not founded, it takes a new ID, which has not
-//! voted. Its old ID is never used again, so no ring ever has it.
+//! **Withdrawing a vote.** A node may have voted for a cluster that can no longer be founded,
+//! because another founder lost its disk (and so has a new ID) or was restarted with another name.
+//! When all listed addresses answer, none of them is in a cluster, and they differ from the
+//! founders voted for, the voter stops confirming its vote. After [`WITHDRAWAL_TIME`] no node can
+//! count that vote any more. If all still say that they are in no cluster, the voter takes a new
+//! ID, which has not voted. Its old ID is never used again, so no ring ever contains it.
 //!
-//! Not here: what is saved and when (`Control`), and what the ring looks like ([`Proposal`]).
+//! `Control` saves the state, and [`Proposal`] builds the ring.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -35,17 +38,18 @@ use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
 
 /// How often all seeds are asked, with jitter of a quarter.
 const ROUND_INTERVAL: Duration = Duration::from_millis(400);
-/// How long after the question its answer counts.
+/// How long an answer counts, measured from when its question was sent.
 const ANSWER_VALIDITY: Duration = Duration::from_secs(3);
-/// How long a doubting node withholds its vote before it takes a new ID. Longer than [`FRESH`], with a margin for
-/// clocks that run at different speeds.
+/// How long a node withholds its vote before it takes a new ID. It is longer than
+/// [`ANSWER_VALIDITY`], with a margin for clocks that run at different speeds.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(4);
-/// How many rounds of questions are remembered: those of more than [`FRESH`].
+/// How many rounds are remembered. That many rounds take longer than [`ANSWER_VALIDITY`].
 const MAX_ROUNDS: usize = 32;
 /// How many addresses of leaders are tried.
 const MAX_LEADERS: usize = 8;
 
-/// What is being saved. Until it is, the node goes on as before; with a new ID it is silent.
+/// What is being saved. Until it is on the disk the node behaves as before, except that it is
+/// silent while it saves a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pending {
     /// Nothing.
@@ -56,7 +60,7 @@ pub(super) enum Pending {
     NewId,
     /// The ring.
     Ring,
-    /// That it is ready to join a cluster.
+    /// The cluster that this node is ready to join.
     Bound,
 }
 
@@ -65,11 +69,11 @@ pub(super) enum Pending {
 pub(super) enum Decision {
     /// Wait.
     Wait,
-    /// Vote for this.
+    /// Vote for this proposal.
     Vote(Proposal),
-    /// Take a new ID: the cluster that it voted for cannot be founded.
+    /// Take a new ID, because the cluster that this node voted for cannot be founded.
     TakeNewId,
-    /// All have voted as this node did.
+    /// Found the cluster: all founders have voted as this node did.
     Found,
     /// The cluster exists already, and this node has voted for no other: join it.
     Join(ClusterId),
@@ -82,7 +86,7 @@ struct Answer {
     asked: Now,
 }
 
-/// The vote of this node, hashed once.
+/// The hashes of this node's vote and of the ring that it makes, computed once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct VoteHashes {
     proposal: u64,
@@ -104,12 +108,14 @@ pub(super) struct Founding {
     rounds: VecDeque<(u64, Now)>,
     next_round: Now,
     answers: BTreeMap<SocketAddr, Answer>,
-    /// A co-founder says that the cluster is founded.
+    /// Whether a co-founder has said that the cluster is founded.
     cofounder_has_ring: bool,
-    /// Why this node will not found, though all have voted, and when that was heard last.
+    /// Why this node will not found the cluster although all have voted, and when that was last
+    /// seen.
     refusal: Option<(Now, String)>,
     doubting_since: Option<Now>,
-    /// Where the existing cluster admits new nodes, as its members say: the last addresses named.
+    /// The addresses that members of the existing cluster last named as their leader, which admits
+    /// new nodes.
     leaders: VecDeque<SocketAddr>,
 }
 
@@ -129,7 +135,7 @@ impl Founding {
         }
     }
 
-    /// The vote is on the disk, so it is announced at once.
+    /// Announces this node's vote at once, now that it is on the disk.
     pub(super) fn voted(&mut self, state: &ControlState, now: Now) {
         assert_eq!(self.pending, Pending::Vote, "only a vote that was given is written down");
         self.pending = Pending::Nothing;
@@ -137,18 +143,20 @@ impl Founding {
         self.next_round = now;
     }
 
-    /// The stage of this node; `None` while it must be silent. Once it knows all votes it says that it is founded,
-    /// before the ring is on the disk, so that no node that hears it has to give way.
+    /// The stage that this node announces; `None` while it must be silent.
     fn stage(&self, me: &LocalNode) -> Option<FoundingStage> {
+        // The old ID is given up, and the new one may be used only once it is on the disk.
         if self.pending == Pending::NewId {
             return None;
         }
         let former = me.state.former.as_ref().filter(|_| me.state.ring.is_none());
         if former.is_some_and(|it| !it.offered || self.pending == Pending::Bound) {
-            // It will replace its predecessor, or is about to say that it is ready; it founds no new cluster.
+            // A successor replaces its predecessor and founds no new cluster. It says that it is
+            // ready only once that is on the disk.
             return Some(FoundingStage::Doubting);
         }
         let Some(VoteHashes { proposal, ring }) = self.ballot else {
+            // Saying "ready" binds this node to the cluster, so that must survive a restart first.
             let bound = me.state.bound.filter(|_| self.pending != Pending::Bound);
             return Some(
                 bound.map_or(FoundingStage::Gathering, |cluster| FoundingStage::Ready { cluster }),
@@ -156,6 +164,8 @@ impl Founding {
         };
         match (self.pending, &me.state.ring) {
             (Pending::NewId, _) => None,
+            // All votes are known. Say so even before the ring is on the disk, so that no other
+            // founder withdraws its vote.
             (Pending::Ring, Some(Ring { cluster, .. })) => {
                 Some(FoundingStage::Founded { cluster: *cluster, proposal, ring })
             }
@@ -170,16 +180,18 @@ impl Founding {
         }
     }
 
-    /// When [`Founding::ask`] is due; never while the node is silent.
+    /// When the next round of hellos is due; `None` while the node is silent.
     pub(super) fn next_deadline(&self, me: &LocalNode) -> Option<Now> {
         self.stage(me).map(|_| self.next_round)
     }
 
-    /// Every address worth asking: those of the seeds, and of its co-founders once it has voted.
+    /// The addresses to send hellos to: the seeds, the co-founders once this node has voted, and
+    /// known members once it is ready to join.
     fn targets(&self, me: &LocalNode) -> BTreeSet<SocketAddr> {
         let mut addrs = me.seeds.addrs();
         let founders = me.state.vote.iter().flat_map(|vote| vote.cards());
         addrs.extend(founders.map(|card| card.addr));
+        // Only the leader admits nodes, and it need not be a seed.
         if me.state.bound.is_some() {
             addrs.extend(self.leaders.iter().chain(&me.state.contacts));
         }
@@ -187,7 +199,7 @@ impl Founding {
         addrs
     }
 
-    /// Those that have not answered lately.
+    /// The addresses that have not answered recently.
     pub(super) fn silent(&self, me: &LocalNode) -> BTreeSet<SocketAddr> {
         let answers = |addr: &SocketAddr| {
             self.answers.get(addr).is_some_and(|answer| answer.asked >= validity_cutoff(me.now))
@@ -195,7 +207,7 @@ impl Founding {
         self.targets(me).into_iter().filter(|addr| !answers(addr)).collect()
     }
 
-    /// Asks all of them, when that is due.
+    /// Sends a round of hellos, if one is due.
     pub(super) fn send_hellos(
         &mut self,
         me: &LocalNode,
@@ -218,7 +230,7 @@ impl Founding {
         }
     }
 
-    /// A node introduces itself: answers if it asked, and remembers its answer if this node asked.
+    /// Handles a hello: answers a question, and records the answer to one of this node's questions.
     pub(super) fn on_hello(
         &mut self,
         me: &LocalNode,
@@ -241,6 +253,8 @@ impl Founding {
         }
         // A question of this node's own that came back is an answer, too: the address is its own.
         if hello.answer || me.is_me(&hello) {
+            // An answer is as old as its question, because it may have been delayed for any time.
+            // One that was overtaken must not replace a newer one.
             let asked = self.rounds.iter().find(|(round, _)| *round == hello.round);
             if let Some((_, asked)) = asked.copied()
                 && self.targets(me).contains(&hello.at)
@@ -251,7 +265,8 @@ impl Founding {
         }
     }
 
-    /// One co-founder that is founded is enough, however old its word is: it never becomes untrue.
+    /// Notes that a co-founder has founded the cluster. One such hello is enough, however old it
+    /// is, because the fact never becomes untrue.
     fn note_founded(&mut self, me: &LocalNode, hello: &Hello) {
         let (Some(vote), Some(ballot)) = (&me.state.vote, self.ballot) else { return };
         match hello.stage {
@@ -272,13 +287,15 @@ impl Founding {
         }
     }
 
-    /// The next step, after all that was heard.
+    /// The next step, given the answers so far.
     pub(super) fn decide(&mut self, me: &LocalNode) -> Decision {
+        // Every step saves something, and the next one depends on it.
         if self.pending != Pending::Nothing {
             return Decision::Wait;
         }
         match (&me.state.vote, self.ballot) {
             (Some(vote), Some(ballot)) => self.decide_voted(me, vote, ballot),
+            // A node that is ready to join may already be named by a ring, so it must not vote.
             (None, _) | (_, None) if me.state.bound.is_some() => Decision::Wait,
             (None, _) | (_, None) if !self.clusters(me).is_empty() => self.join(me),
             (None, _) | (_, None) => match self.proposal_to_vote_for(me) {
@@ -312,7 +329,8 @@ impl Founding {
         fresh.map(|answer| answer.hello.stage).any(is_member)
     }
 
-    /// Listed nodes are in a cluster that was founded without this node: joins it, if there is only one.
+    /// Decides to join the cluster that the seeds founded without this node, unless they are in
+    /// several.
     fn join(&self, me: &LocalNode) -> Decision {
         match self.clusters(me).into_iter().collect::<Vec<_>>().as_slice() {
             [cluster] => Decision::Join(*cluster),
@@ -321,6 +339,8 @@ impl Founding {
     }
 
     fn decide_voted(&mut self, me: &LocalNode, vote: &Proposal, ballot: VoteHashes) -> Decision {
+        // A majority is not enough: a node with a wiped disk could vote again under a new ID, and
+        // found a second cluster with the rest.
         let missing = self.votes_missing(me, vote, ballot).len();
         let majority = 2 * missing < vote.cards().len();
         if self.cofounder_has_ring || missing == 0 || (majority && !holds(Rule::Unanimous)) {
@@ -332,10 +352,11 @@ impl Founding {
         {
             return Decision::Vote(proposal);
         }
-        // Answers must be fresh; those that decide on giving way must be from after the quiet time.
+        // Only fresh answers start a withdrawal.
         let changed =
             |since| self.gather(me, since).is_ok_and(|gathered| gathered.proposal != *vote);
         if !changed(validity_cutoff(me.now)) {
+            // The founders no longer look different, so confirm the vote again at once.
             if self.doubting_since.take().is_some() {
                 self.next_round = me.now;
             }
@@ -346,6 +367,8 @@ impl Founding {
                 self.doubting_since = Some(me.now);
                 Decision::Wait
             }
+            // Answers to questions sent after the withdrawal time prove that no node founded the
+            // cluster with this vote, and none can any more.
             Some(since)
                 if me.now >= since + WITHDRAWAL_TIME && changed(since + WITHDRAWAL_TIME) =>
             {
@@ -355,8 +378,8 @@ impl Founding {
         }
     }
 
-    /// The founders that have not confirmed this vote. A vote for the same cards that makes another ring of them does
-    /// not count: two versions that disagree must not found a cluster.
+    /// The founders that have not confirmed this vote. A vote for the same founders that makes a
+    /// different ring does not count, because two releases that disagree must not found a cluster.
     fn votes_missing<'v>(
         &self,
         me: &LocalNode,
@@ -375,7 +398,8 @@ impl Founding {
         vote.cards().iter().filter(|card| !given(card.id)).collect()
     }
 
-    /// A founder that has voted for the same cards and makes another ring of them.
+    /// The message about a founder that has voted for the same founders but makes a different ring,
+    /// if there is one.
     fn dissent(&self, me: &LocalNode) -> Option<String> {
         let ballot = self.ballot?;
         self.answers.values().find_map(|answer| match answer.hello.stage {
@@ -419,8 +443,8 @@ impl Founding {
         if obstacles.is_empty() { Ok(gathered.proposal) } else { Err(obstacles) }
     }
 
-    /// The cards of all listed addresses, from answers to questions asked at `since` or later; or the obstacles, in
-    /// sentences.
+    /// Builds the proposal from all seeds' answers to questions sent at `since` or later. If that
+    /// is not possible, returns the obstacles as sentences.
     fn gather<'s>(&'s self, me: &LocalNode, since: Now) -> Result<Gathered<'s>, Vec<String>> {
         let mine = me.card();
         let mut obstacles = Vec::new();
@@ -481,12 +505,13 @@ impl Founding {
             return Err(obstacles);
         }
         let cards = others.iter().map(|hello| hello.card.clone()).chain([mine]).collect();
+        // The cluster starts with the newest protocol that every founder offers.
         let offers = others.iter().map(|hello| hello.protocols.offers);
         let protocol = offers.fold(me.protocols().offers, u16::min);
         Ok(Gathered { proposal: Proposal::new(cards, protocol), others })
     }
 
-    /// The nodes that listen at these addresses of one seed, each once; this node itself without a hello.
+    /// The distinct nodes that answer at the addresses of one seed. This node itself has no hello.
     fn at_seed(
         &self,
         me: &LocalNode,
@@ -559,13 +584,13 @@ impl Founding {
     }
 }
 
-/// The cards of all listed nodes.
+/// The proposal made of all listed nodes, and the hellos of the others.
 struct Gathered<'s> {
     proposal: Proposal,
     others: Vec<&'s Hello>,
 }
 
-/// The oldest question whose answer still counts.
+/// The send time of the oldest question whose answer still counts.
 fn validity_cutoff(now: Now) -> Now {
     now.saturating_sub(ANSWER_VALIDITY)
 }

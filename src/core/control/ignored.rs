@@ -1,7 +1,7 @@
-//! Datagrams that changed nothing, by reason: how many, and when and from where the last one came.
+//! Counts ignored datagrams by reason, and remembers when and from where the last one came.
 //!
-//! Invariant: the first one is logged if an operator should know; the others are only counted. Not here: the reasons
-//! (`membership`).
+//! Invariant: only the first datagram of a reason is logged, and only if an operator should know of
+//! it. The reasons are defined in `membership`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::event::{Effect, Now};
 use super::membership::Ignored;
 
-/// For how long they are a problem after the last one.
+/// For how long ignored datagrams are reported after the last one.
 pub(super) const RECENT: Duration = Duration::from_secs(60);
 
 /// The datagrams that this node ignored.
@@ -21,7 +21,7 @@ pub(super) struct IgnoredDatagrams {
 }
 
 impl IgnoredDatagrams {
-    /// One more came from there.
+    /// Counts an ignored datagram, and logs it if it is the first of its reason.
     pub fn record(&mut self, why: Ignored, from: SocketAddr, now: Now, effects: &mut Vec<Effect>) {
         *self.counts.entry(why).or_default() += 1;
         if self.last.insert(why, (now, from)).is_none() {
@@ -29,13 +29,14 @@ impl IgnoredDatagrams {
         }
     }
 
-    /// From where the last one came, if that was a moment ago.
+    /// The sender of the last datagram that was ignored for this reason, if that was recent.
     pub fn recent_sender(&self, why: Ignored, now: Now) -> Option<SocketAddr> {
         self.last.get(&why).filter(|(at, _)| now <= *at + RECENT).map(|(_, from)| *from)
     }
 }
 
-/// What to log when datagrams are ignored for this reason for the first time; ordinary ones are only counted.
+/// The log line for the first datagram that is ignored for this reason; `None` for harmless
+/// reasons.
 fn first(why: Ignored, from: SocketAddr) -> Option<Effect> {
     let (level, text) = match why {
         Ignored::Malformed => {

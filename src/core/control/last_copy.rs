@@ -1,6 +1,7 @@
-//! Tells whether other members have replicas of all the data of a node, so that it may give up a damaged part.
+//! Checks whether other members have replicas of all of a node's data, so that it may discard a
+//! damaged part.
 //!
-//! Not here: asking whether those members run (`roll_call`), and the salvage (`server`).
+//! `roll_call` asks whether those members run, and `server` does the salvage.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +12,12 @@ use crate::ring::{Member, NodeId, Partition};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OtherReplicas {
-    /// Each of its partitions has another replica that runs.
+    /// Each of the node's partitions has another replica that runs.
     Present,
-    /// Each has another replica, but for some none runs. These are the names of the members that would do.
+    /// Each partition has another replica, but for some none runs. Lists the names of the members
+    /// that would do.
     Silent(Vec<String>),
-    /// It has the only replica of some partition, or is in no ring that would tell.
+    /// The node has the only replica of some partition, or is in no ring that could tell.
     Missing,
 }
 
@@ -25,7 +27,7 @@ impl ControlState {
         let Some(ring) = self.newest_ring() else { return OtherReplicas::Missing };
         let own = self.own_numbers(ring);
         if own.is_empty() {
-            // It was removed, and may have writes that never reached the others.
+            // The node was removed, and may have writes that never reached the others.
             return OtherReplicas::Missing;
         }
         let is_held = |partition: &&Partition| own.iter().any(|own| partition.is_party(*own));

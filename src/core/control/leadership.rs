@@ -1,13 +1,15 @@
-//! The leader, which drives ring changes, as this node sees it; or why there is none.
+//! The emergent leader, which drives ring changes, as this node sees it.
 //!
-//! Members do not elect a leader: it is the oldest member that is up, in this node's own view. It waits a while, so
-//! that a node that is away for a moment is not taken for down, and asks for fresh proof of a majority, because nothing
-//! can be decided without one. A member may answer others and still be unable to lead: it reaches no member itself, or
-//! its disk refuses its votes. Once that has lasted it says so among its details, which members compare every few
-//! seconds, and is passed over until it says otherwise.
+//! There is no election. The leader is the oldest member that is up, in this node's own view. It
+//! waits a while before it takes over, so that a short outage of an older member does not count. It
+//! also needs a quorum that answers, because nothing can be decided without one.
 //!
-//! Invariant: two leaders cost duplicated work, never two rings: the register sees to that. So members need not agree on
-//! the leader. When all are passed over none is. Not here: what a leader does (`deciding`).
+//! A member may answer others and still be unable to lead, because it reaches too few members or
+//! cannot save its votes. If that lasts, it says so in its gossiped details, and the others skip it
+//! until it says otherwise. If all members say so, none is skipped.
+//!
+//! Invariant: two leaders cost duplicated work, but never produce two rings, because the register
+//! prevents that. So members need not agree on the leader. What a leader does is in `ring_driver`.
 
 use std::time::Duration;
 
@@ -16,25 +18,26 @@ use super::event::{Effect, Now};
 use super::membership::RemoteMember;
 use crate::ring::MemberNumber;
 
-/// For how long a member must have been the oldest that is up before it leads, if an older one is down or passed over.
+/// How long a member must have been the candidate before it leads, if an older member is down or
+/// skipped.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
-/// The same for the oldest of all, which only has to see which others are up.
+/// How long the oldest member of all waits before it leads. It only has to see which others are up.
 const STARTUP_DELAY: Duration = Duration::from_secs(1);
-/// For how long a member must have been unable to have anything decided before it says so.
+/// How long a member must have been unable to get a ring decided before it announces that.
 const UNABLE_DELAY: Duration = Duration::from_secs(3);
 /// After how many failed attempts a leader lets others try, and for how long.
 const MAX_FAILED_ATTEMPTS: u32 = 6;
 const STEP_DOWN_TIME: Duration = Duration::from_secs(60);
 
-/// What a member remembers of the leader.
+/// This node's view of the leader, and its own ability to lead.
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
-    /// The member that should lead, and since when, if this node saw an older one lead before it. About itself it
-    /// always knows.
+    /// The member that should lead, and since when. The time is known if the candidate is this
+    /// node, or took over from an older member.
     candidate: Option<(MemberNumber, Option<Now>)>,
-    /// Since when it cannot lead.
+    /// Since when this node has been unable to get a ring decided.
     unable_since: Option<Now>,
-    /// Until when it lets others try.
+    /// Until when this node lets others lead, after too many failed attempts.
     stepped_down_until: Option<Now>,
 }
 
@@ -50,7 +53,7 @@ pub(super) enum NoLeader {
 }
 
 impl NoLeader {
-    /// The same as the end of a sentence.
+    /// The reason, worded as the end of a sentence.
     pub(super) fn sentence(self) -> &'static str {
         match self {
             NoLeader::Forked => {
@@ -65,7 +68,7 @@ impl NoLeader {
 }
 
 impl Leadership {
-    /// Whether this node can have no ring decided, as it found last.
+    /// Whether this node could get no ring decided at the last check.
     pub(super) fn cannot_decide(&self) -> bool {
         self.unable_since.is_some()
     }
@@ -87,6 +90,7 @@ impl Leadership {
         // Others may still reach a member that this node does not.
         let silent = |known: &RemoteMember| !known.up && !known.unreachable;
         let silent = members.others.get(&leader).is_some_and(silent);
+        // The oldest member of all has no older one to wait for.
         if !silent && (is_oldest || self.has_led(core, leader, TAKEOVER_DELAY)) {
             Ok(leader)
         } else {
@@ -97,17 +101,18 @@ impl Leadership {
     /// Whether this node must drive ring changes now.
     pub(super) fn is_active_leader(&self, core: &Core) -> bool {
         let Phase::Member(members) = &core.phase else { return false };
-        // The cheap question first: most members never lead, and a quorum takes a walk through all.
+        // The cheap test comes first: most members never lead, and counting a quorum visits all
+        // members.
         self.has_led(core, members.me, STARTUP_DELAY) && self.leader(core) == Ok(members.me)
     }
 
-    /// Whether a member has been the one to lead for this long.
+    /// Whether a member has been the candidate for at least `wait`.
     fn has_led(&self, core: &Core, leader: MemberNumber, wait: Duration) -> bool {
         let noted = self.candidate.filter(|(one, _)| *one == leader);
         noted.is_some_and(|(_, since)| since.is_none_or(|since| core.me.now >= since + wait))
     }
 
-    /// Notes the member that should lead, and since when this node cannot.
+    /// Updates the candidate for leader, and whether this node is able to lead.
     pub(super) fn update(&mut self, core: &mut Core) {
         let now = core.me.now;
         let rests = self.stepped_down_until.is_some_and(|until| now < until);
@@ -118,6 +123,7 @@ impl Leadership {
         let unable_since = hindered.then(|| self.unable_since.unwrap_or(now));
         self.unable_since = unable_since;
         let Phase::Member(members) = &mut core.phase else { return };
+        // The flag reaches all members by gossip, so a brief problem is not announced.
         let unable = rests || unable_since.is_some_and(|since| now >= since + UNABLE_DELAY);
         if unable && !members.local.cannot_lead && members.leader() == members.me {
             let sentence = "this node cannot lead now; another member will".to_owned();
@@ -129,13 +135,16 @@ impl Leadership {
         if before != Some(leader) {
             // A member that has left the ring was older, too.
             let age = |number| members.ring.member(number).map(|it| (it.since, it.number));
+            // The takeover delay is for a younger member. An older one that returns is the leader
+            // at once, and this node always waits before it acts itself.
             let follows = before.is_some_and(|before| age(before) < age(leader));
             let noted = follows || leader == members.me;
             self.candidate = Some((leader, noted.then_some(now)));
         }
     }
 
-    /// This leader has tried this often without a new ring: perhaps another can do better.
+    /// Steps down for a while after too many attempts without a new ring, because another member
+    /// may do better.
     pub(super) fn note_failed_attempts(&mut self, core: &Core, times: u32) {
         if times > 0 && times.is_multiple_of(MAX_FAILED_ATTEMPTS) {
             self.stepped_down_until = Some(core.me.now + STEP_DOWN_TIME);

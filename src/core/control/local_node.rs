@@ -1,7 +1,7 @@
-//! What a node is, and what it says of itself to nodes that are not members.
+//! This node's identity and saved state, and the hellos in which it introduces itself.
 //!
-//! Invariant: between its vote and its ring a node presents the card that it voted for, whatever it is started with.
-//! Not here: what it does (`founding`, and the rest of `control`).
+//! Invariant: between its vote and its first ring, a node presents the identity that it voted with,
+//! whatever options it is restarted with.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -23,24 +23,25 @@ pub(super) struct LocalNode {
     pub config: ControlConfig,
     pub state: ControlState,
     pub seeds: Seeds,
-    /// A random number of this process.
+    /// A random ID of this run of the process.
     pub run_id: u64,
     pub now: Now,
-    /// What hellos say of its earlier IDs.
+    /// The earlier IDs and the remembered ring that this node's hellos carry.
     pub past: Option<NodeHistory>,
-    /// Where silent nodes take connections, but do not have the same secret.
+    /// The addresses of silent nodes that accept connections but do not have the same secret.
     pub locked_out: BTreeSet<SocketAddr>,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
-    /// The [`ControlState::protocol`] that is on the synced disk.
+    /// The [`ControlState::protocol`] that is fsynced.
     pub committed: u16,
 }
 
-/// How much of a seed list is shown beside earlier IDs.
+/// How many bytes of the seed list a hello shows if it also carries earlier IDs.
 const SEEDS_BESIDE_PAST: usize = 100;
 
 impl LocalNode {
-    /// Its card: the one it has voted for; or, before that and in a cluster, what it was started with.
+    /// This node's identity and settings as a founder. Between its vote and its first ring they
+    /// come from the vote, and otherwise from its options.
     pub(super) fn card(&self) -> FounderInfo {
         let vote = self.state.vote.as_ref().filter(|_| self.state.ring.is_none());
         vote.and_then(|vote| vote.card(self.state.id)).cloned().unwrap_or_else(|| FounderInfo {
@@ -54,7 +55,8 @@ impl LocalNode {
         })
     }
 
-    /// The message if the ring has this node in another zone than it was started with: the ring's zone counts.
+    /// The warning if the ring has this node in another zone than it was started with. The ring's
+    /// zone counts.
     pub(super) fn zone_mismatch(&self, ring: &Ring) -> Option<String> {
         let (given, member) = (&self.config.zone, ring.member_by_id(self.state.id)?);
         let (name, zone) = (&member.name, &member.zone);
@@ -69,7 +71,8 @@ impl LocalNode {
         })
     }
 
-    /// What it says about protocols. Like its card, its offer stays the same between its vote and its ring.
+    /// The protocols that this node announces. Like its identity, its offer stays the same between
+    /// its vote and its first ring.
     pub(super) fn protocols(&self) -> Protocols {
         let offers = match (&self.state.ring, &self.state.vote) {
             (None, Some(vote)) => vote.protocol(),
@@ -114,7 +117,7 @@ impl LocalNode {
         }
     }
 
-    /// Whether this process itself said this.
+    /// Whether this very process sent the hello.
     pub(super) fn is_me(&self, hello: &Hello) -> bool {
         hello.card.id == self.state.id && hello.run_id == self.run_id
     }

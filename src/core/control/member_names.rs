@@ -1,12 +1,13 @@
-//! The names of members, in sentences and in commands.
+//! How members are named in messages and in the commands that messages suggest.
 //!
-//! Invariant: a command finds the member by the name given here. Not here: messages about members (`problems`).
+//! Invariant: a command finds the member by the name given here. The messages themselves are in
+//! `problems`.
 
 use crate::ring::{MemberNumber, Ring};
 use crate::shell;
 
-/// The name of a member, or of one that left while it was down. A member is "the former" if a new one has its name and
-/// address.
+/// The display name of a member, or of a node that was removed while it was down. A member is
+/// called "the former" if a later member has its name and address.
 pub(super) fn name(ring: &Ring, number: MemberNumber) -> String {
     let away = || ring.away.iter().find(|away| away.number == number);
     match ring.member(number) {
@@ -16,8 +17,8 @@ pub(super) fn name(ring: &Ring, number: MemberNumber) -> String {
     }
 }
 
-/// A member as commands name it: by its name, or by its ID if another one has the same name or a shell would not
-/// pass the name on as it is.
+/// The argument that selects a member in a command. It is the member's name, or its ID if the name
+/// is ambiguous or would not survive a shell and the argument parser.
 pub(super) fn command_name(ring: &Ring, number: MemberNumber) -> String {
     let Some(member) = ring.member(number) else { return number.to_string() };
     let alone = ring.members.iter().filter(|other| other.name == member.name).count() == 1;

@@ -1,33 +1,42 @@
-//! Membership, liveness, and the founding of the cluster, as a state machine: datagrams and time in; datagrams, views
-//! and states to save out.
+//! The control plane as a state machine: cluster bootstrap, membership, failure detection and ring
+//! changes. It takes datagrams and time, and returns datagrams, views and states to save.
 //!
-//! Three truths are kept apart. *Liveness* is what members find of each other, by heartbeats and gossip (`membership`),
-//! and may change any time. The *ring* is decided once per epoch; the first one by the unanimous vote of all nodes
-//! named in one seed list. *Hints* (which replicas answer just now) are left to the shards.
+//! Three kinds of knowledge are kept apart:
 //!
-//! At each start the boot counter is saved first. Then a node without a ring is *founding*; one with a ring, just
-//! founded or from the disk, is a *member*: the view is published and heartbeats begin.
+//! - *Liveness* is what members learn of each other by heartbeats and gossip (`membership`). It may
+//!   change at any time.
+//! - The *ring* is decided once per epoch. The first ring needs the unanimous vote of all nodes in
+//!   the seed list (`founding`).
+//! - Which replicas answer quickly at the moment is left to the shards.
 //!
-//! Each later ring is decided by a majority of the members of the one before (`register`); the oldest member that is up
-//! and can have one decided (`leading`) drives that (`deciding`). A node whose seeds are in a cluster already joins it;
-//! one that the ring no longer names has left.
+//! At each start the boot counter is saved first. Then a node without a ring is *founding*. A node
+//! with a ring, whether just founded or read from the disk, is a *member*: it publishes a view and
+//! begins to send heartbeats.
 //!
-//! The leader also has retired actor IDs listed in the ring (`closing`), once every member refuses them, and
-//! switches the cluster to a newer protocol once every member speaks it (`upgrade`).
+//! Each later ring is decided by Paxos among the members of the previous ring (`register`). The
+//! leader is the oldest member that is up and can get a ring decided (`leadership`), and it makes
+//! the proposals (`ring_driver`). A node whose seeds are already in a cluster joins that cluster. A
+//! node that the ring no longer names has left.
+//!
+//! The leader also retires actor IDs once every member has fenced them (`actor_gc`), and switches
+//! the cluster to a newer protocol once every member speaks it (`upgrade`).
 //!
 //! ```text
-//! event ─▶ Control (`routing`) ─▶ Deciding ─▶ Asking, Retirements ─▶ Leading ─▶ Core: register, phase, effects
-//!                               ─▶ Succession ─▶ Leading
-//!                               ─▶ Elsewhere, Outdated
+//! event ─▶ Control ─▶ RingDriver ─▶ ChangeRequests, ActorGc ─▶ Leadership ─▶ Core
+//!        (routing) ─▶ Succession ─▶ Leadership
+//!                  ─▶ ForeignNodes, Outdated
 //! ```
 //!
-//! Each part owns its state and is handed the core; a part calls only those to its right. `finding`, `status` and `planning`
-//! answer questions, and change nothing.
+//! Each part owns its state and calls only the parts to its right. All are handed the `Core`, which
+//! has the register, the phase and the effects. `find_problems`, `status` and `planning` answer
+//! questions and change nothing.
 //!
-//! Invariant: [`Control::step`] is deterministic: it waits for nothing, reads no clock and draws no
-//! randomness but from the generator it was given. There is one ring per cluster and epoch. A node
-//! never makes itself a cluster because time has passed. Not here: sockets, DNS, files (`server`),
-//! and the data plane (`shard`), which is told through a [`View`].
+//! Invariants: [`Control::step`] is deterministic. It waits for nothing, reads no clock, and draws
+//! randomness only from its seeded generator. There is one ring per cluster and epoch. No timeout
+//! ever makes a node found a cluster.
+//!
+//! Sockets, DNS and files are in `server`. The data plane (`shard`) learns of the cluster through a
+//! [`View`].
 
 mod actor_gc;
 mod availability;
@@ -95,9 +104,9 @@ pub use proposal::Proposal;
 pub use roll_call::RollCall;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor};
 
-/// If the time is told this much later than it was due, this node was paused.
+/// An event that comes this much later than the next tick was due shows that this node was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
-/// When a tick is due if nothing else is.
+/// The time until the next tick if nothing else is due.
 const IDLE_TICK: Duration = Duration::from_secs(1);
 
 /// The control machine of one node.
@@ -117,8 +126,9 @@ pub struct Control {
 }
 
 impl Control {
-    /// A machine that goes on from its saved state, or from [`ControlState::new`]. It sends nothing before its first
-    /// [`Effect::Persist`] is done. The seed should be the operating system's randomness, or the simulator's.
+    /// Creates a machine from its saved state, or from [`ControlState::new`]. It sends nothing
+    /// before its first [`Effect::Persist`] is done. The seed should come from the operating
+    /// system, or from the simulator.
     pub fn new(config: ControlConfig, state: ControlState, seed: u64) -> Result<Self, ConfigError> {
         Ok(Control {
             core: Core::new(config.checked()?, state, seed),
@@ -134,17 +144,19 @@ impl Control {
         })
     }
 
-    /// Handles an event, and appends what follows from it to `effects`.
+    /// Handles an event, and appends the resulting effects to `effects`.
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         if self.stopped {
             self.next_tick = now.max(self.next_tick) + IDLE_TICK;
             return;
         }
-        // The parts add to the caller's own list.
+        // The parts append directly to the caller's list.
         std::mem::swap(&mut self.core.effects, effects);
         self.advance_clock(now);
         self.dispatch(event);
         if !self.stopped {
+            // The event may have brought a new ring, which the timers must see. They may bring one,
+            // too.
             self.drain_ring_events();
             self.tick();
             self.drain_ring_events();
@@ -200,7 +212,7 @@ impl Control {
         }
     }
 
-    /// Does what follows from rings that are in force now.
+    /// Hands the register's events, such as a newly adopted ring, to the parts that act on them.
     fn drain_ring_events(&mut self) {
         while let Some(happened) = self.core.ring_events.pop_front() {
             match happened {
@@ -210,7 +222,8 @@ impl Control {
         }
     }
 
-    /// Only `succession` knows where the nodes are that will found the next ring.
+    /// Fills in the addresses of nodes that will found the next ring, which only `succession`
+    /// knows.
     fn fill_in_addresses(&mut self) {
         for effect in &mut self.core.effects {
             if let Effect::Tell { to, at: at @ None, .. } = effect {
@@ -219,7 +232,7 @@ impl Control {
         }
     }
 
-    /// Says goodbye to the other members, if this node is one.
+    /// Announces the shutdown to the other members, if this node is a member.
     fn stop(&mut self) {
         if let Phase::Member(members) = &mut self.core.phase {
             members.leave(&mut self.core.effects);
@@ -227,17 +240,20 @@ impl Control {
         self.stopped = true;
     }
 
-    /// Members that lost synced data and have not caught up, as the shards say, for the next answers.
+    /// Sets the members that lost durable data and have not caught up, as the shards report them.
+    /// Used for status answers.
     pub fn set_recovering(&mut self, recovering: BTreeMap<MemberNumber, RecoveryState>) {
         self.core.recovering = recovering;
     }
 
-    /// After how long this node's disk will be full at the present rate, if that is known, for the next answers.
+    /// Sets the time until this node's disk is full at the present rate, if that is known. Used for
+    /// status answers.
     pub fn set_disk_full_in(&mut self, time: Option<Duration>) {
         self.core.disk_full_in = time;
     }
 
-    /// The problems that the server has found about this node, for the next answers.
+    /// Sets the problems that the server has found on this node. Used for status answers and
+    /// heartbeats.
     pub fn set_notices(&mut self, notices: Vec<Notice>) {
         if let Phase::Member(members) = &mut self.core.phase {
             members.local.notices = notice::codes(&notices);
@@ -245,31 +261,35 @@ impl Control {
         self.core.notices = notices;
     }
 
-    /// The wall clock at the next event, in milliseconds since 1970. It is only compared with those of other members.
+    /// Sets the wall clock for the next event, in milliseconds since 1970. It is only compared with
+    /// those of other members.
     pub fn set_wall_clock(&mut self, ms: u64) {
         if let Phase::Member(members) = &mut self.core.phase {
             members.local.wall_ms = ms;
         }
     }
 
-    /// How many milliseconds the wall clocks of members are ahead of this node's, for those that are up and tell their time.
+    /// By how many milliseconds each member's wall clock is ahead of this node's, for the members
+    /// that are up and report their time.
     pub fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
         let Phase::Member(members) = &self.core.phase else { return BTreeMap::new() };
         let up = members.others.values().filter(|known| known.up);
         up.filter_map(|known| Some((known.id, known.clock?.ahead_ms))).collect()
     }
 
-    /// Whether this node keeps its cluster from switching to a newer protocol. Must be set before the first event.
+    /// Sets whether this node keeps its cluster from switching to a newer protocol. Must be called
+    /// before the first event.
     pub fn set_hold_protocol(&mut self, hold: bool) {
         self.core.me.holds_protocol = hold;
     }
 
-    /// How many frames of requests this node's shards have handled since the start. Rebalancing makes way for many.
+    /// Sets how many request frames this node's shards have handled since the start. Rebalancing
+    /// slows down under high load.
     pub fn set_request_frames(&mut self, frames: u64) {
         self.driver.pacing.frames = frames;
     }
 
-    /// The secrets that protect this node from now on.
+    /// Sets the secrets that protect this node from now on.
     pub fn set_secrecy(&mut self, secrecy: Secrecy) {
         self.core.secrecy = Some(secrecy);
         if let Phase::Member(members) = &mut self.core.phase {
@@ -278,7 +298,8 @@ impl Control {
         }
     }
 
-    /// Where nodes should answer heartbeats or hellos, and do not. They may have another secret.
+    /// The addresses of nodes that should answer heartbeats or hellos, but do not. They may have
+    /// another secret.
     pub fn silent(&self) -> BTreeSet<SocketAddr> {
         match &self.core.phase {
             Phase::Founding(founding) => founding.silent(&self.core.me),
@@ -292,7 +313,8 @@ impl Control {
         }
     }
 
-    /// Where silent nodes take connections, but do not have this node's secret.
+    /// Sets the addresses of silent nodes that accept connections but do not have this node's
+    /// secret.
     pub fn set_locked_out(&mut self, at: BTreeSet<SocketAddr>) {
         self.core.me.locked_out = at;
     }
@@ -302,12 +324,14 @@ impl Control {
         self.next_tick
     }
 
-    /// This node's ID. It can change while a cluster is being founded, and when this node gives it up (`succession`).
+    /// This node's ID. It can change while a cluster is being founded, and when this node gives it
+    /// up (`succession`).
     pub fn id(&self) -> NodeId {
         self.core.me.state.id
     }
 
-    /// Whether this node helped to begin the lineage of this ring, and knows that no revocation was lost in that.
+    /// Whether this node helped to found the lineage of this ring, and knows that no revocation of
+    /// an access token was lost in that.
     pub fn kept_revocations(&self, ring: &Ring) -> bool {
         self.succession.complete == Some(ring.lineage)
     }
@@ -318,32 +342,34 @@ impl Control {
         Some(members.view())
     }
 
-    /// Whether a member that was heard has a newer ring, which this node has still to get.
+    /// Whether some member is known to have a newer ring than this node.
     pub fn is_behind(&self) -> bool {
         let Phase::Member(members) = &self.core.phase else { return false };
         members.others.values().any(|known| known.epoch > members.ring.epoch)
     }
 
-    /// The member that drives ring changes, in this node's own view: the oldest that is up and can have one decided;
-    /// `None` while there is no ring.
+    /// The member that drives ring changes, in this node's own view: the oldest that is up and can
+    /// have one decided; `None` while there is no ring.
     pub fn leader(&self) -> Option<MemberNumber> {
         let Phase::Member(members) = &self.core.phase else { return None };
         Some(members.leader())
     }
 
-    /// The claim about another member; `None` if none has come yet, or there is no ring.
+    /// The gossiped claim about another member's state; `None` if none has arrived yet, or there is
+    /// no ring.
     pub fn claim(&self, member: MemberNumber) -> Option<Claim> {
         let Phase::Member(members) = &self.core.phase else { return None };
         members.others.get(&member)?.claim
     }
 
-    /// How many datagrams changed nothing, by reason.
+    /// How many datagrams were ignored, by reason.
     pub fn ignored(&self) -> &BTreeMap<Ignored, u64> {
         &self.core.ignored.counts
     }
 
     fn advance_clock(&mut self, now: Now) {
         self.core.me.now = self.core.me.now.max(now);
+        // A paused node has missed the acks of its probes, and must not suspect others for that.
         let late = self.core.me.now.saturating_sub(self.next_tick);
         if let Phase::Member(members) = &mut self.core.phase
             && late > PAUSE_THRESHOLD

@@ -1,17 +1,17 @@
 //! Problems that the server around the control machine finds, such as a file that failed to load.
 //!
-//! Not here: how parts of the server set and clear them (`server/channels/notices.rs`).
+//! The server sets and clears them through its own `notices` module.
 
 use std::collections::BTreeSet;
 
 use crate::wire::gossip::{MAX_NOTICE_CODE, MAX_NOTICES, NoticeCode};
 
-/// How grave a problem is. Heartbeats tell it by its place in this list.
+/// How severe a problem is. Heartbeats encode it as its index in this list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// An operator must act. `doctor` fails.
     Bad,
-    /// It passes by itself.
+    /// The problem goes away by itself.
     Waits,
     /// Nothing is wrong, but an operator may want it otherwise.
     Note,
@@ -37,11 +37,13 @@ impl Severity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Notice {
-    /// A stable name for programs: at most 32 lowercase letters, digits and hyphens, such as `log-salvaged`.
+    /// A stable name for programs: at most 32 lowercase letters, digits and hyphens, such as
+    /// `log-salvaged`.
     pub code: &'static str,
-    /// Tells apart the notices of one code, for example by a path. May be empty, and is not shown.
+    /// Distinguishes notices with the same code, for example by a path. May be empty, and is not
+    /// shown.
     pub about: String,
-    /// How grave it is.
+    /// How severe the problem is.
     pub severity: Severity,
     /// What is wrong.
     pub fact: String,
@@ -58,7 +60,7 @@ impl Notice {
         Notice { code, about, severity, fact: fact.into(), effect, remedy }
     }
 
-    /// Sets what tells this notice from others of its code.
+    /// Sets what distinguishes this notice from others with its code.
     #[must_use]
     pub fn about(self, about: impl Into<String>) -> Self {
         Notice { about: about.into(), ..self }
@@ -77,7 +79,7 @@ impl Notice {
     }
 }
 
-/// The codes that heartbeats tell other members: the gravest first, and each once.
+/// The distinct codes that heartbeats carry to other members, the most severe first.
 pub(super) fn codes(notices: &[Notice]) -> Vec<NoticeCode> {
     let mut sorted = Vec::from_iter(notices);
     sorted.sort_by_key(|notice| (notice.severity, notice.code));

@@ -1,23 +1,24 @@
-//! Obstacles to founding a cluster, in sentences that name the remedy.
+//! The messages about obstacles to founding a cluster, each with its remedy.
 //!
-//! Invariant: each names its node, by seed or by name and address. Not here: when there is one (`founding`).
+//! Invariant: each message names its node, by seed or by name and address. `founding` decides when
+//! there is an obstacle.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello};
 
-/// A node, as sentences name it.
+/// A node's name and address, as messages show them.
 pub(super) fn shown(card: &FounderInfo) -> String {
     format!("{} ({})", card.name, card.addr)
 }
 
-/// A seed that leads to more than one node.
+/// The message about a seed that leads to more than one node.
 pub(super) fn several(seed: &str) -> String {
     format!("{seed} leads to several nodes; list each node by an address of its own")
 }
 
-/// A founder whose version makes a different ring.
+/// The message about a founder whose release makes a different ring.
 pub(super) fn other_table(card: &FounderInfo) -> String {
     format!(
         "{} makes a different ring of the same founders; run one version of ringdove on all of them",
@@ -25,7 +26,7 @@ pub(super) fn other_table(card: &FounderInfo) -> String {
     )
 }
 
-/// Why this node cannot found a cluster with that one, if it cannot.
+/// Why this node cannot found a cluster with the sender of a hello, if it cannot.
 pub(super) fn objection(mine: &FounderInfo, seed: &str, hello: &Hello) -> Option<String> {
     if let FoundingStage::Founded { cluster, .. } | FoundingStage::Ready { cluster } = hello.stage {
         return Some(format!(
@@ -50,7 +51,7 @@ pub(super) fn objection(mine: &FounderInfo, seed: &str, hello: &Hello) -> Option
     None
 }
 
-/// Two founders that say they are reached at one address.
+/// The message about two founders that advertise the same address, if there are any.
 pub(super) fn shared_address(mine: &FounderInfo, others: &[&Hello]) -> Option<String> {
     let mut by_addr: BTreeMap<SocketAddr, &FounderInfo> = BTreeMap::from([(mine.addr, mine)]);
     others.iter().find_map(|hello| {

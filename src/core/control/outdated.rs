@@ -1,10 +1,10 @@
 //! Nodes whose release is too old for the protocol that the cluster has switched to.
 //!
-//! Their heartbeats are ignored, so they count as down, and they are not admitted. Their connections are refused in the
-//! handshake (`wire`).
+//! Their heartbeats are ignored, so they count as down, and they are not admitted. Their
+//! connections are refused in the handshake (`wire`).
 //!
-//! Invariant: the table of such nodes is bounded, and each is logged once while it keeps trying. Not here: the switch
-//! (`upgrade`).
+//! Invariant: the table of such nodes is bounded, and each is logged once while it keeps trying.
+//! The switch itself is in `upgrade`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ const REPORT_TIME: Duration = Duration::from_secs(20);
 struct Refused {
     name: String,
     addr: SocketAddr,
-    /// The random number of its process.
+    /// The random ID of the node's process.
     run_id: u64,
     last_seen: Now,
 }
@@ -47,18 +47,20 @@ impl Outdated {
             Datagram::Probe(beat) | Datagram::Ack(beat) => {
                 (beat.head.from, beat.head.run_id, beat.protocols.speaks)
             }
-            // Other datagrams do not tell the protocol, but they name their process.
+            // Other datagrams carry no protocol, so they are recognised by the process that sent
+            // them.
             other => {
                 let known = |from| self.nodes.get(from).map(|node| node.run_id);
                 return other.head().is_some_and(|head| known(&head.from) == Some(head.run_id));
             }
         };
+        // The common case needs no look-up of the sender.
         if speaks >= needed && self.nodes.is_empty() {
             return false;
         }
         let Some((name, addr)) = sender(core, datagram) else { return false };
         if speaks >= needed {
-            // It was upgraded, perhaps with a new data directory.
+            // The node was upgraded, perhaps with a new data directory.
             self.nodes.retain(|other, node| *other != id && node.addr != addr);
             return false;
         }
@@ -79,12 +81,14 @@ impl Outdated {
         self.nodes.contains_key(&id)
     }
 
-    /// Whether a node at this address was refused lately. It may have a new ID, if its data was restored.
+    /// Whether a node at this address was refused lately. It may have a new ID, if its data was
+    /// restored.
     pub(super) fn runs_at(&self, addr: SocketAddr) -> bool {
         self.nodes.values().any(|node| node.addr == addr)
     }
 
-    /// A problem for each node that was refused lately, with its member if it is one.
+    /// A problem for each node that was refused recently. Its subject is the member, if the node is
+    /// one.
     pub(super) fn problems(&self, core: &Core) -> Vec<Found> {
         let lately =
             self.nodes.iter().filter(|(_, node)| core.me.now <= node.last_seen + REPORT_TIME);
@@ -127,8 +131,9 @@ pub(super) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
     if !is_member || asked.answer || asked.stage != FoundingStage::Gathering {
         return core.on_hello(from, asked);
     }
-    // If an old node heard of the cluster, it would wait for its admission for ever without saying why. The only text
-    // of another node that it prints is a seed list that differs from its own, and that also keeps it from founding.
+    // If an old node heard of the cluster, it would wait for its admission for ever without saying
+    // why. The only text of another node that it prints is a seed list that differs from its own,
+    // and that also keeps it from founding.
     let hello = core.me.hello(true, asked.round, asked.at, FoundingStage::Gathering, None);
     let seeds = format!(
         "none that this node can use. Its cluster has switched to protocol {}, and refuses the older release of this \

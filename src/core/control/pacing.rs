@@ -1,29 +1,31 @@
-//! The least time between two rings while partitions move.
+//! Paces new rings while partitions move.
 //!
-//! Each ring costs every node several syncs and a new view, and clients wait for those. So the reports of some time share one
-//! ring, and that time is longer while there are many requests. The leader goes by its own node, because all serve alike.
+//! Each ring costs every node several fsyncs and a new view, and clients wait for those. So
+//! progress reports are batched into one ring per interval, and the interval is longer under high
+//! load. The leader goes by the load of its own node, because all nodes serve alike.
 
 use std::time::Duration;
 
 use super::event::Now;
 
-/// The pause after a ring, ...
+/// The least time between two rings.
 const RING_INTERVAL: Duration = Duration::from_millis(200);
-/// ... and while the node handles so many frames of requests in a second.
+/// The least time between two rings while the node is busy.
 const BUSY_RING_INTERVAL: Duration = Duration::from_secs(2);
+/// The rate of request frames from which a node counts as busy.
 const BUSY_FRAMES_PER_SECOND: f64 = 2_000.0;
 
-/// How much the node has had to do since the last ring.
+/// Measures the node's load since the last ring.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
-    /// The frames of requests that its shards have handled since the start, ...
+    /// How many request frames the shards have handled since the start.
     pub(super) frames: u64,
-    /// ... and until the last ring.
+    /// When the last ring was adopted, and the number of frames at that time.
     before: (Now, u64),
 }
 
 impl Pacing {
-    /// A ring is in force. Returns the pause before the next.
+    /// Notes that a ring was adopted, and returns the pause before the next.
     pub(super) fn pause(&mut self, now: Now) -> Duration {
         let (then, before) = std::mem::replace(&mut self.before, (now, self.frames));
         let time = now.saturating_sub(then).max(RING_INTERVAL);

@@ -1,7 +1,7 @@
-//! Plans: the outcome of ring changes before they are made.
+//! Dry runs of ring changes, and the translation of an operator's request into ring changes.
 //!
-//! Invariant: a plan follows from this member's ring and its view of the members that are up; nothing is changed and no other
-//! node is asked. A change that is not possible is refused in a sentence. Not here: deciding.
+//! Invariant: a plan depends only on this member's ring and on its view of which members are up.
+//! Planning changes nothing and asks no other node. An impossible change is refused with a message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -16,13 +16,13 @@ use crate::ring::steps::{Newcomer, RingChange, apply_changes};
 use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::{PlanInfo, PlannedLink, PlannedMember, ProposedChange};
 
-/// How many changes are planned at once.
+/// The most changes in one plan.
 const MAX_CHANGES: usize = 1000;
-/// How many new nodes a plan is for: the client waits for it.
+/// The most new nodes in one plan. The limit bounds how long the client waits.
 const MAX_NEW_NODES: usize = 100;
 
-/// Everything that a plan is worked out from. That takes long for many members, and can be done elsewhere while the control
-/// machine goes on.
+/// The inputs of a plan. Working a plan out takes long in a large cluster, so it can be done on
+/// another thread while the control machine goes on.
 #[derive(Debug)]
 pub struct Draft {
     ring: Ring,
@@ -47,7 +47,7 @@ impl Control {
         self.draft(proposed)?.work_out()
     }
 
-    /// The facts for the same plan.
+    /// Collects the inputs for the plan of these changes, without working it out.
     pub fn draft(&self, proposed: &[ProposedChange]) -> Result<Draft, String> {
         let Phase::Member(members) = &self.core.phase else {
             return Err(
@@ -65,7 +65,8 @@ impl Control {
     }
 }
 
-/// The same changes, with IDs in place of current names, because another node's ring may have other names.
+/// Replaces member names by IDs in these changes, because another node may know the members under
+/// other names.
 pub(super) fn by_id(
     core: &Core,
     proposed: &[ProposedChange],
@@ -104,7 +105,8 @@ pub(super) fn by_id(
     Ok(changes)
 }
 
-/// Only a member that does not answer can be lost, and only nodes with a secret know of tokens.
+/// Refuses to declare a member lost while it answers, and to revoke access tokens while a secret is
+/// not required.
 pub(super) fn check_preconditions(core: &Core, ring_changes: &[RingChange]) -> Result<(), String> {
     let Phase::Member(members) = &core.phase else { return Ok(()) };
     let revokes = ring_changes.iter().any(|it| matches!(it, RingChange::Revoke { .. }));
@@ -126,8 +128,8 @@ pub(super) fn check_preconditions(core: &Core, ring_changes: &[RingChange]) -> R
     Ok(())
 }
 
-/// The ring changes that are proposed. In a plan, nodes that would join are called `new-1` and so on; `decided` says that this
-/// is not a plan.
+/// Translates proposed changes into ring changes. In a plan, nodes that would join are called
+/// `new-1` and so on. `decided` says that the changes are to be applied, not only planned.
 pub(super) fn ring_changes(
     ring: &Ring,
     proposed: &[ProposedChange],
@@ -223,8 +225,8 @@ pub(super) fn ring_changes(
     Ok(ring_changes)
 }
 
-/// The basis of plans, in a few digits: members with their shares, and the replicas that partitions will have. Steps on the
-/// way there do not change it.
+/// A short hash of what a plan depends on: the members with their shares, and the replica sets that
+/// partitions will end up with. The steps of a rebalancing do not change it.
 pub(super) fn basis(ring: &Ring) -> String {
     let members: Vec<_> =
         ring.members.iter().map(|m| (m.id, &m.zone, m.weight, m.leaving)).collect();
@@ -239,7 +241,7 @@ pub(super) fn basis(ring: &Ring) -> String {
     format!("{:08x}", hasher.finish() as u32)
 }
 
-/// The member of this name or ID.
+/// Finds a member by its name, its ID, or an unambiguous prefix of its ID.
 pub(super) fn find(ring: &Ring, called: &str) -> Result<MemberNumber, String> {
     let by_id = called.parse().ok().and_then(|id| ring.member_by_id(id));
     let named: Vec<_> = ring.members.iter().filter(|member| member.name == called).collect();
@@ -263,7 +265,8 @@ fn begins(id: NodeId, called: &str) -> bool {
     called.len() >= 8 && id.to_string().starts_with(called)
 }
 
-/// The same, or one that was removed while it was down, and whose data has not been given up.
+/// Finds a member like [`find`], or a node that was removed while it was down and whose data has
+/// not been given up.
 fn find_lost(ring: &Ring, called: &str) -> Result<MemberNumber, String> {
     let left = ring.away.iter().filter(|away| away.name == called || begins(away.id, called));
     let is_member = ring.members.iter().any(|member| member.name == called);
@@ -277,7 +280,8 @@ fn find_lost(ring: &Ring, called: &str) -> Result<MemberNumber, String> {
     }
 }
 
-/// Rebalancing under way, by member, and how much waits, in sentences.
+/// Describes the rebalancing in progress: what each member is copying, and how many partitions
+/// wait.
 pub(super) fn moves(ring: &Ring) -> Vec<String> {
     let [mut copies, mut settles] = [BTreeMap::new(), BTreeMap::new()];
     let (mut covers, mut waits, mut kept) = (0_usize, 0_usize, 0_usize);

@@ -1,20 +1,24 @@
 //! Keeps a copy of a member out of the cluster while that member may still run.
 //!
-//! A restored or copied data directory has a *predecessor*: the member that it was taken from. If the copy joined beside
-//! it, a trial of a backup would read and write the live data.
+//! A restored or copied data directory has a *predecessor*: the member that it was taken from. If
+//! the copy joined beside it, a trial of a backup would read and write the live data.
 //!
-//! | what the copy finds | what it does |
-//! |---|---|
-//! | it has the predecessor's address, and the predecessor is not up at another one | replaces the predecessor at once |
-//! | the predecessor answers, or a member has heard it since the copy started | never joins, also after a restart |
-//! | it has another address, and no seeds but itself | does not join, because nothing says that it should |
-//! | members say that the predecessor is up, or has been down for less than [`GRACE`] | waits |
-//! | no member answers | may found the next ring with other restored nodes (`succession`) |
+//! What the copy does depends on what it finds:
 //!
-//! An operator overrides all of it with `--rejoin`.
+//! - It has the predecessor's address, and the predecessor is not up at another one: it replaces
+//!   the predecessor at once.
+//! - The predecessor answers, or a member has heard from it since the copy started: it never joins,
+//!   not even after a restart.
+//! - It has another address, and no seeds but itself: it does not join, because nothing says that
+//!   it should.
+//! - Members say that the predecessor is up, or has been down for less than [`MIN_DOWNTIME`]: it
+//!   waits.
+//! - No member answers: it may found the next ring with other restored nodes (`succession`).
 //!
-//! Invariant: while a copy is held back, its hellos name neither its earlier IDs nor a wish to join, so the members
-//! decide nothing because of it. Not here: the questions (`roll_call`).
+//! An operator overrides all of this with `--rejoin`.
+//!
+//! Invariant: while a copy is held back, its hellos name neither its earlier IDs nor a wish to
+//! join, so the members decide nothing because of it. The questions are sent by `roll_call`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,16 +29,17 @@ use super::roll_call::RollCall;
 use super::state::{ControlState, Predecessor};
 use crate::wire::datagram::{Hello, Sighting};
 
-/// How long a predecessor at another address must have been down before its copy joins. A restart takes less.
+/// How long a predecessor at another address must have been down before its copy joins. A restart
+/// takes less.
 const MIN_DOWNTIME: Duration = Duration::from_secs(30);
 /// How long nodes have to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
-/// How long a start waits for members that call a killed process up to notice their mistake.
+/// How long a start waits for members to notice that a killed process is no longer up.
 const DETECTION_TIME: Duration = Duration::from_secs(5);
 
 impl ControlState {
-    /// The member that this state belongs to, as the predecessor of a copy. `addr` is where its node last ran, if that is
-    /// known better than from the ring.
+    /// The member that this state belongs to, as the predecessor of a copy. `addr` is where its
+    /// node last ran, if that is known better than from the ring.
     pub fn as_predecessor(&self, addr: Option<SocketAddr>) -> Option<Predecessor> {
         let member = self
             .newest_ring()
@@ -52,7 +57,8 @@ impl ControlState {
         self.former.as_ref()?.predecessor.as_ref()
     }
 
-    /// Sets the predecessor of a node that has given up its ID and has no ring yet. With `None` it joins in any case.
+    /// Sets the predecessor of a node that has given up its ID and has no ring yet. With `None` it
+    /// joins in any case.
     pub fn set_predecessor(&mut self, predecessor: Option<Predecessor>) {
         if let Some(former) = self.former.as_mut().filter(|_| self.ring.is_none()) {
             former.predecessor = predecessor;
@@ -61,8 +67,9 @@ impl ControlState {
 }
 
 impl RollCall {
-    /// Whether the sought member runs, for a node that is about to start under that member's ID. `None` while it is too
-    /// early to tell. The patience is short, because every member that moves to a new address waits for this.
+    /// Whether the sought member runs, for a node that is about to start under that member's ID.
+    /// `None` while it is too early to tell. The timeout is short, because every member that moves
+    /// to a new address waits for it.
     pub fn original_runs(&self, now: Now) -> Option<bool> {
         let patience = if self.is_said_to_be_up(now) { DETECTION_TIME } else { ANSWER_TIME };
         (self.found || self.echoed || now >= self.began + patience).then_some(self.found)
@@ -72,12 +79,13 @@ impl RollCall {
 /// What a successor may do, as far as its predecessor is concerned.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Clearance {
-    /// Anything.
+    /// The successor may join, or found the next ring.
     #[default]
     Full,
-    /// Found the next ring with other successors, but not ask to join: no member has answered yet.
+    /// The successor may found the next ring with others, but not ask to join, because no member
+    /// has answered yet.
     FoundingOnly,
-    /// Nothing.
+    /// The successor must stay out.
     Held(Hold),
 }
 
@@ -88,7 +96,7 @@ pub(super) enum Hold {
     Asking,
     /// The predecessor has run beside this node.
     Alive,
-    /// It has another address than its predecessor, and no seeds.
+    /// This node has another address than its predecessor, and no seeds.
     NoSeeds,
     /// The predecessor is up as far as members know, or has not been down for long.
     MayReturn,
@@ -103,14 +111,14 @@ pub(super) struct PredecessorCheck {
 }
 
 impl PredecessorCheck {
-    /// Takes a hello that this node has received.
+    /// Handles a hello that this node has received.
     pub(super) fn on_hello(&mut self, now: Now, hello: &Hello) {
         if let Some(roll_call) = &mut self.roll_call {
             roll_call.on_hello(now, hello);
         }
     }
 
-    /// Asks when that is due, and brings the clearance up to date.
+    /// Sends questions when they are due, and updates the clearance.
     pub(super) fn tick(&mut self, core: &mut Core) {
         let (now, state) = (core.me.now, &core.me.state);
         // Once a ring may name this node, it is too late to stay out.
@@ -133,6 +141,8 @@ impl PredecessorCheck {
         } else {
             judge(core, roll_call)
         };
+        // Save the finding. Otherwise a forgotten trial could restart during a later outage of its
+        // predecessor, and join.
         if roll_call.found && !found_earlier {
             core.me
                 .state
@@ -189,9 +199,10 @@ fn judge(core: &Core, roll_call: &RollCall) -> Clearance {
     let had_time = |since: Now| now >= since + ANSWER_TIME;
     if roll_call.sought_is_here() {
         if roll_call.is_said_to_be_up(now) {
-            // It has moved since the copy was made.
+            // The predecessor has moved since the copy was made.
             return Clearance::Held(Hold::MayReturn);
         }
+        // The echo of this node's own question shows that nothing else runs at the address.
         let is_told = roll_call.answers(now).any(|(_, answer)| answer.sighting.is_some());
         let is_known = roll_call.echoed && is_told || had_time(roll_call.began);
         return if is_known { Clearance::Full } else { Clearance::Held(Hold::Asking) };
@@ -206,11 +217,13 @@ fn judge(core: &Core, roll_call: &RollCall) -> Clearance {
     if core.me.seeds.iter().all(|(_, seed)| is_itself(&seed.addrs)) {
         return Clearance::Held(Hold::NoSeeds);
     }
+    // Wait for the other members' answers, because one of them may still see the predecessor.
     if !had_time(first) {
         return Clearance::Held(Hold::Asking);
     }
     let mut sightings = answers.filter_map(|answer| answer.sighting).peekable();
-    // Members of an earlier release tell nothing, so only the predecessor's own silence counts.
+    // Members of an earlier release report no sighting, so then only the predecessor's own silence
+    // counts.
     let is_told = sightings.peek().is_some() || now >= first + MIN_DOWNTIME;
     let is_gone = sightings.all(|sighting| match sighting {
         Sighting::Up { .. } => false,

@@ -1,6 +1,7 @@
-//! What founders vote on: their cards, and the ring that follows from them.
+//! What founders vote on: the set of founders, and the first ring that follows from it.
 //!
-//! Invariant: the same cards make the same proposal, hash and ring everywhere, in whatever order they came.
+//! Invariant: the same founders make the same proposal, hash and ring on every node, in whatever
+//! order they were found.
 
 use std::hash::Hasher;
 
@@ -14,21 +15,22 @@ use crate::pack::{is_zero, pack};
 use crate::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
 use crate::wire::datagram::FounderInfo;
 
-/// The cards of all founders, by ascending ID.
+/// The identities and settings of all founders, by ascending ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     cards: Vec<FounderInfo>,
-    /// The protocol of the founding ring: the newest that all founders offer. 0 if one of them offers none, and then
-    /// left out of the bytes, so that earlier releases compute the same hash.
+    /// The protocol of the founding ring: the newest that all founders offer, or 0 if one offers
+    /// none. A 0 is not serialized, so that earlier releases compute the same hash.
     #[serde(default, skip_serializing_if = "is_zero")]
     protocol: u16,
 }
 
 impl Proposal {
-    /// The proposal of these cards.
+    /// The proposal of these founders.
     ///
     /// # Panics
-    /// When there are none, two of one ID, or they differ in their seed list or copies: the caller checks.
+    /// If there are none, two share an ID, or they differ in their seed list or copies. The caller
+    /// checks that.
     pub(super) fn new(mut cards: Vec<FounderInfo>, protocol: u16) -> Self {
         cards.sort_unstable_by_key(|card| card.id);
         let proposal = Proposal { cards, protocol };
@@ -36,7 +38,7 @@ impl Proposal {
         proposal
     }
 
-    /// Whether it is a valid proposal: one from a file may not be.
+    /// Validates a proposal, such as one read from a file.
     pub(super) fn check(&self) -> Result<(), Malformed> {
         let Some(first) = self.cards.first() else { return Err(Malformed("no founders")) };
         if !self.cards.is_sorted_by(|a, b| a.id < b.id) {
@@ -59,7 +61,7 @@ impl Proposal {
         self.protocol
     }
 
-    /// The card of this founder.
+    /// The identity and settings of the founder with this ID.
     pub(super) fn card(&self, id: NodeId) -> Option<&FounderInfo> {
         self.cards.iter().find(|card| card.id == id)
     }
@@ -72,7 +74,7 @@ impl Proposal {
         hasher.finish()
     }
 
-    /// The cluster's name: the hash of its founders' IDs.
+    /// The cluster's ID: the hash of its founders' IDs.
     pub(super) fn cluster(&self) -> ClusterId {
         let mut hasher = SipHasher24::new();
         hasher.write(b"cluster");
@@ -110,7 +112,7 @@ impl Proposal {
     }
 }
 
-/// The hash of a seed list in its one order and spelling.
+/// The hash of a seed list in its canonical order and spelling.
 pub(super) fn seeds_hash(seeds: &[String]) -> u64 {
     let mut hasher = SipHasher24::new();
     hasher.write(b"seeds");

@@ -1,6 +1,7 @@
-//! Nodes of this cluster that were heard lately, and which members they were.
+//! The nodes of this cluster that sent a hello recently, and which members they were before a
+//! restore.
 //!
-//! Not here: what follows from that (`succession`).
+//! `succession` acts on this table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +13,21 @@ use crate::ring::{Epoch, Member, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, NodeHistory};
 
-/// How long a successor counts as present after it was heard.
+/// How long a successor counts as present after its last hello.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for a member, which says hello to the seeds every five seconds. Were it forgotten in between, successors
-/// would at times found a ring without it.
+/// How long a member counts as present after its last hello. Members send one to the seeds only
+/// every five seconds. If a member were forgotten in between, successors would sometimes found a
+/// ring without it.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(12);
 /// The most nodes that are remembered at a time.
 const MAX_NODES: usize = 1024;
 
-/// A node of this cluster that was heard lately.
+/// A node of this cluster that sent a hello recently.
 #[derive(Debug)]
 pub(super) struct RecentNode {
     pub(super) card: FounderInfo,
     pub(super) past: NodeHistory,
-    /// Whether it has a ring that names it.
+    /// Whether the node has a ring that names it.
     pub(super) member: bool,
     last_seen: Now,
 }
@@ -37,7 +39,7 @@ impl RecentNode {
     }
 }
 
-/// All of them.
+/// The nodes of this cluster that sent a hello recently, by ID.
 #[derive(Debug, Default)]
 pub(super) struct RecentNodes {
     pub(super) nodes: BTreeMap<NodeId, RecentNode>,
@@ -46,29 +48,33 @@ pub(super) struct RecentNodes {
 /// The nodes that replace a ring's members.
 #[derive(Debug, Default)]
 pub(super) struct Successors {
-    /// Each member, with the node that is its successor, or that member itself.
+    /// For each member, the node that is its successor, or the member itself.
     pub(super) founders: BTreeMap<NodeId, NodeId>,
-    /// Earlier members that a founder was, with its place.
+    /// Earlier members that a founder also was, each with the member whose place that founder
+    /// takes.
     pub(super) earlier: BTreeMap<NodeId, NodeId>,
     /// Members without a node that can stand in for them.
     pub(super) missing: Vec<NodeId>,
 }
 
+/// The key that orders the rings that nodes remember: the newest ring has the largest.
 pub(super) fn ring_order(past: &NodeHistory) -> (u16, Epoch, u64) {
     (past.lineage, past.epoch, past.ring)
 }
 
 impl RecentNodes {
-    /// A node says which members it was.
+    /// Records the earlier IDs that a hello names.
     pub(super) fn note(&mut self, core: &Core, hello: &Hello) {
         let (Some(past), id) = (&hello.history, hello.card.id) else { return };
         let is_ours = core.register.bound() == Some(past.cluster) && id != core.me.state.id;
         let member = matches!(hello.stage, FoundingStage::Founded { .. });
+        // A delayed hello must not bring back an ID that its node has given up.
         let is_over = self.nodes.values().any(|other| other.past.ids.contains(&id));
         let is_mine = core.me.state.former.as_ref().is_some_and(|it| it.ids.contains(&id));
         if !is_ours || is_over || is_mine || !is_name(&hello.card.name) {
             return;
         }
+        // The sender's earlier IDs are the same node, and must not count as present beside it.
         past.ids.iter().for_each(|id| drop(self.nodes.remove(id)));
         if self.nodes.len() < MAX_NODES || self.nodes.contains_key(&id) {
             let (card, past, said) = (hello.card.clone(), past.clone(), core.me.now);
@@ -76,7 +82,7 @@ impl RecentNodes {
         }
     }
 
-    /// Forgets nodes that were not heard lately.
+    /// Forgets nodes that have sent no hello recently.
     pub(super) fn forget(&mut self, now: Now) {
         self.nodes.retain(|_, heard| heard.is_present(now));
     }
@@ -86,10 +92,12 @@ impl RecentNodes {
         self.nodes.get(&id).map(|heard| heard.card.addr)
     }
 
-    /// The newest ring that any node remembers, if it is this node that does.
+    /// This node's newest ring, unless another node remembers a newer one. The next ring is founded
+    /// on it.
     pub(super) fn base<'a>(&self, core: &'a Core) -> Option<&'a Ring> {
         let mine = ring_order(core.me.past.as_ref()?);
         let newer = self.nodes.values().any(|heard| ring_order(&heard.past) > mine);
+        // A ring founded on an older one would forget decisions, such as changes of the members.
         if newer && holds(Rule::NewestRing) {
             return None;
         }
@@ -100,7 +108,8 @@ impl RecentNodes {
         }
     }
 
-    /// All nodes present, with their pasts, and whether they are members.
+    /// All nodes that are present, including this one, with their histories and whether they are
+    /// members.
     pub(super) fn present<'a>(
         &'a self,
         core: &'a Core,
@@ -114,26 +123,29 @@ impl RecentNodes {
         me.into_iter().chain(others.map(|(id, heard)| (*id, &heard.past, heard.member)))
     }
 
-    /// Whether a node is present that was this member, and has given up its ID.
+    /// Whether a node that is present has given up this member's ID.
     pub(super) fn is_superseded(&self, core: &Core, id: NodeId) -> bool {
         self.present(core).any(|(_, past, _)| past.ids.contains(&id))
             || core.me.state.former.as_ref().is_some_and(|former| former.ids.contains(&id))
     }
 
-    /// Whether the founders of `next` together remember every decision of the lineage before it. They do if every member
-    /// has a successor among them, and none of these has lost control state.
+    /// Whether the founders of `next` together remember every decision of the previous lineage.
+    /// They do if every member has a successor among them, and none of these has lost control
+    /// state.
     pub(super) fn remember_all_decisions(&self, core: &Core, next: &Ring) -> bool {
         let last = core.me.state.former.as_ref().and_then(|former| former.ring.as_ref());
         let Some(last) = last else { return false };
-        // The founders may continue from a newer ring than this node has. With the same highest number, that one had
-        // no other members.
+        // The founders may continue from a newer ring than this node has. With the same highest
+        // number, that one had no other members.
         let has_no_others = highest(next) == highest(last);
         let stays = |id| last.member_by_id(id).is_some_and(|it| next.member(it.number).is_some());
-        // An ID that was given up earlier may not have been removed yet. No decision was made by such IDs alone.
+        // An ID that was given up earlier may not have been removed yet. No decision was made by
+        // such IDs alone.
         let has_all = last.members.iter().all(|it| stays(it.id) || self.is_superseded(core, it.id))
             && has_no_others
             && quorum(last, stays);
-        // A founder that is a member already says that it is sure in any case.
+        // A founder that is already a member always calls its history complete, so its word proves
+        // nothing.
         let is_sure = |founder: &Member| {
             self.present(core)
                 .any(|(id, past, member)| id == founder.id && past.is_complete && !member)
@@ -146,13 +158,15 @@ impl RecentNodes {
             && next.members.iter().all(is_sure)
     }
 
+    /// Matches the nodes that are present to the members of `base`.
     pub(super) fn successors(&self, core: &Core, base: &Ring) -> Successors {
         let mut places = Successors::default();
         let mut all: BTreeMap<NodeId, NodeId> = BTreeMap::new();
         for (id, past, _) in self.present(core) {
             let was = [id].into_iter().chain(past.ids.iter().copied());
             let was: Vec<&Member> = was.filter_map(|id| base.member_by_id(id)).collect();
-            // The latest of them: the others have gone, or are about to.
+            // A node takes the place of the latest member that it was. The earlier ones are
+            // leaving.
             let latest = was.iter().max_by_key(|member| (member.since, member.number));
             let Some(latest) = latest.map(|member| member.id) else { continue };
             places.founders.entry(latest).or_insert(id);
@@ -160,7 +174,7 @@ impl RecentNodes {
         }
         let missing = base.members.iter().map(|member| member.id);
         places.missing = missing.filter(|id| !all.contains_key(id)).collect();
-        // A member that another node replaces is no earlier one.
+        // A member whose place another node takes does not count as an earlier one.
         let taken = &places.founders;
         places.earlier = all.into_iter().filter(|(id, _)| !taken.contains_key(id)).collect();
         places

@@ -1,8 +1,11 @@
-//! How a member keeps its ring up to date: it pulls newer rings from others and, as the leader, drives changes.
+//! Keeps a member's ring up to date: pulls newer rings from other members and, on the leader,
+//! proposes the next ring.
 //!
-//! Invariant: a ring is used only once it is on the synced disk. A node is admitted only if it has said lately, under
-//! that ID, that it is ready. Data never waits for anything here. Not here: which member leads (`leading`), votes
-//! (`register`), and how partitions move (the planner).
+//! Invariants: a ring is used only once it is fsynced. A node is admitted only if it has recently
+//! said, under that ID, that it is ready. Reads and writes never wait for anything here.
+//!
+//! `leadership` picks the leader, `register` runs Paxos, and `ring::planner` decides how partitions
+//! move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,16 +29,16 @@ use crate::ring::{MemberNumber, Ring};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::FounderInfo;
 
-/// How many seconds an attempt may take before the next, at least and at most. Disks may be slow, so the time doubles
-/// with each attempt, up to `RETRY_DOUBLED` times.
+/// The range, in seconds, from which the timeout of a Paxos attempt is drawn. Disks may be slow, so
+/// the timeout doubles with each attempt, up to `MAX_RETRY_DOUBLINGS` times.
 const RETRY_SECONDS: (f64, f64) = (0.5, 2.0);
 const MAX_RETRY_DOUBLINGS: u32 = 4;
-/// How long the leader waits for more nodes after one became ready, and at most: partitions that are planned for all
-/// new nodes at once move only once.
+/// How long the leader waits for more nodes after one became ready, and how long it waits in all.
+/// Partitions that are planned for all new nodes at once move only once.
 const JOIN_BATCH_DELAY: Duration = Duration::from_secs(1);
 const MAX_JOIN_BATCH_DELAY: Duration = Duration::from_secs(4);
 
-/// What a member remembers about rings, besides its register.
+/// The timers and progress reports from which the next ring is proposed.
 #[derive(Debug, Default)]
 pub(super) struct RingDriver {
     next_attempt: Now,
@@ -46,21 +49,23 @@ pub(super) struct RingDriver {
     next_report: Now,
     /// What members have reported about changing partitions.
     progress: Progress,
-    /// Reports by only some of this node's shards, and by which.
+    /// Reports that only some of this node's shards have made so far, with those shards.
     partial_reports: BTreeMap<Report, BTreeSet<u16>>,
 }
 
 impl RingDriver {
-    /// A ring is in force.
+    /// Resets the attempts after a new ring was adopted.
     pub(super) fn on_ring_adopted(&mut self, core: &Core, ring: &Ring) {
         self.forget_reports(core, ring);
+        // Each ring costs every node several fsyncs, so the steps of a rebalancing are batched.
         let moves = ring.partitions.iter().any(|it| it.change.is_some() || !it.former.is_empty());
         let pause = self.pacing.pause(core.me.now);
         let pause = if moves { pause } else { Duration::ZERO };
         (self.attempts, self.next_attempt) = (0, core.me.now + pause);
     }
 
-    /// Whether it is time for the next attempt. If not, the node will look again then.
+    /// Whether it is time for the next attempt. If not, the next check of the ring is scheduled for
+    /// that time at the latest.
     pub(super) fn is_attempt_due(&self, core: &mut Core) -> bool {
         let is_due = core.me.now >= self.next_attempt;
         if !is_due {
@@ -69,13 +74,15 @@ impl RingDriver {
         is_due
     }
 
-    /// Forgets reports that this ring does not wait for. That a leaving member holds nothing for others is valid from
-    /// one ring to the next only: in a ring between, which this node missed, it may have been meant to stay.
+    /// Forgets the reports that this ring does not wait for. one ring to the next only: in a ring
+    /// between, which this node missed, it may have been meant to stay.
     fn forget_reports(&mut self, core: &Core, ring: &Ring) {
         let next = match &core.phase {
             Phase::Member(members) => ring.epoch.0 <= members.ring.epoch.0 + 1,
             Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => false,
         };
+        // That a leaving member has delivered its hints holds only from one ring to the next. In a
+        // ring that this node skipped, the member may have been meant to stay.
         let holds = |report: &Report| {
             report.is_awaited(ring) && (next || report.stage != steps::Stage::Delivered)
         };
@@ -83,14 +90,16 @@ impl RingDriver {
         self.partial_reports.retain(|report, _| holds(report));
     }
 
-    /// Heartbeats say which ring each member has. A newer one is pulled, repeatedly, from one member at a time; the
-    /// register is told of the others whenever something about them has changed.
+    /// Acts on the ring that each member names in its heartbeats: passes changes on to the
+    /// register, and pulls a newer ring.
     pub(super) fn compare_rings(&mut self, core: &mut Core) {
         let Phase::Member(members) = &mut core.phase else { return };
         let (now, mut out) = (core.me.now, Vec::new());
+        // This is how the register detects forks, and learns that a quorum has its ring.
         for (id, epoch, ring) in members.rings_to_compare() {
             core.register.heard_of(id, epoch, ring, &mut out);
         }
+        // Rings are large, so pull from one member at a time. Repeat, because the pull may be lost.
         let newer = members.newer_ring().and_then(|number| members.others.get(&number));
         if let Some(known) = newer.filter(|_| now >= self.next_pull) {
             self.next_pull = now + PULL_INTERVAL;
@@ -101,10 +110,14 @@ impl RingDriver {
         }
     }
 
-    /// The next ring that the leader wants, by the first rule that applies: the protocol is switched;
-    /// ready nodes join, with partitions planned
-    /// anew; partitions meant for a member that has been down for long go elsewhere; partitions take the steps that
-    /// members reported to be ready for, and leaving members with nothing left go; retired actor IDs are listed.
+    /// The next ring that the leader wants, by the first of these rules that applies:
+    ///
+    /// 1. The cluster switches to a newer protocol.
+    /// 2. Ready nodes join, and partitions are planned again.
+    /// 3. Partitions that were meant for a missing member get other goals.
+    /// 4. Partitions take the steps that members have reported ready, and leaving members with
+    ///    nothing left are removed.
+    /// 5. Actor IDs are retired.
     fn next_ring(
         &self,
         core: &Core,
@@ -120,14 +133,17 @@ impl RingDriver {
         let new = core.ready_joiners().filter(|card| ring.member_by_id(card.id).is_none());
         let ring_changes: Vec<RingChange> =
             new.filter_map(|card| join_change(core, ring, card, up)).collect();
+        // Nodes that start together are admitted together, so that each partition moves only once.
         let come = !ring_changes.is_empty() && !more_may_come(core, ring);
         let joined = come.then(|| apply_changes(ring, &ring_changes, may_own));
         if let Some(Ok(next)) = joined {
             return Ok(Some(next));
         }
+        // Which members are missing is judged anew for each proposal, so it goes into a copy.
         let mut progress = self.progress.clone();
         for (number, known) in &members.others {
-            // A member that only others hear can report that it has nothing left.
+            // A leaving member that only others can reach can still report, through them, that it
+            // has nothing left.
             let speaks = || ring.member(*number).is_some_and(|it| it.leaving) && known.unreachable;
             if members.is_missing(*number, core.me.now) && !speaks() {
                 progress.miss(*number);
@@ -138,7 +154,7 @@ impl RingDriver {
             |departures| advance(ring, &progress, up, Limits { departures, ..Limits::default() });
         let living = core.live_voters();
         let decides = |next: &Ring| quorum(next, |id| living.contains(&id));
-        // Members leave only if the rest can decide.
+        // Remove as many leaving members as possible while the rest can still form a quorum.
         let leaving = ring.members.iter().filter(|member| member.leaving && up(member.number));
         let departures = (1..=leaving.count()).rev();
         let next = next.or_else(|| departures.map_while(steps).find(decides).or_else(|| steps(0)));
@@ -149,13 +165,14 @@ impl RingDriver {
         }
     }
 
-    /// A shard of this node reports the progress of a partition.
+    /// Handles the report of one of this node's shards on the progress of a partition.
     pub(super) fn on_shard_report(&mut self, core: &mut Core, shard: u16, report: Report) {
         if !core.register.ring().is_some_and(|ring| report.is_awaited(ring)) {
             return;
         }
         let said = self.partial_reports.entry(report).or_default();
         said.insert(shard);
+        // A partition's slots are spread over the shards, so the node is done only when all are.
         if said.len() == usize::from(core.me.config.shards) {
             self.partial_reports.remove(&report);
             self.next_report = core.me.now;
@@ -163,16 +180,16 @@ impl RingDriver {
         }
     }
 
-    /// This node or another member reports the progress of partitions. The leader is told repeatedly, until the
-    /// partition has gone on.
+    /// Records reports on the progress of partitions, from this node or another member. They are
+    /// resent to the leader until the partition has taken its step.
     pub(super) fn on_reports(&mut self, core: &mut Core, reports: &[Report]) {
         let Some(ring) = core.register.ring() else { return };
         reports.iter().for_each(|report| self.progress.note(ring, *report));
         core.next_ring_check = core.me.now;
     }
 
-    /// Tells the leader of reports that the ring does not reflect yet, by this node's shards and by members that may
-    /// not reach the leader. If this node does not reach it either, it tells any member, which passes them on.
+    /// Sends the leader the reports that the ring does not reflect yet. They include those of other
+    /// members, which may not reach the leader themselves.
     pub(super) fn forward_reports(&mut self, core: &mut Core) {
         let Phase::Member(members) = &core.phase else { return };
         let (leader, reports) = (members.leader(), self.progress.all());
@@ -181,6 +198,7 @@ impl RingDriver {
         }
         self.next_report = core.me.now + PULL_INTERVAL;
         let up: Vec<_> = members.others.values().filter(|known| known.up).collect();
+        // If the leader is unreachable from here, any other member passes the reports on.
         let leader = members.others.get(&leader).filter(|known| known.up);
         let Some(to) = leader.or_else(|| up.choose(&mut core.random).copied()) else { return };
         let told = Output::Tell(to.id, ControlMessage::Reports(reports));
@@ -196,6 +214,7 @@ impl RingDriver {
         closing: &ActorGc,
     ) {
         let Some(ring) = core.register.ring().cloned() else { return };
+        // Clients wait for their requests, so those go before the leader's own changes.
         let wanted = asking.requested_ring(core, &ring);
         let ring_change = match wanted
             .map_or_else(|| self.next_ring(core, closing, &ring), |wanted| Ok(Some(wanted)))
@@ -206,10 +225,14 @@ impl RingDriver {
                 return;
             }
             Err(why) => {
+                // A node was refused admission. Wait, so that the error is not logged at every
+                // check.
                 self.next_attempt = core.me.now + JOINER_TIMEOUT;
                 return core.effects.push(Effect::Log(log::Level::Error, why.to_string()));
             }
         };
+        // A random, growing timeout keeps two leaders from preempting each other's ballots for
+        // ever.
         let wait = core.random.random_range(RETRY_SECONDS.0..RETRY_SECONDS.1);
         let wait = wait * f64::from(1 << self.attempts.min(MAX_RETRY_DOUBLINGS));
         leading.note_failed_attempts(core, self.attempts);
@@ -230,7 +253,7 @@ impl RingDriver {
     }
 }
 
-/// What a node that has left waits for.
+/// The message of a node that has left the cluster, with what the operator should do.
 pub(super) fn left_message(core: &Core, ring: &Ring) -> String {
     let (epoch, cluster) = (ring.epoch, ring.cluster);
     let is_away = ring.away.iter().any(|away| away.id == core.me.state.id);
@@ -261,7 +284,8 @@ fn more_may_come(core: &Core, ring: &Ring) -> bool {
     lately(since.iter().max(), JOIN_BATCH_DELAY) && lately(since.iter().min(), MAX_JOIN_BATCH_DELAY)
 }
 
-/// How a ready node joins. If it replaces a member, it waits until that one is known to be down.
+/// The ring change that admits a ready node. `None` while the member that it would replace is still
+/// up.
 fn join_change(
     core: &Core,
     ring: &Ring,

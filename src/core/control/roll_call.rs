@@ -1,7 +1,9 @@
-//! Asks the members of a cluster whether they run, and whether a certain member does, without affecting them.
+//! Asks the members of a cluster whether they run, and whether a certain member does, without
+//! affecting them.
 //!
-//! Invariant: the questions come from a made-up node ID that wants nothing. Under its real ID a copy of a member would be
-//! taken for that member at a new address. Not here: what follows from the answers (`predecessor`, `last_copy`).
+//! Invariant: the questions come from a made-up node ID that does not ask to join. Under its real
+//! ID, a copy of a member would be mistaken for that member at a new address. `predecessor` and
+//! `last_copy` act on the answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,7 +17,8 @@ use crate::causality::Secret;
 use crate::ring::{ClusterId, NodeId};
 use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello, Sighting, SoughtMember};
 
-/// How long an answer counts. Members that no question reaches still say hello to their seeds every five seconds.
+/// How long an answer counts. Members that no question reaches still say hello to their seeds every
+/// five seconds.
 const ANSWER_VALIDITY: Duration = Duration::from_secs(12);
 /// The longest that an answer is assumed to travel.
 const IN_TRANSIT: Duration = Duration::from_secs(1);
@@ -26,10 +29,10 @@ const MAX_ANSWERS: usize = 1024;
 #[derive(Debug)]
 pub(super) struct Answer {
     addr: SocketAddr,
-    /// When it answered first.
+    /// When the member first answered.
     pub(super) since: Now,
     last: Now,
-    /// What it knows of the sought member. Earlier releases do not tell.
+    /// What the member knows of the sought member. Earlier releases do not report it.
     pub(super) sighting: Option<Sighting>,
 }
 
@@ -58,7 +61,8 @@ impl RollCall {
     /// The time between two rounds of questions.
     pub const INTERVAL: Duration = Duration::from_millis(250);
 
-    /// Begins a roll call for a node with this state and address. `None` if the node belongs to no cluster.
+    /// Begins a roll call for a node with this state and address. `None` if the node belongs to no
+    /// cluster.
     pub fn new(
         state: &ControlState,
         addr: SocketAddr,
@@ -86,10 +90,13 @@ impl RollCall {
         })
     }
 
-    /// One round of questions, each with its destination. `seeds` are asked beside the members that the node remembers.
+    /// One round of questions, each with its destination. `seeds` are asked beside the members that
+    /// the node remembers.
     pub fn questions(&self, seeds: &BTreeSet<SocketAddr>) -> Vec<(SocketAddr, Vec<u8>)> {
         let mut targets = &self.known | seeds;
         targets.extend(self.answers.values().map(|answer| answer.addr));
+        // This node's own address is asked only if the sought member had it. An echo then shows
+        // that the member no longer runs there.
         targets.remove(&self.card.addr);
         targets.extend(self.sought.as_ref().map(|sought| sought.addr));
         targets.retain(|addr| !addr.ip().is_unspecified() && addr.port() != 0);
@@ -109,20 +116,20 @@ impl RollCall {
         self.sought.as_ref().is_some_and(|sought| sought.addr == self.card.addr)
     }
 
-    /// Whether a member that has replaced the sought one counts as that member. It does not for a node that has the
-    /// sought member's ID or address, and so has the better claim to its place.
+    /// Whether a member that has replaced the sought one counts as that member. It does not if the
+    /// asking node has the sought member's ID or address, and so has the better claim to its place.
     fn counts_replacements(&self) -> bool {
         self.is_successor && !self.sought_is_here()
     }
 
-    /// Takes a datagram that the node has received.
+    /// Handles a datagram that the node has received.
     pub fn receive(&mut self, now: Now, bytes: &[u8]) {
         if let Ok(Datagram::Hello(hello)) = Datagram::decode(bytes) {
             self.on_hello(now, &hello);
         }
     }
 
-    /// Takes a hello that the node has received, whether it answers a question or not.
+    /// Handles a hello that the node has received, whether it answers a question or not.
     pub(super) fn on_hello(&mut self, now: Now, hello: &Hello) {
         let FounderInfo { id, addr, .. } = hello.card;
         self.echoed |= id == self.card.id;
@@ -130,8 +137,8 @@ impl RollCall {
         {
             return;
         }
-        // Members call a process up for a while after it was killed. At this node's own address the question to that
-        // address tells better.
+        // Members consider a killed process up for a while. If it had this node's own address, the
+        // question to that address is the better evidence.
         let sighting = hello.sighting.map(|sighting| match sighting {
             Sighting::Up { addr, .. } if addr == self.card.addr && self.sought_is_here() => {
                 Sighting::Absent
@@ -152,9 +159,12 @@ impl RollCall {
         let Some(sought) = &self.sought else { return false };
         let earlier =
             hello.history.iter().filter(|_| self.counts_replacements()).flat_map(|past| &past.ids);
-        // Copies of a cluster of one are separate clusters, unless others have joined the original since.
+        // Copies of a cluster of one are separate clusters, unless others have joined the original
+        // since.
         let is_sought =
             earlier.chain([&hello.card.id]).any(|id| *id == sought.id) && !self.sought_was_alone;
+        // A member's sighting proves something only if it is later than the start of this roll
+        // call.
         let heard_since = match sighting {
             Some(Sighting::Up { heard_ms: Some(ago), .. }) => {
                 Duration::from_millis(ago).saturating_add(IN_TRANSIT)

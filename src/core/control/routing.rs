@@ -1,6 +1,4 @@
-//! Gives each event to the parts that it concerns, and each part its turn.
-//!
-//! Not here: the decisions of the parts.
+//! Routes each event to the parts of the control machine that it concerns, and runs their timers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,6 +19,7 @@ impl Control {
         let too_old = datagram.as_ref().is_ok_and(|it| self.outdated.refuses(&mut self.core, it));
         let heard = match (datagram, &mut self.core.phase) {
             (Err(_), _) => Err(Ignored::Malformed),
+            // Nothing may be sent before the new boot counter is on the disk.
             (Ok(_), Phase::New | Phase::Booting) => Err(Ignored::Early),
             (Ok(Datagram::Hello(hello)), _) if too_old => {
                 outdated::answer(&mut self.core, from, hello);
@@ -62,23 +61,28 @@ impl Control {
         }
     }
 
-    /// A message from the control machine of another node, on its connection.
+    /// Handles a message from the control connection of another node.
     pub(super) fn on_message(&mut self, from: NodeId, message: ControlMessage) {
         match &self.core.phase {
             Phase::New | Phase::Booting => return,
+            // The sender of the first ring is asked for the state of all members once it is
+            // adopted.
             Phase::Founding(_) if matches!(message, ControlMessage::Ring(_)) => {
                 self.core.first_ring_from = Some(from);
             }
             Phase::Founding(_) | Phase::Member(_) | Phase::Left(_) => {}
         }
         match message {
+            // A successor has no register to vote in. For it, this asks for a vote to found a ring.
             ControlMessage::Accept { vote, .. } if self.core.is_successor() => {
-                // A founder that is too old would misread what this node's data has from after the switch.
+                // A founder that is too old would misread what this node's data has from after the
+                // switch.
                 if !vote.ring.members.iter().any(|member| self.outdated.has(member.id)) {
                     self.succession.on_vote_request(&mut self.core, *vote.ring);
                 }
             }
             ControlMessage::Reports(reports) => {
+                // Only members may move partitions on, or request changes.
                 if self.core.register.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
                     self.driver.on_reports(&mut self.core, &reports);
                 }
@@ -120,15 +124,16 @@ impl Control {
         }
     }
 
-    /// A ring is on the disk, and from now on in force.
+    /// Adopts a ring that has reached the disk.
     pub(super) fn on_ring_learnt(&mut self, ring: &Arc<Ring>) {
+        // The driver compares the new ring with the old one, so it goes before the adoption.
         self.driver.on_ring_adopted(&self.core, ring);
         self.actor_gc.listed(ring);
         let before = self.core.adopt(ring);
         self.requests.on_ring_adopted(&mut self.core, before.as_deref(), ring);
     }
 
-    /// Catches up with others' rings, and drives changes if this node leads.
+    /// Catches up with other members' rings, and drives changes if this node leads.
     pub(super) fn tick_ring(&mut self) {
         if !self.core.is_ring_check_due() {
             return;
@@ -151,7 +156,7 @@ impl Control {
         }
     }
 
-    /// A client asks this node for a change.
+    /// Handles a client's request for a ring change.
     pub(super) fn on_client_request(&mut self, waits: u64, ask: Ask) {
         let begun = match (&self.core.phase, ask) {
             (Phase::Member(_), Ask::Change { basis, changes }) => {
@@ -174,12 +179,14 @@ impl Control {
         }
     }
 
-    /// Does all that is due.
+    /// Runs everything that is due in the current phase.
     pub(super) fn tick(&mut self) {
         self.core.persist_again();
         self.foreign_nodes.log_loopback(&mut self.core);
         match &self.core.phase {
             Phase::New => {
+                // Members order a node's runs by its boot counter, so a value must never be used
+                // twice.
                 self.core.me.state.boot += 1;
                 self.core.persist(true);
                 self.core.phase = Phase::Booting;
@@ -210,6 +217,8 @@ impl Control {
         match founding.decide(&self.core.me) {
             Decision::Wait => {}
             Decision::Vote(proposal) => {
+                // The vote is announced only once it is on the disk, so that a restart cannot vote
+                // again.
                 founding.pending = Pending::Vote;
                 self.core.me.state.vote = Some(proposal);
                 self.core.persist(true);
@@ -238,6 +247,7 @@ impl Control {
             let waiting = founding.waiting(&self.core.me);
             let waiting =
                 self.succession.wait_reason(&self.core).map_or(waiting, |(waiting, _)| waiting);
+            // Log what the node waits for only when that changes.
             if waiting != self.core.last_logged {
                 self.core
                     .effects
@@ -253,12 +263,15 @@ impl Control {
         members.local.protocols = Protocols { asks, ..self.core.me.protocols() };
         members.tick(self.core.me.now, &mut self.core.effects);
         let changed = members.publish(self.core.me.now, &mut self.core.effects);
+        // A disk that lost part of its logs may have lost Paxos votes, too.
         if members.rolled_back {
             self.core.forget_votes();
         }
         let Phase::Member(members) = &mut self.core.phase else { return };
         if self.core.me.now >= self.core.next_call {
             self.core.next_call = self.core.me.now + SEED_CALL_INTERVAL;
+            // Hellos find a member that has moved to a seed's address, and seeds that belong to
+            // another cluster. A healthy cluster sends none.
             let anyone_down = members.others.values().any(|known| !known.up);
             let checks = self.core.me.now <= self.core.check_until
                 || self.core.ignored.recent_sender(Ignored::Foreign, self.core.me.now).is_some()
@@ -270,6 +283,8 @@ impl Control {
         }
         let Phase::Member(members) = &mut self.core.phase else { return };
         let moved = if changed { members.moved() } else { return };
+        // The ring has only the addresses at which members joined. Save newer ones, to find those
+        // members after a restart.
         if moved != self.core.me.state.moved {
             self.core.me.state.moved = moved;
             self.core.persist(false);

@@ -1,13 +1,13 @@
-//! Problems about secrets: none is there, or a change is only half done.
+//! Reports problems with the cluster secret: there is none, or a rotation is only half done.
 //!
-//! Not here: the secrets themselves (`security`).
+//! The secrets themselves are in `security`.
 
 use super::core::Core;
 use super::membership::Membership;
 use super::problems::{Found, Problem, Subject};
 use crate::ring::MemberNumber;
 
-/// The lack of a secret, or a change of it that is half done, here or at other members.
+/// Reports a missing secret, or a rotation that is half done on this node or on other members.
 pub(super) fn problems(core: &Core, members: Option<&Membership>) -> Vec<Found> {
     let elsewhere = members.and_then(|members| half_open_elsewhere(core, members));
     here(core, members).into_iter().chain(elsewhere).collect()

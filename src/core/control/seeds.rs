@@ -1,7 +1,7 @@
 //! The seed list and the addresses behind it.
 //!
-//! Invariant: an address that was found stays until a later look-up finds others: a name server that is away
-//! for a while changes nothing. Not here: looking names up ([`Effect::Resolve`]), and the nodes that answer there.
+//! Invariant: an address stays until a later look-up finds others, so an outage of the name server
+//! changes nothing. The caller resolves the names ([`Effect::Resolve`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,15 +17,16 @@ const MAX_ADDRESSES: usize = 16;
 /// What is known of one seed's addresses.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Lookup {
-    /// Where it may listen.
+    /// The addresses at which the seed may listen.
     pub addrs: Vec<SocketAddr>,
     /// Whether the last look-up found nothing.
     pub failed: bool,
 }
 
 impl Lookup {
-    /// Whether there are probably several nodes behind this name: which of them the list means cannot be known,
-    /// and one that answers first must not be taken for all. One address of each family may be one node.
+    /// Whether there are probably several nodes behind this name. It is then unknown which of them
+    /// the list means, and the first to answer must not be taken for all. One address of each IP
+    /// family may still be one node.
     pub(super) fn ambiguous(&self) -> bool {
         let far = |addr: &&SocketAddr| !addr.ip().is_loopback();
         let v4 = self.addrs.iter().filter(far).filter(|addr| addr.is_ipv4()).count();
@@ -34,7 +35,7 @@ impl Lookup {
     }
 }
 
-/// The seed list, in its one order and spelling, with addresses.
+/// The seed list in its canonical order and spelling, with the addresses of each seed.
 #[derive(Debug)]
 pub(super) struct Seeds {
     lookups: BTreeMap<String, Lookup>,

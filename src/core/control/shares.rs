@@ -1,12 +1,13 @@
 //! How much of the data each member has, and whether that is its share.
 //!
-//! Invariant: it follows from the ring alone. Not here: the share that it should have (`ring::planner`).
+//! Invariant: the result depends on the ring alone. `ring::planner` computes the share that a
+//! member should have.
 
 use std::collections::BTreeMap;
 
 use crate::ring::{Member, MemberNumber, Partition, Ring};
 
-/// A member with less than this part of its share is a problem. Plans come much nearer.
+/// A member with less than this fraction of its share is a problem. The planner comes much closer.
 const MIN_SHARE_FRACTION: f64 = 0.9;
 
 /// How many slots each member has a copy of.
@@ -19,7 +20,8 @@ pub(super) fn shares(ring: &Ring) -> BTreeMap<MemberNumber, u32> {
     shares
 }
 
-/// Whether a member has no partition, and gets none until an operator rebalances: joins are manual.
+/// Whether a member has no partition and none is planned for it. With manual joins that lasts until
+/// an operator rebalances.
 pub(super) fn is_staged(ring: &Ring, member: &Member) -> bool {
     let named = |at: &Partition| {
         at.is_sent(member.number)
@@ -28,7 +30,8 @@ pub(super) fn is_staged(ring: &Ring, member: &Member) -> bool {
     !member.leaving && !ring.partitions.iter().any(named)
 }
 
-/// Whether a member has much less than its share: it was down when others got new replicas, or a change was cancelled.
+/// Whether a member has much less than its share, for example because it was down when replicas
+/// were assigned, or a change was cancelled.
 pub(super) fn has_little(slots: f64, fair: f64) -> bool {
     slots < MIN_SHARE_FRACTION * fair
 }

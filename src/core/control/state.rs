@@ -1,7 +1,7 @@
 //! What the control machine is started with: the operator's options, and its saved state.
 //!
-//! Invariant: a node ID is used by one directory only; the boot counter, a vote and a ring are on
-//! the synced disk before anything that depends on them leaves the machine.
+//! Invariants: a node ID is used by one directory only. The boot counter, a vote and a ring are
+//! fsynced before anything that depends on them leaves the machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -26,15 +26,15 @@ const MAX_SEEDS: usize = 256;
 /// The operator's options for this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControlConfig {
-    /// Its name: at most 64 bytes, not empty.
+    /// The node's name: at most 64 bytes, not empty.
     pub name: String,
-    /// Where others reach it, TCP and UDP alike.
+    /// The address at which others reach the node, for both TCP and UDP.
     pub advertise: SocketAddr,
-    /// Its zone; may be empty.
+    /// The node's zone; may be empty.
     pub zone: String,
-    /// The seed list, each `host:port`. Empty: this node is a cluster of itself.
+    /// The seed list, each `host:port`. If it is empty, this node founds a cluster of one.
     pub seeds: Vec<String>,
-    /// How many copies of everything are wanted. All founders must want the same number.
+    /// The replication factor. All founders must want the same number.
     pub copies: u8,
     /// How many shards this node has: a power of two up to 64.
     pub shards: u16,
@@ -104,35 +104,36 @@ fn normalized(seed: &str) -> Result<String, ConfigError> {
 /// The saved state of the control machine. [`ControlState::encode`] gives the bytes of its file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlState {
-    /// The node ID. It changes only if the node gives way during the founding, or in [`ControlState::succeed`].
+    /// The node ID. It changes only if the node withdraws its founding vote, or in
+    /// [`ControlState::succeed`].
     pub id: NodeId,
-    /// Its share of the secret of a cluster that it founds.
+    /// This node's contribution to the secret of a cluster that it founds.
     pub share: Secret,
-    /// The boot counter: how often it was started.
+    /// The boot counter: how often the node was started.
     pub boot: u64,
-    /// The cards that it voted for, once.
+    /// The founders that this node voted for. An ID votes only once.
     pub vote: Option<Proposal>,
     /// The ring in force, once there is one.
     pub ring: Option<Ring>,
     /// Where members were last seen, if elsewhere than the ring says.
     pub moved: Vec<Moved>,
-    /// Its votes for the ring after that one.
+    /// This node's Paxos votes for the next ring.
     #[serde(default)]
     pub votes: Votes,
-    /// The cluster that it said it is ready to join: it takes no other's ring.
+    /// The cluster that this node has said it is ready to join. It adopts no other cluster's ring.
     #[serde(default)]
     pub bound: Option<ClusterId>,
-    /// Addresses of members of that cluster from when it was one of them itself, under an earlier ID.
+    /// Addresses of that cluster's members, from when this node was a member under an earlier ID.
     #[serde(default)]
     pub contacts: Vec<SocketAddr>,
-    /// Whether other members remember more than its disk: votes that it gave may be missing, too, so that it needs a
-    /// new node ID. Left out of the bytes while that is not so.
+    /// Whether other members remember more of this node than its disk holds. Its votes may then be
+    /// missing, too, so it needs a new node ID. Not serialized while false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgot: bool,
-    /// The members that it was, if it gave up an ID. Left out of the bytes while it never did.
+    /// What this node remembers of IDs that it gave up. Not serialized if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former: Option<Former>,
-    /// The protocol that it has committed to before a switch. Left out of the bytes while it is 0.
+    /// The protocol that this node has committed to before a switch. Not serialized while 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub protocol: u16,
 }
@@ -142,20 +143,25 @@ pub struct ControlState {
 pub struct Former {
     /// The IDs, the latest first.
     pub ids: Vec<NodeId>,
-    /// The newest ring that it had or voted for under one of them, while it has none under its current ID.
+    /// The newest ring that the node had or voted for under one of these IDs. It is kept until the
+    /// node has a ring under its current ID.
     pub ring: Option<Ring>,
-    /// Whether its restore-detection file was there whenever it was restored, so that nothing newer is forgotten.
+    /// Whether the restore-detection file was present at every restore, so that no newer control
+    /// state was forgotten.
     pub sure: bool,
-    /// Whether it said under its current ID that it is ready to join: a ring may name it.
+    /// Whether the node has said under its current ID that it is ready to join. If so, a ring may
+    /// name it.
     pub offered: bool,
-    /// The ring that it voted to found under its current ID. An ID votes for one only.
+    /// The ring that the node voted to found under its current ID. An ID votes for only one.
     pub vote: Option<Ring>,
-    /// How many retired actor IDs its data know of.
+    /// How many retired actor IDs the node's data knows of.
     pub retired: u32,
-    /// The member that its data was copied from, if that must be gone before this node joins.
+    /// The member that the data was copied from, if that member must be gone before this node
+    /// joins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predecessor: Option<Predecessor>,
-    /// The member whose own directory this is, unless it is a copy. This node replaces that member at any address.
+    /// The member whose own directory this is, unless it is a copy. This node replaces that member
+    /// at any address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<NodeId>,
 }
@@ -163,11 +169,11 @@ pub struct Former {
 /// The member whose data a restored or copied directory has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
-    /// Its node ID.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Its name; empty if that is not known.
+    /// The member's name; empty if that is not known.
     pub name: String,
-    /// Where it ran when the copy was made.
+    /// The member's address when the copy was made.
     pub addr: SocketAddr,
     /// The address that the copy had when it found this member running, if it ever did.
     pub found_from: Option<SocketAddr>,
@@ -177,8 +183,9 @@ pub struct Predecessor {
 const MAX_FORMER_IDS: usize = 32;
 
 impl Former {
-    /// The newest ring that this remembers.
+    /// The newest ring that the node had or voted for.
     pub(super) fn newest(&self) -> Option<&Ring> {
+        // The other founders may have founded the ring with this vote, so it counts as remembered.
         let vote = self.vote.as_ref().filter(|_| holds(Rule::FoundingKept));
         newest([self.ring.as_ref(), vote])
     }
@@ -194,17 +201,18 @@ fn newest<'r>(rings: impl IntoIterator<Item = Option<&'r Ring>>) -> Option<&'r R
 pub struct Moved {
     /// The member.
     pub id: NodeId,
-    /// Where it said that it can be reached.
+    /// The address that the member advertised.
     pub addr: SocketAddr,
-    /// Its boot counter when it said so.
+    /// The member's boot counter when it advertised that address.
     pub boot: u64,
 }
 
 const MAGIC: &[u8; 4] = b"RDCS";
-/// Version 2 has votes: a release that knows only 1 would forget them.
+/// Version 2 adds Paxos votes. A release that knows only version 1 would drop them.
 const VERSION: u32 = 2;
-/// The version of a state that needs protocol 7 or a later one. The `import` of earlier releases reads a data directory
-/// without looking at its format, but stops at a control state of another version.
+/// The version of a state that needs protocol 7 or a later one. The `import` of earlier releases
+/// reads a data directory without looking at its format, but stops at a control state of another
+/// version.
 const VERSION_SWITCHED: u32 = 3;
 
 impl ControlState {
@@ -226,14 +234,15 @@ impl ControlState {
         }
     }
 
-    /// Makes this the state of a new node. A directory that lost synced data, or is a copy, may have forgotten what its
-    /// node promised, so it cannot be that member any more. It joins the same cluster, under a new ID.
+    /// Makes this the state of a new node. A directory that lost durable data, or is a copy, may
+    /// have forgotten what its node promised, so it cannot be that member any more. It joins the
+    /// same cluster, under a new ID.
     pub fn reborn(&mut self, random: &mut impl Rng) {
         self.succeed(None, false, random);
     }
 
-    /// The same, where `file` is the control state that the restore-detection file kept, and `sure` whether that is the last one
-    /// there was.
+    /// Takes a new node ID like [`ControlState::reborn`]. `file` is the control state that the
+    /// restore-detection file kept, and `sure` says whether that was the node's last state.
     pub fn succeed(&mut self, file: Option<&ControlState>, sure: bool, random: &mut impl Rng) {
         if !holds(Rule::CopyIsNew) {
             return;
@@ -241,6 +250,7 @@ impl ControlState {
         let former = self.given_up(file, sure);
         let ring = self.ring.take();
         let bound = ring.as_ref().map(|ring| ring.cluster).or(self.bound);
+        // Keep the members' addresses, because the seeds may not lead to any of them.
         let places = ring.iter().flat_map(|ring| ring.members.iter());
         let contacts = places.filter(|member| member.id != self.id).map(|member| member.addr);
         let known = former.ring.iter().flat_map(|ring| &ring.members);
@@ -252,8 +262,9 @@ impl ControlState {
         self.former = Some(former);
     }
 
-    /// The same for a directory that is no copy, such as one whose log was salvaged. Nothing else can run as the member
-    /// that it was, so the node replaces that member whatever its name and address are now.
+    /// Takes a new node ID like [`ControlState::succeed`], for a directory that is not a copy, such
+    /// as one whose log was salvaged. No other process can run as the old member, so the node
+    /// replaces that member whatever its name and address are now.
     pub fn succeed_in_place(
         &mut self,
         file: Option<&ControlState>,
@@ -273,8 +284,11 @@ impl ControlState {
     /// What is remembered once the current ID is given up.
     fn given_up(&self, file: Option<&ControlState>, sure: bool) -> Former {
         let states = || file.into_iter().chain([self]);
+        // The restore-detection file survives a restore, so it may have a newer ring than the
+        // backup.
         let file_remembers = file.filter(|_| holds(Rule::FileRemembers));
         let rings = file_remembers.into_iter().chain([self]).flat_map(|state| {
+            // An accepted proposal may have been chosen without this node learning of it.
             let accepted = state.votes.accepted.as_ref().map(|vote| &*vote.ring);
             [state.ring.as_ref(), accepted, state.former.as_ref().and_then(Former::newest)]
         });
@@ -295,15 +309,16 @@ impl ControlState {
         Former { ids, ring, sure, retired, ..Former::default() }
     }
 
-    /// Says how many retired actor IDs the data of a successor know of.
+    /// Records how many retired actor IDs a successor's data knows of.
     pub fn data_know(&mut self, retired: u32) {
         if let Some(former) = &mut self.former {
             former.retired = retired;
         }
     }
 
-    /// The successor of the only member of a ring goes on at once, because there is no other node to agree with: if it
-    /// remembers all that it ever knew, or an operator says that there are no other members.
+    /// Founds the next ring at once if this node succeeds the only member of its ring, because
+    /// there is no other node to agree with. That requires a complete history, or an operator's
+    /// `word` that there are no other members.
     pub fn go_on_alone(&mut self, word: bool) {
         let Some(former) = self.former.as_ref().filter(|former| former.sure || word) else {
             return;
@@ -328,7 +343,7 @@ impl ControlState {
         }
     }
 
-    /// It has a ring under its current ID.
+    /// Drops what only a successor needs, now that this node has a ring under its current ID.
     pub(super) fn settled(&mut self) {
         if let Some(former) = &mut self.former {
             let ids = std::mem::take(&mut former.ids);
@@ -336,20 +351,22 @@ impl ControlState {
         }
     }
 
-    /// Whether the ring names other members: only to them can this node have promised anything. If this node has left,
-    /// all members are others, even a single one.
+    /// Whether the ring names other members. Only to them can this node have promised anything. If
+    /// this node has left, even a single member is another.
     pub fn has_others(&self) -> bool {
         let ring = self.ring.as_ref();
         ring.is_some_and(|ring| ring.members.iter().any(|member| member.id != self.id))
     }
 
-    /// The protocol that a release must speak to run on this state and the data beside it; 0 if any release may.
+    /// The protocol that a release must speak to run on this state and the data beside it; 0 if any
+    /// release may.
     pub fn protocol_needed(&self) -> u16 {
         let voted = self.vote.as_ref().map_or(0, Proposal::protocol);
         self.rings().map(|ring| ring.protocol).fold(self.protocol.max(voted), u16::max)
     }
 
-    /// Every ring in it: the one in force, those that it voted for, and the one that it remembers.
+    /// Every ring in this state: the one in force, those voted for, and the one remembered from an
+    /// earlier ID.
     fn rings(&self) -> impl Iterator<Item = &Ring> {
         let accepted = self.votes.accepted.as_ref().map(|vote| &*vote.ring);
         let former = self.former.iter().flat_map(|former| former.ring.iter().chain(&former.vote));
@@ -368,13 +385,13 @@ impl ControlState {
         members.map(|member| member.number).collect()
     }
 
-    /// The part that the register goes on from.
+    /// The part of the state from which the register resumes.
     pub fn kept(&self) -> Kept {
         let ring = self.ring.clone().map(Arc::new);
         Kept { ring, votes: self.votes.clone(), bound: self.bound, forgot: self.forgot }
     }
 
-    /// Adopts the state that the register wants kept.
+    /// Copies the register's durable state into this one.
     pub fn keep(&mut self, kept: &Kept) {
         self.ring = kept.ring.as_deref().cloned();
         if self.ring.is_some() {
@@ -385,8 +402,8 @@ impl ControlState {
         self.forgot = kept.forgot;
     }
 
-    /// The bytes of its file: magic `RDCS`, version (u32), crc32c of the rest (u32), then MessagePack
-    /// with named fields; integers little-endian.
+    /// Encodes the state for its file: magic `RDCS`, version (u32), crc32c of the rest (u32), then
+    /// MessagePack with named fields. Integers are little-endian.
     pub fn encode(&self) -> Vec<u8> {
         let body = pack(self);
         let mut bytes = Vec::with_capacity(12 + body.len());
@@ -397,7 +414,7 @@ impl ControlState {
         bytes
     }
 
-    /// The state of these bytes.
+    /// Decodes and validates the bytes of a state file.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
         if reader.take(4)? != MAGIC {

@@ -1,6 +1,8 @@
-//! Answers of the control machine to questions about the cluster: its members, its partitions, its health.
+//! Answers of the control machine to questions about the cluster: its members, its partitions, its
+//! health.
 //!
-//! Invariant: answers follow from what the machine knows now; no other node is asked. Not here: what is wrong (`problems`).
+//! Invariant: answers depend only on what the machine knows now, and no other node is asked.
+//! Problems are described in `problems`.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,8 @@ use crate::wire::datagram::FounderInfo;
 use crate::wire::{Finding, MemberInfo, PartitionInfo, RingInfo, RingMember, Status};
 
 impl Control {
-    /// The members of the cluster, by number. Before there is one: this node and those it hears, all `UJ`.
+    /// The members of the cluster, by number. Before there is a cluster, lists this node and the
+    /// nodes that answer it, all as `UJ`.
     pub fn members(&self) -> Vec<MemberInfo> {
         match &self.core.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => {
@@ -79,7 +82,7 @@ impl Control {
         }
     }
 
-    /// Every problem, the gravest first; nothing when all is well.
+    /// Every problem, the most severe first; empty when all is well.
     pub fn doctor(&self) -> Vec<Finding> {
         let ring = match &self.core.phase {
             Phase::Member(members) => Some(members.ring_with_current_names()),
@@ -89,7 +92,8 @@ impl Control {
         found.iter().map(|found| found.finding(ring.as_ref(), self.core.me.now)).collect()
     }
 
-    /// The health of the cluster: everything but what the shards count (keys and their bytes, conflicts, hints).
+    /// The health of the cluster: everything but what the shards count (keys and their bytes,
+    /// conflicts, hints).
     pub fn status_part(&self) -> Status {
         let Phase::Member(members) = &self.core.phase else { return self.status_waiting() };
         let ring = &members.ring;
@@ -123,7 +127,7 @@ impl Control {
 
     fn status_waiting(&self) -> Status {
         let mut problems = self.problems();
-        // The first sentence says why the node is unavailable, even if a notice is graver.
+        // The first sentence says why the node is unavailable, even if a notice is more severe.
         problems.sort_by_key(|found| {
             matches!(found.problem, Problem::Notice(_) | Problem::TooOld { .. })
         });
@@ -142,7 +146,7 @@ impl Control {
     }
 }
 
-/// The same within a sentence.
+/// Lowercases the first letter, for use within a sentence.
 fn uncapital(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())

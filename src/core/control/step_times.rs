@@ -1,18 +1,20 @@
-//! Since when partitions are in their step of rebalancing: it tells a slow step from a stuck one.
+//! When each partition entered its current rebalancing step, so that a slow step can be told from a
+//! stuck one.
 //!
-//! Invariant: a partition keeps its moment until it takes a step. Not here: what it waits for (`problems`).
+//! Invariant: a partition keeps its time until it takes a step. `problems` reports what it waits
+//! for.
 
 use std::collections::BTreeMap;
 
 use super::event::Now;
 use crate::ring::{Epoch, Partition, Ring, Slot};
 
-/// Since when partitions are in their step, as this node knows it.
+/// When this node first saw each changing partition in its current step.
 #[derive(Debug, Default)]
 pub(super) struct StepTimes(BTreeMap<(Slot, Epoch), Now>);
 
 impl StepTimes {
-    /// A ring is in force.
+    /// Records the steps of a newly adopted ring.
     pub(super) fn on_ring_adopted(&mut self, ring: &Ring, now: Now) {
         let before = std::mem::take(&mut self.0);
         let moving =
@@ -24,7 +26,7 @@ impl StepTimes {
         self.0 = ring.partitions.iter().filter(moving).map(since).collect();
     }
 
-    /// Since when a partition is in its step; `None` when it does not change.
+    /// When a partition entered its current step; `None` if it is not changing.
     pub(super) fn since(&self, at: &Partition) -> Option<Now> {
         self.0.get(&(at.first, at.since)).copied()
     }

@@ -1,21 +1,29 @@
-//! How a cluster goes on when so many members were restored from backups that no quorum is left.
+//! Recovery of a cluster in which so many members were restored from backups that no quorum is
+//! left.
 //!
-//! A node whose directory was rolled back may have forgotten votes. It gives up its ID and is a *successor* of the
-//! member that it was. While a quorum is left, that admits successors. When none is left, the successors found the next
-//! ring: each names in its hellos its earlier IDs and the newest ring that it remembers ([`Past`]). When every member
-//! of the newest ring that any node remembers has a successor present, these vote for the ring after it, each once, as
-//! at the founding. Members that lost nothing and are no quorum without the restored ones give up their IDs, too, and
-//! take part.
+//! A node whose directory was rolled back may have forgotten Paxos votes. It gives up its ID and
+//! becomes the *successor* of the member that it was. While the other members are a quorum, they
+//! admit successors in the ordinary way. Otherwise the successors found the next ring. Each names
+//! its earlier IDs and the newest ring that it remembers in its hellos. Once every member of the
+//! newest remembered ring has a successor present, the successors vote for the ring after it, each
+//! only once, as at the founding. Members that lost nothing, but are no quorum without the restored
+//! ones, give up their IDs too and take part.
 //!
-//! If a member is missing, or a node had no restore-detection file when it was restored, all wait for an operator's
-//! word (`force-epoch`), which can be given at any time: then the nodes that are present found the ring.
+//! If a member is missing, or a node was restored without its restore-detection file, all wait for
+//! an operator to run `force-epoch`. That is allowed at any time, and the nodes that are present
+//! then found the ring.
 //!
 //! A successor does none of this while its predecessor may still run (`predecessor`).
 //!
-//! Invariants. An ID votes for one founding, and for none after it said that it is ready to join, because a ring may
-//! name it. A vote is on the disk before it is told, and is remembered when the ID is given up. A node without a vote
-//! changes nothing by itself. Not here: what the ring looks like (`register::refound`), and what a new ID remembers
-//! (`ControlState::succeed`).
+//! Invariants:
+//!
+//! - An ID votes for one founding only, and for none after it has said that it is ready to join,
+//!   because a ring may then name it.
+//! - A vote is on the disk before it is sent, and is remembered when the ID is given up.
+//! - A node without a vote changes nothing by itself.
+//!
+//! `register::refound` builds the ring, and `ControlState::succeed` decides what a new ID
+//! remembers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -35,13 +43,14 @@ use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
 
-/// How often a node looks whether there is something to do.
+/// How often a node checks whether there is something to do.
 const TICK_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a founder is asked for its vote.
 const VOTE_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an operator who gave the word waits at most.
+/// The longest that an operator's `force-epoch` waits.
 pub(super) const FORCE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a member of another lineage is reported after it was heard: members ask seeds every few seconds.
+/// How long a member of another lineage is reported after its last hello. Members send one to the
+/// seeds every few seconds.
 const OTHER_LINEAGE_REPORT_TIME: Duration = Duration::from_secs(15);
 
 /// What a node knows of others that may found the next ring with it.
@@ -52,11 +61,12 @@ pub(super) struct Succession {
     /// The newest ring that this node remembers, and the hash of the one that it voted to found.
     marks: Option<(Option<RingId>, Option<u64>)>,
     calls_for_founding: bool,
-    /// The members that are left, by an operator's word.
+    /// The members that are left, as an operator named them in `force-epoch`.
     forced_members: Option<BTreeSet<NodeId>>,
     /// A member of another lineage, and when it was heard.
     other: Option<(FounderInfo, Now)>,
-    /// The lineage that this node voted to found, if that is known to miss no decision of the one before.
+    /// The lineage that this node voted to found, if that is known to miss no decision of the one
+    /// before.
     pub(super) complete: Option<u16>,
     next_tick: Now,
     next_vote_request: Now,
@@ -75,7 +85,7 @@ impl Succession {
         matches!(self.predecessor.clearance, Clearance::Held(_))
     }
 
-    /// Makes hellos tell the earlier IDs of this node.
+    /// Updates the history that this node's hellos carry.
     pub(super) fn refresh_past(&mut self, core: &mut Core, leading: &Leadership) {
         core.me.past = self.past(core, leading);
     }
@@ -103,11 +113,12 @@ impl Succession {
                 original: false,
             });
         }
+        // A node that is held back hides its earlier IDs, so that no member acts on them.
         if !core.is_successor() || self.is_held() {
             return None;
         }
         let (former, cluster) = (former?, core.me.state.bound?);
-        // A vote is told once it is on the disk.
+        // A vote is announced only once it is on the disk.
         if self.marks.is_none() && self.pending(core) == Some(Pending::Nothing) {
             let vote = former.vote.as_ref().map(Ring::hash);
             self.marks = Some((former.newest().map(RingId::of), vote));
@@ -117,6 +128,7 @@ impl Succession {
             mark.map_or((0, Epoch(0), 0), |mark| (mark.lineage, mark.epoch, mark.hash));
         let newest = former.newest();
         let named = |id: &NodeId| newest.is_some_and(|ring| ring.member_by_id(*id).is_some());
+        // A hello has room for only a few IDs. Those that the ring names matter most.
         let (mut told, others): (Vec<NodeId>, Vec<NodeId>) = ids.iter().partition(|id| named(id));
         told.extend(others);
         told.truncate(MAX_IDS);
@@ -138,7 +150,7 @@ impl Succession {
         })
     }
 
-    /// A node says which members it was.
+    /// Records the history in another node's hello.
     pub(super) fn on_hello(&mut self, core: &Core, hello: &Hello) {
         self.predecessor.on_hello(core.me.now, hello);
         let (Some(past), id) = (&hello.history, hello.card.id) else { return };
@@ -151,7 +163,7 @@ impl Succession {
         self.recent.note(core, hello);
     }
 
-    /// Acts on which nodes are present.
+    /// Acts on which nodes are present, if a check is due.
     pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
         let now = core.me.now;
         if now < self.next_tick {
@@ -176,10 +188,12 @@ impl Succession {
     /// The nodes to found the ring after `base`, if it can be founded now.
     fn founders(&self, core: &Core, base: &Ring) -> Option<BTreeMap<NodeId, NodeId>> {
         let Successors { mut founders, missing, .. } = self.recent.successors(core, base);
+        // The operator's list replaces the conditions below, but all nodes on it must be present.
         if let Some(left) = &self.forced_members {
             founders.retain(|member, _| left.contains(member));
             return (founders.len() == left.len()).then_some(founders);
         }
+        // Without its restore-detection file a node may have forgotten a ring with other members.
         let sure = |id: &NodeId| {
             self.recent.present(core).any(|(other, past, _)| other == *id && past.is_complete)
         };
@@ -189,12 +203,15 @@ impl Succession {
             self.recent.present(core).filter(|(.., member)| *member).map(|(id, ..)| id).collect();
         let decides =
             quorum(base, |id| members.contains(&id) && !self.recent.is_superseded(core, id));
+        // A quorum of successors is not enough: a missing member may be the only one that remembers
+        // a newer ring.
         let all = missing.is_empty()
             || !holds(Rule::AllFound) && quorum(base, |id| founders.contains_key(&id));
         (all && sure && !decides).then_some(founders)
     }
 
-    /// A successor that has not voted: founds the next ring with others, or asks to be admitted.
+    /// Founds the next ring with other successors, or asks to be admitted. For a successor that has
+    /// not voted.
     fn tick_before_vote(&mut self, core: &mut Core, leading: &Leadership) {
         let founders = self.recent.base(core).and_then(|base| self.founders(core, base));
         self.calls_for_founding = founders.is_some();
@@ -204,16 +221,22 @@ impl Succession {
             heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(&mine)
         };
         let others_call = self.recent.nodes.values().any(called);
+        // Saying "ready" rules out a founding vote, so wait for a member that could admit this
+        // node.
         if !others_call && founders.is_none() {
             if self.recent.nodes.values().any(|heard| heard.member) || self.hears_old_member(core) {
                 self.offer(core);
             }
             return;
         }
+        // A founding is called for, but this ID has said that it is ready to join and must not
+        // vote.
         if !mine.may_vote {
             return self.give_up_id(core);
         }
         let Some(founders) = founders else { return };
+        // Of the nodes with the newest ring only the lowest ID proposes, because each ID has only
+        // one vote and rival proposals would split them.
         let drives = |(id, heard): (&NodeId, &RecentNode)| {
             !heard.member
                 && heard.past.calls_for_founding
@@ -231,13 +254,13 @@ impl Succession {
         }
     }
 
-    /// Whether a member of an earlier release answers, which says nothing of its past.
+    /// Whether a member of an earlier release answers. Its hellos carry no history.
     fn hears_old_member(&self, core: &Core) -> bool {
         let Phase::Founding(founding) = &core.phase else { return false };
         core.me.state.bound.is_some_and(|cluster| founding.hears_member(&core.me, cluster))
     }
 
-    /// Says from now on that it is ready to join.
+    /// Saves that this node is ready to join. Its hellos say so once that is on the disk.
     fn offer(&self, core: &mut Core) {
         let (Some(former), Phase::Founding(founding)) =
             (&mut core.me.state.former, &mut core.phase)
@@ -257,6 +280,7 @@ impl Succession {
             None => core.me.card(),
         };
         let places = founders.iter().map(|(member, id)| (*member, card(id))).collect();
+        // The new ring may list only the retired actor IDs that some founder's data knows of.
         let retired = |id: &NodeId| {
             self.recent
                 .present(core)
@@ -290,16 +314,18 @@ impl Succession {
         core.effects.push(Effect::Log(log::Level::Warn, sentence));
         former.vote = Some(ring);
         founding.pending = Pending::Vote;
+        // The cached hashes are computed again once the vote is on the disk.
         self.marks = None;
         (self.forced_members, self.next_vote_request) = (None, core.me.now);
         core.persist(true);
     }
 
-    /// Another successor asks for a vote.
+    /// Handles another successor's request for a vote.
     pub(super) fn on_vote_request(&mut self, core: &mut Core, ring: Ring) {
         let Some(former) = &core.me.state.former else { return };
         let free = former.vote.is_none() && !former.offered && !self.is_held();
         let at = |ring: &Ring| (ring.lineage, ring.epoch);
+        // A ring that is not newer than the one remembered here would forget decisions.
         let newer = former.newest().is_none_or(|mine| at(&ring) > at(mine));
         let names_me = ring.member_by_id(core.me.state.id).is_some();
         let ours = core.me.state.bound == Some(ring.cluster);
@@ -308,11 +334,12 @@ impl Succession {
         }
     }
 
-    /// A successor that has voted: the ring is founded once all its members have.
+    /// Collects the other founders' votes, and founds the ring once all have voted. For a successor
+    /// that has voted.
     fn tick_after_vote(&mut self, core: &mut Core) {
         let (Some(former), Some(mine)) = (&core.me.state.former, &core.me.past) else { return };
         let Some(ring) = &former.vote else { return };
-        // A founder may be heard only after the vote.
+        // A founder's first hello may arrive only after this node has voted.
         if self.recent.remember_all_decisions(core, ring) {
             self.complete = Some(ring.lineage);
         }
@@ -320,10 +347,12 @@ impl Succession {
         let others =
             || ring.members.iter().map(|member| member.id).filter(|id| *id != core.me.state.id);
         let voted = |id: NodeId| heard(id).is_some_and(|it| it.past.vote == mine.vote || it.member);
+        // A founder that is already a member has seen all votes, so its hello is proof enough.
         if others().all(voted) || others().any(|id| heard(id).is_some_and(|it| it.member)) {
             let ring = ring.clone();
             return self.found_next(core, ring);
         }
+        // This vote can no longer win, or an operator overrides it. Only a new ID may vote again.
         let newer = self.recent.nodes.values().any(|it| ring_order(&it.past) > ring_order(mine));
         let word = self.forced_members.is_some();
         if word || newer || others().any(|id| self.recent.is_superseded(core, id)) {
@@ -331,8 +360,8 @@ impl Succession {
         }
         self.calls_for_founding = true;
         if core.me.now >= self.next_vote_request {
-            // In the lineage before: a founder that already has the ring answers with it. In the same one it would take
-            // this for another ring of that epoch.
+            // Name the previous lineage, so that a founder that already has the ring answers with
+            // it. In the same lineage it would take this for a fork.
             let after = RingId {
                 hash: ring.previous,
                 lineage: ring.lineage.saturating_sub(1),
@@ -360,10 +389,12 @@ impl Succession {
         core.carry_out(out);
     }
 
-    /// A member that lost nothing takes part as its own successor when the others are no quorum without the restored ones.
+    /// Makes an intact member give up its ID and take part as its own successor, if there is no
+    /// quorum without the restored members.
     fn give_up_id_if_needed(&mut self, core: &mut Core) {
         self.calls_for_founding = false;
         let (Some(ring), Some(mine)) = (core.register.ring(), &core.me.past) else { return };
+        // Keep the ID while the members that were not restored could still form a quorum.
         if mine.may_vote
             || core.register.kept().forgot
             || quorum(ring, |id| !self.recent.is_superseded(core, id))
@@ -380,7 +411,8 @@ impl Succession {
         }
     }
 
-    /// Goes on under a new ID, which has promised nothing. What the old one knew and voted for is remembered.
+    /// Continues under a new ID, which has promised nothing. The rings that the old ID knew and
+    /// voted for are remembered.
     fn give_up_id(&mut self, core: &mut Core) {
         let old = core.me.state.id;
         core.me.state.keep(core.register.kept());
@@ -399,7 +431,8 @@ impl Succession {
         core.persist(true);
     }
 
-    /// An operator says which members are left, and that the others are gone for good.
+    /// Handles `force-epoch`: an operator names the members that are left, and says that the others
+    /// are gone for good.
     pub(super) fn force(
         &mut self,
         core: &mut Core,
@@ -410,6 +443,7 @@ impl Succession {
             return Err(format!("{waits}; nothing was forced; run `ringdove doctor`"));
         }
         self.refresh_past(core, leading);
+        // Only the node with the newest ring can build the next one.
         let Some(base) = self.recent.base(core) else {
             let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
             return Err(newest.map_or_else(
@@ -424,6 +458,8 @@ impl Succession {
         let left = left.iter().map(find).collect::<Result<BTreeSet<_>, _>>()?;
         let left = base.members.iter().filter(|member| left.contains(&member.number));
         let left: BTreeSet<NodeId> = left.map(|member| member.id).collect();
+        // The list must match the nodes that answer. Founding needs every vote, and a running node
+        // that is left out would go on apart from the others.
         let there: BTreeSet<NodeId> =
             self.recent.successors(core, base).founders.into_keys().collect();
         let name = |id: &NodeId| base.member_by_id(*id).map_or("?", |member| member.name.as_str());
@@ -451,8 +487,9 @@ impl Succession {
         Ok(epoch)
     }
 
-    /// The member that an operator has to ask for a forced epoch, if successors cannot make one. Members keep their IDs
-    /// for as long as those that are down could give them a quorum again.
+    /// The member to which an operator must send `force-epoch`, if successors cannot force an
+    /// epoch. Members keep their IDs for as long as those that are down could give them a quorum
+    /// again.
     fn member_to_force(&self, core: &Core, base: &Ring) -> Option<&FounderInfo> {
         let is_member = |it: &&RecentNode| it.member && base.member_by_id(it.card.id).is_some();
         let member = self.recent.nodes.values().find(is_member)?;
@@ -536,7 +573,8 @@ impl Succession {
         (is_taken || core.me.config.advertise == member.addr).then_some(member.addr)
     }
 
-    /// A member of this cluster that goes on in another lineage, which happens when originals come back beside their copies.
+    /// Reports a member of this cluster that runs in another lineage. That happens when the
+    /// original nodes come back beside their restored copies.
     pub(super) fn other_lineage(&self, core: &Core) -> Option<Problem> {
         let (card, heard) = self.other.as_ref()?;
         let Phase::Member(members) = &core.phase else { return None };

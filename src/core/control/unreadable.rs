@@ -1,6 +1,7 @@
-//! Names the values that a member cannot read and no other replica has, each with the command that gives it up.
+//! Names the values that a member cannot read and no other replica has, each with the command that
+//! gives it up.
 //!
-//! Not here: finding those values (`shard`).
+//! The shards find those values.
 
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 
@@ -35,7 +36,8 @@ fn give_up(UnreadableKey { key, context }: &UnreadableKey) -> String {
         words.push(shell::option("-b", key.bucket()));
     }
     words.push(shell::option("--context", BASE64URL_NOPAD.encode(context)));
-    // No argument can hold a zero byte, and `doctor` sets commands in backticks and joins their spaces.
+    // No argument can hold a zero byte, and `doctor` sets commands in backticks and joins their
+    // spaces.
     let bytes = key.key();
     let is_printable = bytes.iter().all(|byte| !b"\0`".contains(byte))
         && !bytes.windows(2).any(|two| two == b"  ");

@@ -1,16 +1,17 @@
 //! The switch to a newer protocol, which turns features on for the whole cluster.
 //!
-//! | step | condition | what happens |
-//! |---|---|---|
-//! | offer | none | every heartbeat tells the newest protocol that its sender speaks, and the newest that it would switch to |
-//! | commit | the leader has heard a newer offer from the running process of every member | each member saves the protocol, so that older releases refuse its directory, and then reports that |
-//! | switch | every member has committed | the leader has a ring with that protocol decided |
+//! 1. **Offer.** Every heartbeat carries the newest protocol that its sender speaks, and the newest
+//!    that it would switch to.
+//! 2. **Commit.** Once the leader has a newer offer from the running process of every member, it
+//!    asks them to commit. Each member saves the protocol, so that older releases refuse its
+//!    directory, and then reports that.
+//! 3. **Switch.** Once every member has committed, the leader proposes a ring with that protocol.
 //!
-//! An offer alone is not enough, because its process may have been replaced by an older release a moment later. That
-//! member never commits, so the cluster stays as it is.
+//! An offer alone is not enough, because its process may have been replaced by an older release a
+//! moment later. That member never commits, so the cluster stays as it is.
 //!
-//! Invariant: when a ring has a protocol, no member of that ring can run a release without it. Not here: clusters that
-//! are founded with a protocol (`proposal`), and nodes that are refused afterwards (`outdated`).
+//! Invariant: when a ring has a protocol, no member of that ring can run a release without it.
+//! `proposal` sets the protocol of a new cluster, and `outdated` refuses old nodes afterwards.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +25,10 @@ use crate::ring::{Feature, MemberNumber, Ring};
 use crate::wire::PROTOCOL_MAX;
 use crate::wire::gossip::Protocols;
 
-/// How many members the leader probes at a time for what they have not told it yet.
+/// How many members the leader probes at a time to learn their offer or commitment.
 const PROBED_AT_ONCE: usize = 16;
 
-/// What a member says of its protocols, if it is up and its running process was heard.
+/// The protocols that a member announces, if it is up and its running process has been heard from.
 fn protocols_of(members: &Membership, number: MemberNumber) -> Option<Protocols> {
     if number == members.me {
         return Some(members.local.protocols);
@@ -42,15 +43,17 @@ fn offered(members: &Membership, ring: &Ring) -> Option<u16> {
     (oldest > ring.protocol).then_some(oldest)
 }
 
-/// Commits this node if the leader asks for that; as the leader, asks the others.
+/// Commits this node to a newer protocol if the leader asks for that. On the leader, asks the
+/// others.
 pub(super) fn prepare(core: &mut Core, leading: &Leadership) {
-    // The cheap question first: nearly all the time there is nothing to switch to.
+    // The cheap test comes first: nearly all the time there is nothing to switch to.
     let leads = core.protocol() < PROTOCOL_MAX && leading.is_active_leader(core);
     let Phase::Member(members) = &mut core.phase else { return };
     let asks = if leads { offered(members, &members.ring).unwrap_or(0) } else { 0 };
     members.local.protocols.asks = asks;
     if leads {
-        // In a large cluster the leader would otherwise wait minutes for its turn to probe each member.
+        // In a large cluster the leader would otherwise wait minutes for its turn to probe each
+        // member.
         let lags = |it: Option<Protocols>| it.is_none_or(|it| it.committed < asks);
         let lagging =
             members.others.iter().filter(|(_, known)| known.up && lags(known.protocols()));
@@ -59,6 +62,7 @@ pub(super) fn prepare(core: &mut Core, leading: &Leadership) {
         }
     }
     let asked = asks.max(std::mem::take(&mut members.asked_to_commit));
+    // A member that was restarted with `--hold-protocol` since its offer must not commit.
     if core.me.state.protocol < asked && asked <= members.local.protocols.offers {
         core.me.state.protocol = asked;
         let sentence = format!(
@@ -66,6 +70,7 @@ pub(super) fn prepare(core: &mut Core, leading: &Leadership) {
              refuse this data directory"
         );
         core.effects.push(Effect::Log(log::Level::Warn, sentence));
+        // Heartbeats report the commitment only once this state is on the disk.
         core.persist(false);
     }
 }
@@ -94,7 +99,7 @@ fn holdback(members: &Membership, number: MemberNumber) -> Option<Holdback> {
 
 /// What `members` notes about a member that holds the switch back.
 pub(super) fn note(members: &Membership, number: MemberNumber) -> Option<String> {
-    // The two letters of a member show that it is down.
+    // The member's two-letter state already shows that it is down.
     let why = holdback(members, number).filter(|why| *why < Holdback::Down)?;
     let problem =
         Problem::SwitchWaits { why, names: vec![members.name_of(number)], off: Vec::new() };

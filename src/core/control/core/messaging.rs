@@ -1,4 +1,4 @@
-//! What the node tells others, and what it takes from nodes that are no members.
+//! Sends the register's messages, and exchanges hellos with seeds and joining nodes.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -12,9 +12,9 @@ use crate::ring::{NodeId, is_name};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, FoundingStage, Hello};
 
-/// How many down members are called with the seeds.
+/// How many down members get a hello along with the seeds.
 const MAX_DOWN_MEMBERS_CALLED: usize = 8;
-/// Nodes that may be ready at once; more wait their turn.
+/// The most nodes that may be ready to join at once. Further nodes wait for their turn.
 const MAX_JOINERS: usize = 256;
 
 impl Core {
@@ -23,6 +23,7 @@ impl Core {
         let mut outputs = VecDeque::from(outputs);
         while let Some(output) = outputs.pop_front() {
             match output {
+                // This node is an acceptor, too. Its own messages need no network.
                 Output::Tell(to, message) if to == self.me.state.id => {
                     let mut more = Vec::new();
                     self.register.hear(to, message, &mut more);
@@ -46,6 +47,7 @@ impl Core {
                 }
             }
         }
+        // Votes and rings wait in the register until this state is fsynced.
         self.persist_register();
     }
 
@@ -55,14 +57,14 @@ impl Core {
             Phase::Member(members) => members.others.values().find(|known| known.id == id),
             Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => None,
         };
+        // Gossip has the newest address. The ring has only the one at which the member joined.
         let listed = || self.register.ring().and_then(|ring| ring.member_by_id(id));
         let joiner = || self.joiners.get(&id).map(|joiner| joiner.card.addr);
         let seen = seen.map(|known| known.addr).or_else(|| listed().map(|member| member.addr));
         seen.or_else(joiner)
     }
 
-    /// A node that is not a member reports its stage. If it is ready to join, that is remembered; if it has been
-    /// admitted already, it is sent the ring.
+    /// Remembers a node whose hello says that it is ready to join.
     pub(in crate::control) fn note_joiner(&mut self, hello: &Hello) {
         let (Some(ring), FoundingStage::Ready { cluster }) = (self.register.ring(), hello.stage)
         else {
@@ -83,6 +85,7 @@ impl Core {
             let joiner = Joiner { card: card.clone(), since, last_seen: said, speaks, original };
             self.joiners.insert(card.id, joiner);
         }
+        // The node has been admitted but is still waiting, so it has missed the ring.
         if is_member {
             let mut out = Vec::new();
             self.register.show_ring(card.id, &mut out);
@@ -90,7 +93,7 @@ impl Core {
         }
     }
 
-    /// A new member asks for the list of all members.
+    /// Answers a new member's request for the state of all members.
     pub(in crate::control) fn on_greeting(&mut self, from: NodeId) {
         let Phase::Member(members) = &self.phase else { return };
         // The new member may have the ring on its disk before this node does.
@@ -107,6 +110,7 @@ impl Core {
                 founding.on_hello(&self.me, from, on_hello, &mut self.effects)
             }
             Phase::Member(members) => {
+                // Answers are not answered, so that two nodes do not exchange hellos for ever.
                 if !on_hello.answer && on_hello.card.id != self.me.state.id {
                     let (proposal, ring) = self.founded;
                     let stage =
@@ -124,16 +128,19 @@ impl Core {
         }
     }
 
-    /// Whether a seed is no member since an operator, or restored nodes, went on without the others. It may wait to join,
-    /// and know of no member.
+    /// Whether a seed is not a member after a forced or refounded ring. That seed may be waiting to
+    /// join without knowing any member.
     pub(in crate::control) fn left_out_seeds(&self) -> bool {
         let Phase::Member(members) = &self.phase else { return false };
         let is_member = |addr: &SocketAddr| members.ring.members.iter().any(|it| it.addr == *addr);
         members.ring.lineage > 0 && !self.me.seeds.addrs().iter().all(is_member)
     }
 
-    /// A member is down: perhaps it moved to a seed's address, or a seed's name now leads to it. Or it was restored, waits
-    /// where it was, and knows of no newer ring. Or a seed may be in another cluster, which the operator should know.
+    /// Sends hellos to the seeds and to some down members. That finds:
+    ///
+    /// - a member that has moved to a seed's address, or that a seed's name now leads to;
+    /// - a restored member that waits at its old address and knows of no newer ring;
+    /// - a seed in another cluster, which the operator should know about.
     pub(in crate::control) fn call_seeds(&mut self) {
         self.me.seeds.look_up(self.me.now, &mut self.effects);
         let Phase::Member(members) = &self.phase else { return };

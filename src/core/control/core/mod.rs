@@ -1,7 +1,8 @@
-//! What every part of the control machine works with: its register, the phase, the time, and what it sends.
+//! The state that all parts of the control machine share: the register, the phase, the time and the
+//! effects.
 //!
-//! Invariant: nothing here calls a part. What the parts must do about a ring is in a list ([`Happened`]), and the machine
-//! gives it to them.
+//! Invariant: nothing here calls a part. Events that the parts must act on are queued as
+//! [`RingEvent`]s, and `Control` hands them out.
 
 mod messaging;
 mod persist;
@@ -34,9 +35,9 @@ use persist::PersistState;
 
 pub(super) use phases::describe_change;
 
-/// How often a member looks whether there is something to do about the ring.
+/// How often a member checks whether there is something to do about the ring.
 const RING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often a member is asked for its ring.
+/// How often a member is asked for its ring, and progress reports are resent.
 pub(super) const PULL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node counts as ready to join after it said so.
 pub(super) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,12 +48,12 @@ pub(super) const SEED_CALL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Joiner {
     pub(super) card: FounderInfo,
-    /// Since when it has been ready.
+    /// When the node first said that it is ready.
     pub(super) since: Now,
     pub(super) last_seen: Now,
-    /// The newest protocol of its release.
+    /// The newest protocol of the node's release.
     pub(super) speaks: u16,
-    /// The member whose own directory it runs on, under a new ID.
+    /// The member whose own directory the node runs on, under a new ID.
     pub(super) original: Option<NodeId>,
 }
 
@@ -65,9 +66,9 @@ pub(super) enum Phase {
     Booting,
     /// There is no ring yet.
     Founding(Founding),
-    /// There is one.
+    /// This node is a member of the ring in force.
     Member(Box<Membership>),
-    /// There is one, without this node: it has left.
+    /// The ring in force does not name this node, which has left.
     Left(Arc<Ring>),
 }
 
@@ -93,28 +94,31 @@ pub(super) struct Core {
     pub(super) log: Vec<u64>,
     /// Whether each shard's disk takes writes.
     pub(super) disks: BTreeMap<u16, DiskState>,
-    /// Members that lost synced data, as the shards said when a client last asked for the state.
+    /// Members that lost durable data, as the shards reported when a client last asked for the
+    /// status.
     pub(super) recovering: BTreeMap<MemberNumber, RecoveryState>,
     /// After how long this node's disk will be full at the present rate, if that is known.
     pub(super) disk_full_in: Option<Duration>,
-    /// The secrets that protect this node, once the server has told them.
+    /// The secrets that protect this node, once the server has reported them.
     pub(super) secrecy: Option<Secrecy>,
     /// Problems that the server has found about this node.
     pub(super) notices: Vec<Notice>,
     pub(super) ignored: IgnoredDatagrams,
     /// Nodes that are ready to join.
     pub(super) joiners: BTreeMap<NodeId, Joiner>,
-    /// Since when partitions are in their step.
+    /// When each changing partition entered its current step.
     pub(super) step_times: StepTimes,
-    /// What this node tells founders that come late: the founding vote and its ring, hashed.
+    /// The hashes of the founding vote and its ring, for founders that have not learnt the result
+    /// yet.
     founded: (u64, u64),
-    /// The node that sent this one its first ring, and will tell it of all members.
+    /// The node that sent this one its first ring, and will be asked for the state of all members.
     pub(super) first_ring_from: Option<NodeId>,
-    /// From when on this process votes.
+    /// The time before which this process does not vote.
     votes_from: Now,
     pub(super) next_ring_check: Now,
     pub(super) next_call: Now,
-    /// Until when seeds are asked even if no member is down, because they may be in another cluster.
+    /// Until when seeds are asked even if no member is down, because they may be in another
+    /// cluster.
     pub(super) check_until: Now,
     /// The last log message that may recur, so that it is not repeated.
     pub(super) last_logged: String,
@@ -164,14 +168,16 @@ impl Core {
         }
     }
 
-    /// Whether the ring of an epoch, or a later one, is on this node's disk, and on those of a quorum of its members. A member
-    /// that votes for the next ring has this one.
+    /// Whether the ring of an epoch, or a later one, is on this node's disk and on those of a
+    /// quorum of its members.
     pub(in crate::control) fn is_in_force(&self, epoch: u32) -> bool {
         let here = match &self.phase {
             Phase::Member(members) => members.ring.epoch.0,
             Phase::Left(ring) => ring.epoch.0,
             Phase::New | Phase::Booting | Phase::Founding(_) => 0,
         };
+        // A later ring proves it: a quorum voted for that one, and a member that votes for the next
+        // ring has this one.
         here > epoch || here == epoch && self.register.is_active()
     }
 
@@ -181,9 +187,8 @@ impl Core {
         members.ring.member_by_id(id).map(|member| member.number)
     }
 
-    /// Whether this is a vote of a member that may have forgotten others, or a request for a vote just after this
-    /// node's start. Then it cannot know whether it has forgotten votes: it has only just asked the members that would
-    /// remember.
+    /// Whether a Paxos message must be ignored because its sender, or this node, may have forgotten
+    /// votes.
     pub(in crate::control) fn must_ignore_vote(
         &self,
         from: NodeId,
@@ -192,9 +197,13 @@ impl Core {
         let Phase::Member(members) = &self.phase else { return false };
         match message {
             ControlMessage::Promise { .. } | ControlMessage::Accepted { .. } => {
+                // A member that may have forgotten a promise could break it, so its votes do not
+                // count.
                 members.others.values().any(|known| known.id == from && !self.is_trusted(known))
             }
             ControlMessage::Prepare { .. } | ControlMessage::Accept { .. } => {
+                // Just after its start this node cannot know whether its disk was rolled back. It
+                // has only just probed the members that would remember.
                 self.me.now < self.votes_from
             }
             ControlMessage::Refused { .. }
@@ -212,7 +221,7 @@ impl Core {
         }
     }
 
-    /// Nodes that are ready to join.
+    /// The nodes that have recently said that they are ready to join.
     pub(in crate::control) fn ready_joiners(&self) -> impl Iterator<Item = &FounderInfo> {
         let lately =
             |joiner: &&Joiner| self.me.now.saturating_sub(joiner.last_seen) <= JOINER_TIMEOUT;
@@ -221,8 +230,9 @@ impl Core {
         self.joiners.values().filter(lately).filter(speaks).map(|joiner| &joiner.card)
     }
 
-    /// The member that a ready node replaces: the one whose directory it runs on, or the one whose name and address it
-    /// has, with a directory that was wiped or is an old copy. That may be one that was removed while it was down.
+    /// The member that a ready node replaces. That is the member whose directory the node runs on,
+    /// or the one whose name and address it has, with a wiped directory or an old copy. It may be a
+    /// member that was removed while it was down.
     pub(in crate::control) fn replaced_by(
         &self,
         ring: &Ring,
@@ -238,18 +248,21 @@ impl Core {
                 || (&member.name, member.addr) == place
                 || known.is_some_and(|known| (&known.name, known.addr) == place)
         };
+        // A node that was wiped repeatedly matches several members, and replaces the latest.
         let member = ring.members.iter().filter(is_replaced).map(|member| member.number).max();
         let away = || ring.away.iter().find(|away| Some(away.id) == original);
         member.or_else(|| away().map(|away| away.number))
     }
 
-    /// The protocol that this node's cluster has switched to, as far as this node knows or remembers; 0 if it has not.
+    /// The protocol that this node's cluster has switched to, as far as this node knows or
+    /// remembers; 0 if it has not.
     pub(in crate::control) fn protocol(&self) -> u16 {
         let remembered = || self.me.state.former.as_ref()?.ring.as_ref();
         self.register.ring().map(Arc::as_ref).or_else(remembered).map_or(0, |ring| ring.protocol)
     }
 
-    /// Whether it is time to look after the ring.
+    /// Whether the periodic check of the ring is due. If so, schedules the next one and forgets
+    /// joiners that have gone silent.
     pub(in crate::control) fn is_ring_check_due(&mut self) -> bool {
         let now = self.me.now;
         if now < self.next_ring_check {
@@ -260,12 +273,13 @@ impl Core {
         true
     }
 
-    /// Has this node look at once whether there is something to do about the ring.
+    /// Makes the check of the ring due at once.
     pub(in crate::control) fn check_ring_now(&mut self) {
         self.next_ring_check = self.me.now;
     }
 
-    /// Whether a member's votes count: it has forgotten none, and no other process gives any in its name.
+    /// Whether a member's votes count: it has forgotten none, and no second process votes with its
+    /// ID.
     pub(in crate::control) fn is_trusted(&self, known: &RemoteMember) -> bool {
         let doubled =
             known.duplicated && self.ignored.recent_sender(Ignored::Doubled, self.me.now).is_some();
@@ -279,7 +293,8 @@ impl Core {
         quorum(&members.ring, |id| living.contains(&id))
     }
 
-    /// The nodes that answered lately, under that ID, and remember their votes: members that are up, and nodes ready to join.
+    /// The nodes that answered recently under their current ID and remember their votes: members
+    /// that are up, and nodes that are ready to join.
     pub(in crate::control) fn live_voters(&self) -> BTreeSet<NodeId> {
         let Phase::Member(members) = &self.phase else { return BTreeSet::new() };
         let up = members.others.values().filter(|known| known.up && self.is_trusted(known));

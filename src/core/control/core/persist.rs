@@ -1,11 +1,12 @@
-//! Saving the control state, and resuming what waited for it.
+//! Saves the control state, and resumes what waited for it.
 //!
-//! A disk that is full or failing may refuse a state. Then the current state is handed out again, every few seconds,
-//! until the disk takes it. Meanwhile this node gives no vote and adopts no ring, because both wait for the disk; it
-//! says so, and others lead.
+//! A full or failing disk may refuse a state. The current state is then retried every few seconds.
+//! Meanwhile this node gives no vote and adopts no ring, because both wait for the disk. It
+//! announces that it cannot lead, so another member does.
 //!
-//! Invariant: nothing that depends on a state goes on before that state, or a later one, is on the synced disk. Not here:
-//! writing (`server`), and which votes and rings wait for what (`register`).
+//! Invariant: nothing that depends on a state proceeds before that state, or a later one, is
+//! fsynced. `server` writes the file, and `register` decides which votes and rings wait for which
+//! state.
 
 use std::hash::Hasher;
 use std::time::Duration;
@@ -20,15 +21,15 @@ use crate::control::founding::{Founding, Pending};
 use crate::control::register::{Kept, Register};
 use crate::ring::NodeId;
 
-/// How often a state that the disk refused is handed out again.
+/// How often a state that the disk refused is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What is known of the states that were handed out.
+/// Tracks the numbered states that were handed to the server for saving.
 #[derive(Debug, Default)]
 pub(in crate::control) struct PersistState {
-    /// The number of the last one.
+    /// The number of the last state.
     last: u64,
-    /// The number of the state that must be saved first, if any.
+    /// The number of the state that the current phase waits for, if any.
     awaited: Option<u64>,
     /// The disk's last refusal, while it refuses.
     refusal: Option<Refusal>,
@@ -38,11 +39,11 @@ pub(in crate::control) struct PersistState {
 
 #[derive(Debug)]
 struct Refusal {
-    /// The last state that was refused.
+    /// The number of the last state that was refused.
     number: u64,
     why: String,
     since: Now,
-    /// When the next one is handed out.
+    /// When the next attempt is due.
     retry_at: Now,
 }
 
@@ -52,14 +53,15 @@ impl PersistState {
         self.refusal.as_ref().map(|refusal| (refusal.since, refusal.why.as_str()))
     }
 
-    /// When a refused state is due again.
+    /// When a refused state is retried.
     pub(in crate::control) fn next_retry(&self) -> Option<Now> {
         self.refusal.as_ref().map(|refusal| refusal.retry_at)
     }
 }
 
 impl Core {
-    /// Members remember more of this node's logs than the logs hold, so votes may be missing from the disk, too.
+    /// Stops this node from voting. Called when members remember more of its logs than they hold,
+    /// because votes may then be missing from the disk, too.
     pub(in crate::control) fn forget_votes(&mut self) {
         if self.register.forget() {
             let sentence = "other members remember newer data of this node: its disk was restored from a \
@@ -69,7 +71,8 @@ impl Core {
         }
     }
 
-    /// Hands the state out to be saved; `awaited` if nothing may go on without it.
+    /// Asks the server to save the state. `awaited` says that the current phase cannot proceed
+    /// without it.
     pub(in crate::control) fn persist(&mut self, awaited: bool) {
         self.persistence.last += 1;
         self.me.state.keep(self.register.kept());
@@ -86,7 +89,8 @@ impl Core {
         self.effects.push(Effect::Persist(self.persistence.last, Box::new(self.me.state.clone())));
     }
 
-    /// Has the state of the register saved, unless it is already, or the disk refuses for now.
+    /// Saves the register's state if it has changed. While the disk refuses, the next retry does
+    /// that.
     pub(in crate::control) fn persist_register(&mut self) {
         if self.register.unwritten() && self.persistence.refusal.is_none() {
             self.persist(false);
@@ -102,6 +106,7 @@ impl Core {
 
     pub(in crate::control) fn persisted(&mut self, number: u64) {
         if let Some(refusal) = &self.persistence.refusal {
+            // Only a state after the refused one shows that the disk works again.
             if number <= refusal.number {
                 return;
             }
@@ -109,6 +114,7 @@ impl Core {
             let sentence = "the control state is saved again".to_owned();
             self.effects.push(Effect::Log(log::Level::Warn, sentence));
         }
+        // The leader relies on a reported commitment, so it is reported only once it is durable.
         if let (protocol, first) = self.persistence.protocol
             && first <= number
         {
@@ -120,7 +126,7 @@ impl Core {
         self.carry_out(out);
     }
 
-    /// The awaited state is on the disk.
+    /// Resumes the current phase if the state that it waits for is now on the disk.
     pub(in crate::control) fn resume_after_persist(&mut self, number: u64) {
         if self.persistence.awaited.is_none_or(|awaited| number < awaited) {
             return;
@@ -157,7 +163,7 @@ impl Core {
             Some(Refusal { number, why, since, retry_at: self.me.now + RETRY_INTERVAL });
     }
 
-    /// Takes a new ID: the cluster that the old one voted for cannot be founded.
+    /// Takes a new ID, because the cluster that the old ID voted for cannot be founded.
     pub(in crate::control) fn take_new_id(&mut self) {
         let old = self.me.state.id;
         let mut hasher = SipHasher128::new();

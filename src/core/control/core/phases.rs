@@ -16,7 +16,8 @@ use crate::ring::{Ring, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
 
-/// How long a member listens to the others before it votes: they may remember more of it than its disk.
+/// How long a member listens to the others before it votes. They may remember more of it than its
+/// disk does.
 const VOTE_DELAY_AFTER_START: Duration = Duration::from_secs(1);
 /// How long seeds are asked after a start even if no member is down.
 const SEED_CHECK_TIME: Duration = Duration::from_secs(20);
@@ -31,6 +32,7 @@ impl Core {
             Phase::New | Phase::Booting | Phase::Left(_) => return None,
             Phase::Founding(_) => {
                 self.become_member(ring);
+                // One message with the state of all members is faster than learning it by gossip.
                 if let Some(to) = self.first_ring_from.take() {
                     let (at, message) = (self.address(to), Box::new(ControlMessage::Greet));
                     self.effects.push(Effect::Tell { to, at, message });
@@ -50,7 +52,7 @@ impl Core {
         Some(before)
     }
 
-    /// The ring does not name this node any more.
+    /// Stops serving, because the ring no longer names this node.
     pub(in crate::control) fn leave(&mut self, ring: &Arc<Ring>) {
         let sentence = format!(
             "epoch {} of cluster {} does not include this node; it serves no requests now",
@@ -59,7 +61,7 @@ impl Core {
         self.effects.push(Effect::Log(log::Level::Warn, sentence));
         self.effects.push(Effect::Dial(Vec::new()));
         if let Phase::Member(members) = &self.phase {
-            // Its shards must know, or they would go on with the previous ring.
+            // The shards must know, or they would go on with the previous ring.
             let (ring, peers) = (Arc::clone(ring), BTreeMap::new());
             self.effects.push(Effect::Publish(View { ring, peers, ..members.view() }));
         }
@@ -67,7 +69,8 @@ impl Core {
         self.phase = Phase::Left(Arc::clone(ring));
     }
 
-    /// A node that has left asks whether the others can do without it.
+    /// Asks the remaining members for their rings until a quorum has the one without this node.
+    /// Until then they may need this node to learn that ring.
     pub(in crate::control) fn tick_left(&mut self) {
         let Phase::Left(ring) = &self.phase else { return };
         if self.me.now < self.next_call || self.register.may_go() {
@@ -88,6 +91,7 @@ impl Core {
             return;
         }
         let mut founding = Founding::new(&self.me.state, self.me.now);
+        // Without seeds this node is the only founder. One that is ready to join must not found.
         let alone = self.me.config.seeds.is_empty() && self.me.state.bound.is_none();
         if alone && self.me.state.vote.is_none() {
             founding.pending = Pending::Vote;
@@ -98,7 +102,7 @@ impl Core {
         self.phase = Phase::Founding(founding);
     }
 
-    /// This ring is on the disk, and names this node.
+    /// Starts membership with a ring that is on the disk and names this node.
     pub(in crate::control) fn become_member(&mut self, ring: &Arc<Ring>) {
         if let Some(vote) = &self.me.state.vote {
             self.founded = (vote.hash(), vote.ring().hash());
@@ -146,7 +150,7 @@ impl Core {
     }
 }
 
-/// The changes between rings, in words.
+/// Describes the difference between two rings, for the log.
 pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
     let names = |some: &Ring, others: &Ring| {
         let some = some.members.iter().filter(|member| others.member_by_id(member.id).is_none());

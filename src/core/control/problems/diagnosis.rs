@@ -1,7 +1,8 @@
 //! Problems that follow from the ring and from what is known of its members.
 //!
-//! Invariant: any member with the same ring and the same view of the others finds the same. Not here: changes of the
-//! ring (`partitions`, `leaving`), and problems of this node itself (`finding`).
+//! Invariant: any member with the same ring and the same view of the others finds the same
+//! problems. Ring changes are examined in `partitions` and `leaving`, and this node itself in
+//! `find_problems`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,9 +23,9 @@ use crate::wire::gossip::MemberState;
 pub(in crate::control) struct Diagnosis<'a> {
     pub members: &'a Membership,
     pub ring: &'a Ring,
-    /// Whether a change of the ring could be decided: otherwise none is advised.
+    /// Whether a ring change could be decided. Otherwise none is advised.
     pub decides: bool,
-    /// Where silent nodes take connections, but do not have this node's secret.
+    /// The addresses of silent nodes that accept connections but do not have this node's secret.
     pub locked_out: &'a BTreeSet<SocketAddr>,
     /// Nodes that were heard lately, this one included, with the IDs that their data had before.
     pub earlier: Vec<(NodeId, &'a [NodeId])>,
@@ -35,7 +36,8 @@ impl Diagnosis<'_> {
         self.members.is_up(number)
     }
 
-    /// Those that do not answer, each once and by number, so that the same is told in the same words.
+    /// The members of a set that do not answer, sorted and deduplicated so that equal problems have
+    /// equal text.
     pub fn down(&self, set: &[MemberNumber]) -> Vec<MemberNumber> {
         let down: BTreeSet<_> = set.iter().filter(|number| !self.is_up(**number)).collect();
         down.into_iter().copied().collect()
@@ -45,7 +47,7 @@ impl Diagnosis<'_> {
         member_names::name(self.ring, number)
     }
 
-    /// Their names, each once and in order.
+    /// The names of these members, sorted and deduplicated.
     pub fn names(&self, set: &[MemberNumber]) -> Vec<String> {
         let names: BTreeSet<String> = set.iter().map(|number| self.name(*number)).collect();
         names.into_iter().collect()
@@ -55,8 +57,8 @@ impl Diagnosis<'_> {
         RecoveryAdvice::of(self.ring, down, lost, self.decides)
     }
 
-    /// The later member that probably stands in for one that is down: it was restored from that member's backup, or has
-    /// its name. Only an operator knows whether the old one will return.
+    /// The later member that probably stands in for one that is down: it was restored from that
+    /// member's backup, or has its name. Only an operator knows whether the old one will return.
     fn heir(&self, old: &Member) -> Option<&Member> {
         if old.leaving || self.is_up(old.number) {
             return None;
@@ -78,8 +80,8 @@ impl Diagnosis<'_> {
         Some(RecoveryAdvice::replace(old.id, new.id, addr))
     }
 
-    /// Members with the same name. A leaving one does not count: it may be what another was before it lost its disk.
-    /// Nor does one that should be replaced.
+    /// Reports members that share a name. A leaving member does not count, because it may be the
+    /// old ID of a node that lost its disk. A member that should be replaced does not count either.
     pub fn same_names(&self) -> Vec<Found> {
         let mut names: BTreeMap<&str, Vec<MemberNumber>> = BTreeMap::new();
         let stays = |member: &&Member| !member.leaving && self.heir(member).is_none();
@@ -123,7 +125,7 @@ impl Diagnosis<'_> {
         Some(problem.of_member(number).since(known.since))
     }
 
-    /// A member that may have forgotten votes, one of `all` that may.
+    /// Reports a member that may have forgotten votes. `all` lists every such member.
     pub fn votes_lost(&self, number: MemberNumber, all: &[MemberNumber]) -> Found {
         let rest = self.ring.members.iter().filter(|member| !all.contains(&member.number));
         let rest =
@@ -149,7 +151,7 @@ impl Diagnosis<'_> {
         (count > 0).then(|| problem.of(Subject::Partitions(count as u32, Vec::new())))
     }
 
-    /// Members that have nothing, or little, though nothing moves.
+    /// Reports members that have no data, or too little although no rebalancing is in progress.
     pub fn shares(&self) -> Vec<Found> {
         let rests = |at: &Partition| at.goal.is_none() && at.change.is_none();
         let rests = self.ring.partitions.iter().all(rests);
@@ -173,7 +175,7 @@ impl Diagnosis<'_> {
         self.ring.members.iter().zip(ideal(self.ring)).filter_map(share).collect()
     }
 
-    /// Replicas that share zones, where an operator has named some.
+    /// Reports replicas that share a zone, if an operator has named zones.
     pub fn zones(&self) -> Option<Found> {
         let zones = self.ring.members.iter().map(|member| member.zone.as_str());
         let named = zones.filter(|zone| !zone.is_empty());

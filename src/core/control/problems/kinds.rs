@@ -1,6 +1,6 @@
 //! The kinds of problems, each with its code and its severity.
 //!
-//! Invariant: a problem that is `Bad` has a remedy. Not here: its words (`words`).
+//! Invariant: a problem that is `Bad` has a remedy. The texts are in `messages`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,49 +11,52 @@ use crate::control::register::Fork;
 use crate::ring::{Epoch, Feature};
 use crate::wire::gossip::DiskState;
 
-/// Something that is wrong, or takes its time. Names are those that people read.
+/// Something that is wrong, or that takes time. Members are given by their display names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Problem {
-    /// The node is in no cluster yet; what it waits for.
+    /// The node is in no cluster yet. The text says what it waits for.
     NoCluster(String),
-    /// The same, and a node that it waits for does not have its secret.
+    /// The node is in no cluster yet, and a node that it waits for does not have its secret.
     LockedOut(String),
-    /// The node was restored and has no ring yet; what it waits for, and what helps, if it needs help.
+    /// The node was restored and has no ring yet. The texts say what it waits for and, if it needs
+    /// help, what helps.
     Restored { waits: String, next: String },
     /// A member of this cluster goes on in another lineage.
     TwoLineages { with: String, addr: SocketAddr },
-    /// The node has left its cluster; how.
+    /// The node has left its cluster. The text says how.
     HasLeft(String),
-    /// The disk does not take the node's ring state; why.
+    /// The node cannot save its ring state. The text says why.
     StateNotSaved(String),
-    /// The server found this about the node.
+    /// The server has found a problem on this node.
     Notice(Notice),
 
     /// Another member has a different ring of the same epoch.
     TwoRings { with: String, epoch: Epoch },
     /// The ring of another member and this node's do not follow each other.
     Forked { with: String, fork: Fork },
-    /// Too few members answer to change the ring; these do.
+    /// Too few members answer to change the ring. `left` lists those that do.
     NoQuorum { left: Vec<String> },
-    /// Too few members can admit those that rejoined with new node IDs.
+    /// Too few members are left to admit those that came back with new node IDs.
     QuorumReplaced { gone: Vec<String>, left: Vec<String> },
     /// The next leader waits for an older member.
     NoLeaderYet,
     /// An operator paused rebalancing, and nothing waits for that.
     Paused,
 
-    /// Nobody needs a secret to reach this node at this address, which is no loopback address.
+    /// This node needs no secret, and listens on an address other than loopback.
     Open { addr: SocketAddr },
-    /// Nodes and clients without a secret are let in for now; these members have none, or an old one.
+    /// Nodes and clients without a secret are still accepted. The lagging members have no secret,
+    /// or an old one.
     HalfOpen { lagging: Vec<String> },
-    /// The same at these members, but not at this node.
+    /// These members still accept nodes and clients without a secret, but this node does not.
     HalfOpenElsewhere { names: Vec<String> },
-    /// An old secret is accepted beside the newest; these members lack that one.
+    /// An old secret is accepted beside the newest, which the lagging members lack.
     TwoSecrets { lagging: Vec<String> },
 
     /// This node advertises a loopback address, and has seeds on other machines.
     Loopback { addr: SocketAddr },
-    /// Nodes of another cluster run at these addresses, which are seeds of this node; whether this node is alone.
+    /// Nodes of another cluster run at these seed addresses. `alone` says that this node is a
+    /// cluster of one.
     OtherCluster { at: Vec<SocketAddr>, alone: bool },
     /// A node of another cluster sends heartbeats to this one.
     ForeignHeartbeats { from: SocketAddr },
@@ -64,15 +67,17 @@ pub(in crate::control) enum Problem {
     /// A node that is not a member sends heartbeats.
     NotAMember { from: SocketAddr },
 
-    /// The switch to this release's protocol waits for these members; the features that are off until then.
+    /// The switch to this release's protocol waits for these members. `off` lists the features that
+    /// are off until then.
     SwitchWaits { why: Holdback, names: Vec<String>, off: Vec<Feature> },
     /// A node does not speak the protocol that the cluster has switched to.
     TooOld { name: String, addr: SocketAddr, protocol: u16 },
     /// The wall clock of a member is ahead of another one, or behind it.
     ClockDiffers { name: String, than: String, by: Duration, ahead: bool },
-    /// Another member has notices with these codes; the severity of the gravest.
+    /// Another member has notices with these codes. The severity is that of the worst.
     NoticesOfMember { name: String, addr: SocketAddr, codes: Vec<String>, severity: Severity },
-    /// This node has another address than in the ring, and has not heard these members since its start.
+    /// This node has another address than in the ring, and has not heard these members since its
+    /// start.
     Moved { from: SocketAddr, to: SocketAddr, names: Vec<String> },
 
     /// A member is silent because it does not have this node's secret.
@@ -91,7 +96,7 @@ pub(in crate::control) enum Problem {
     LeavingDown { name: String },
     /// A member runs under a new node ID, at this address, and has not been admitted yet.
     AwaitsAdmission { name: String, addr: SocketAddr },
-    /// A member rejoined with a new node ID; the old one leaves.
+    /// A member has rejoined with a new node ID, and its old ID is leaving.
     Replaced { name: String },
     /// A member may have forgotten votes.
     VotesLost { name: String, way: Rejoin },
@@ -99,13 +104,15 @@ pub(in crate::control) enum Problem {
     CannotLead { name: String, addr: SocketAddr },
     /// A member takes no writes.
     ReadOnly { name: String, disks: DiskState },
-    /// A member takes no new keys, because they fill this many bytes of memory; 0 if that is not known.
+    /// A member takes no new keys, because they fill this many bytes of memory; 0 if that is not
+    /// known.
     KeysFull { name: String, limit: u64 },
     /// This node's disk will be full in less than a day at the present rate.
     FillsUp { name: String, after: Duration },
-    /// A member lost synced data and is catching up in this many slots; it still needs these members, which are down.
+    /// A member lost durable data and is catching up in this many slots. It still needs the
+    /// `missed` members, which are down.
     CatchingUp { name: String, slots: u64, missed: Vec<String>, back: RecoveryAdvice },
-    /// It missed writes while it was away, and pulls them.
+    /// A member missed writes while it was down, and is catching up.
     MissedWrites { name: String, slots: u64 },
     /// Several members have one name.
     SameName { name: String, count: u32 },
@@ -114,26 +121,26 @@ pub(in crate::control) enum Problem {
     /// A member has less than its share.
     LittleData { name: String },
 
-    /// A leaving member must stay: without it too few answer.
+    /// A leaving member must stay, because too few would answer without it.
     LeavingNeeded { name: String, back: RecoveryAdvice },
     /// A leaving member has hints left, for members that are down.
     LeavingWithHints { name: String, down: Vec<String>, back: RecoveryAdvice },
     /// A member left while it was down, and its data was not given up.
     LeftWhileDown { name: String, id: String },
-    /// Retired actor IDs remain; what for.
+    /// Many actor IDs are out of use, but the ring does not list them yet.
     RetiredActors { count: usize, kept: RetirementBlocker },
 
-    /// Partitions have fewer replicas than they should; whether more are coming.
+    /// Partitions have fewer replicas than they should. `coming` says that more are planned.
     FewReplicas { count: usize, wanted: usize, coming: bool },
-    /// Partitions have a quorum of replicas, but none that takes writes.
+    /// Partitions have a quorum of replicas, but too few that accept writes.
     FewWritable { count: u32 },
-    /// Partitions wait, all for the same.
+    /// Partitions that all wait for the same thing.
     Partitions { count: u32, stall: Stall },
-    /// This node has the only copy of everything, and is reached here.
+    /// This node, at this address, has the only copy of all data.
     OnlyCopy { addr: SocketAddr },
     /// All members are in one zone.
     OneZone { zone: String },
-    /// Replicas of partitions share a zone; how many zones there are, if they are too few.
+    /// Replicas of partitions share a zone. `zones` is the number of zones, if there are too few.
     SharedZones { count: usize, of: usize, zones: Option<usize>, wanted: usize },
 }
 
@@ -152,30 +159,30 @@ pub(in crate::control) enum Holdback {
     Deciding,
 }
 
-/// How a member that may have forgotten votes gets them back.
+/// How a member that may have forgotten votes can vote again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Rejoin {
     /// The others admit it again.
     Restart,
     /// No member is left to admit it.
     KeepId,
-    /// These are too few to admit it.
+    /// The remaining members, which are listed, are too few to admit it.
     Force(Vec<String>),
 }
 
-/// What retired actor IDs are kept for.
+/// What keeps unused actor IDs from being retired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum RetirementBlocker {
     /// A member that left while it was down.
     Away(String),
     /// Members that are down.
     Down(Vec<String>),
-    /// Members that have not confirmed that they can do without them.
+    /// Members that have not confirmed that they have fenced the actor IDs.
     Unconfirmed(Vec<String>),
 }
 
 impl Problem {
-    /// A name that stays the same whatever the words are.
+    /// A stable name for programs, which does not depend on the wording.
     pub(in crate::control) fn code(&self) -> &'static str {
         match self {
             Problem::NoCluster(_) => "no-cluster",
@@ -309,12 +316,12 @@ impl Problem {
         }
     }
 
-    /// Whether it takes precedence over all others: conflicting rings.
+    /// Whether the problem takes precedence over all others, as conflicting rings do.
     pub(in crate::control) fn is_alarm(&self) -> bool {
         matches!(self, Problem::TwoRings { .. } | Problem::Forked { .. })
     }
 
-    /// Whether `status` shows it only in its figures of the ring.
+    /// Whether `status` shows the problem only in its figures of the ring.
     pub(super) fn is_in_figures(&self) -> bool {
         match self {
             Problem::Partitions { stall, .. } => stall.severity() != Severity::Bad,
@@ -324,7 +331,8 @@ impl Problem {
         }
     }
 
-    /// Whether the two letters of a member do not show it.
+    /// Whether `members` adds a note, because a member's two-letter state does not show the
+    /// problem.
     pub(super) fn is_noted(&self) -> bool {
         matches!(
             self,
@@ -346,7 +354,7 @@ impl Problem {
 /// What partitions wait for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Stall {
-    /// New replicas are down, so it cannot start, or cannot finish.
+    /// New replicas are down, so rebalancing cannot start or cannot finish.
     NewcomerDown { names: Vec<String>, started: bool, back: RecoveryAdvice },
     /// Too few replicas answer for the new one to have every acknowledged write.
     ReplicasDown {
@@ -359,13 +367,13 @@ pub(in crate::control) enum Stall {
     Paused,
     /// Extra copies are kept for members that are down.
     KeptFor(Vec<String>),
-    /// It is being copied.
+    /// This member is copying the partitions.
     Copies(String),
     /// The new replica is catching up.
     CatchesUp(String),
     /// The replicas collect writes that a removed member may have had alone.
     Collects,
-    /// Its turn.
+    /// The partitions wait for their turn.
     Turn,
     /// Former replicas are about to delete their copies.
     Deletes { names: Vec<String>, down: bool },

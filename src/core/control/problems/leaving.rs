@@ -1,6 +1,6 @@
 //! Members that leave, or have left, and what they keep.
 //!
-//! Invariant: each problem says how it ends. Not here: when a member may go (`ring::steps`).
+//! Invariant: each problem says how it ends. `ring::steps` decides when a member may be removed.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::ring::{Away, MemberNumber, Partition};
 const RETIRED_WARN: usize = 16;
 
 impl Diagnosis<'_> {
-    /// A leaving member that answers, and has nothing left but hints for others.
+    /// Reports a leaving member that answers and has no partitions left, with what still keeps it.
     pub(in crate::control) fn leaving_without_data(&self, number: MemberNumber) -> Option<Found> {
         let has_part = |at: &Partition| {
             at.is_party(number) || at.goal.iter().flatten().any(|replica| *replica == number)
@@ -34,12 +34,13 @@ impl Diagnosis<'_> {
 
     /// A member that left while it was down.
     pub(in crate::control) fn left_away(&self, away: &Away) -> Found {
-        // Another one may have its name by now.
+        // Another node may have its name by now.
         let id = format!("{:.8}", away.id.to_string());
         Problem::LeftWhileDown { name: away.name.clone(), id }.of_member(away.number)
     }
 
-    /// Retired actor IDs, which clocks and tokens name until every member has confirmed that it can do without them.
+    /// Retired actor IDs, which clocks and tokens name until every member has confirmed that it can
+    /// do without them.
     pub(in crate::control) fn retired(
         &self,
         count: usize,
@@ -64,7 +65,7 @@ impl Diagnosis<'_> {
         self.down(&Vec::from_iter(self.ring.members.iter().map(|it| it.number)))
     }
 
-    /// Whether the members that answer could decide on a ring without that member.
+    /// Whether the members that answer would be a quorum of a ring without this member.
     fn decides_without(&self, number: MemberNumber) -> bool {
         let mut left = self.ring.clone();
         left.members.retain(|member| member.number != number);

@@ -1,6 +1,6 @@
-//! Problems about the releases, clocks, addresses and notices of members, in words.
+//! The texts of problems about the releases, clocks, addresses and notices of members.
 //!
-//! Not here: all other problems (`words`).
+//! The texts of all other problems are in `messages`.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::wire::PROTOCOL_MAX;
 /// How many names a sentence lists.
 const NAMES_SHOWN: usize = 4;
 
-/// The fact, the effect and the remedy of a problem, if it is one of these.
+/// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
     let (fact, effect, remedy) = match problem {
         Problem::SwitchWaits { why, names, off } => return Some(switch_waits(*why, names, off)),

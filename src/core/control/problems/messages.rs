@@ -1,6 +1,6 @@
-//! Problems in words: the fact, its effect, and the remedy, each at most 20 words.
+//! The texts of problems: the fact, its effect and the remedy, each at most 20 words.
 //!
-//! Invariant: a command in backticks works as it stands. Not here: which problem there is (`finding`).
+//! Invariant: a command in backticks runs as printed. `find_problems` detects the problems.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl Words {
         joined(&[&self.fact, &self.effect])
     }
 
-    /// All of it.
+    /// The fact, its effect and the remedy.
     pub fn all(&self) -> String {
         joined(&[&self.fact, &self.effect, &self.remedy])
     }
@@ -56,7 +56,8 @@ fn are(names: &[String]) -> &'static str {
     if names.len() == 1 { "is" } else { "are" }
 }
 
-/// How to protect a cluster that runs. Without the line `plain`, the first nodes that have the secret would be cut off.
+/// How to protect a cluster that runs. Without the line `plain`, the first nodes that have the
+/// secret would be cut off.
 pub const SECURE: &str = "`(ringdove secret new; echo plain) > cluster.secret`. Then restart node by node with a copy as `--secret-file`.";
 
 fn lack(names: &[String]) -> &'static str {
@@ -138,7 +139,7 @@ impl Problem {
         }
     }
 
-    /// The same for other clusters, copies and strangers.
+    /// The texts of problems about secrets, other clusters, copies and nodes that are not members.
     fn words_on_nodes(&self) -> Words {
         match self {
             Problem::Open { addr } => {
@@ -205,7 +206,7 @@ impl Problem {
         }
     }
 
-    /// The same for members.
+    /// The texts of problems about single members.
     fn words_on_members(&self) -> Words {
         match self {
             Problem::OtherSecret { name, addr } => {
@@ -286,7 +287,7 @@ impl Problem {
         }
     }
 
-    /// The same for members that leave, or have left.
+    /// The texts of problems about members that are leaving or have left.
     fn words_on_leaving(&self) -> Words {
         match self {
             Problem::LeavingNeeded { name, back } => {
@@ -331,7 +332,7 @@ impl Problem {
         }
     }
 
-    /// The same for partitions and their replicas.
+    /// The texts of problems about partitions and their replicas.
     fn words_on_partitions(&self) -> Words {
         match self {
             Problem::FewReplicas { count, wanted, coming } => {

@@ -1,9 +1,11 @@
-//! Everything that is wrong, or takes its time, as one typed list.
+//! The problems of a node and its cluster, as one typed list.
 //!
-//! `status` shows the gravest problems, `doctor` all of them, and `members` those that its two letters leave out. They are
-//! found in one place (`finding`; `partitions` and `leaving` for changes of the ring) and put into words in one place (`words`, `member_words`).
-//! A new kind of problem is a variant in `kinds`, with its code and severity; its words; and a line in `finding` that notices
-//! it.
+//! `status` shows the most severe problems, `doctor` shows all, and `members` shows those that a
+//! member's two-letter state leaves out. They are detected in `find_problems`, with `partitions`
+//! and `leaving` for ring changes. Their texts are in `messages` and `member_messages`.
+//!
+//! To add a kind of problem, add a variant with its code and severity to `kinds`, its text, and a
+//! line in `find_problems` that detects it.
 //!
 //! Invariant: finding problems changes nothing and asks no other node.
 
@@ -56,24 +58,24 @@ pub(super) struct Found {
 }
 
 impl Problem {
-    /// The problem with its subject alone.
+    /// Attaches a subject to the problem.
     pub(super) fn of(self, subject: Subject) -> Found {
         Found { problem: self, subject, since: None }
     }
 
-    /// About one member.
+    /// Attaches one member to the problem as its subject.
     pub(super) fn of_member(self, member: MemberNumber) -> Found {
         self.of(Subject::Members(vec![member]))
     }
 }
 
 impl Found {
-    /// The same, known since then.
+    /// Sets since when the problem is known.
     pub(super) fn since(self, since: Now) -> Self {
         Found { since: Some(since), ..self }
     }
 
-    /// As `doctor` gives it to people and programs.
+    /// The problem in the form that `doctor` gives to people and programs.
     pub(super) fn finding(&self, ring: Option<&Ring>, now: Now) -> Finding {
         let words = self.problem.words();
         let name = |number: &MemberNumber| ring.map_or(String::new(), |ring| name(ring, *number));
@@ -92,7 +94,8 @@ impl Found {
         self.problem.words().all()
     }
 
-    /// What `members` notes about a member; `None` if the problem is another's, or its two letters tell it.
+    /// The note that `members` shows for a member; `None` if the problem is about another member,
+    /// or the two-letter state shows it.
     pub(super) fn note(&self, member: MemberNumber) -> Option<String> {
         let about = self.subject.members().first() == Some(&member);
         (about && self.problem.is_noted()).then(|| self.sentence())
@@ -102,7 +105,7 @@ impl Found {
 /// How many problems `status` shows.
 const MAX_PROBLEMS_SHOWN: usize = 5;
 
-/// The gravest problems, each in a few sentences, and how many more there are.
+/// The texts of the most severe problems, and a line that counts the rest.
 pub(super) fn gravest(problems: &[Found]) -> Vec<String> {
     let shown = problems.iter().filter(|found| !found.problem.is_in_figures());
     let more = shown.clone().count().saturating_sub(MAX_PROBLEMS_SHOWN);

@@ -1,9 +1,10 @@
 //! What partitions wait for while they get other replicas.
 //!
-//! The members that a step waits for follow from the ring and from which ones answer, so any member can tell.
-//! Partitions that wait for the same thing are one problem.
+//! The members that a step waits for follow from the ring and from which ones answer, so any member
+//! can tell. Partitions that wait for the same thing are one problem.
 //!
-//! Invariant: a stall that is `Bad` ends only if an operator acts. Not here: the steps themselves (`ring::steps`).
+//! Invariant: a stall that is `Bad` ends only if an operator acts. The steps themselves are in
+//! `ring::steps`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +28,13 @@ enum Wait {
     Paused,
     /// Extra copies are kept until these members, which are down, have caught up.
     KeptFor(Vec<MemberNumber>),
-    /// It is being copied.
+    /// This member is copying the partition.
     Copies(MemberNumber),
     /// The new replica is catching up.
     CatchesUp(MemberNumber),
     /// The replicas collect writes that a removed member may have had alone.
     Collects,
-    /// Its turn.
+    /// The partition waits for its turn.
     Turn,
     /// These former replicas are about to delete their copies.
     Deletes(Vec<MemberNumber>),
@@ -137,8 +138,8 @@ impl Diagnosis<'_> {
         }
     }
 
-    /// If the new replica is down and leaving: what keeps another member from taking its place. That member must pull
-    /// from the current replicas, too.
+    /// What keeps another member from taking the place of a new replica that is down and leaving.
+    /// That member must pull from the current replicas, too.
     fn passes_on(&self, at: &Partition, before: &[Vec<MemberNumber>]) -> Option<Wait> {
         let (incoming, _) = at.settling()?;
         self.ring.member(incoming).filter(|member| member.leaving)?;
@@ -149,7 +150,7 @@ impl Diagnosis<'_> {
         before.iter().chain([&at.row]).find_map(|set| self.too_few(Some(other), set))
     }
 
-    /// What a partition waits for that has no step under way.
+    /// What a partition waits for that has no step in progress.
     fn rests(&self, at: &Partition) -> Option<Wait> {
         if let Some(goal) = &at.goal {
             let coming = |number: &&MemberNumber| !at.row.contains(number);

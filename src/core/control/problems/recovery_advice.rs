@@ -1,6 +1,8 @@
-//! How to get back members that something waits for, or do without them: commands that work as they stand.
+//! Advice on how to bring back members that are down, or to do without them. Its commands run as
+//! printed.
 //!
-//! Invariant: it advises nothing that was done already, and no change of the ring unless that could be decided.
+//! Invariant: nothing is advised that was done already, and no ring change unless it could be
+//! decided.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,19 +13,21 @@ use crate::ring::{MemberNumber, NodeId, Ring};
 /// What can be done about members that are down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::control) struct RecoveryAdvice {
-    /// Those to start again, by name. One that rejoined with a new node ID will not be that member again.
+    /// The names of the members to start again. A member that has rejoined with a new node ID
+    /// cannot be started.
     start: Vec<String>,
-    /// Those that can be removed instead, as commands name them.
+    /// The members that can be removed instead, as commands name them.
     remove: Vec<String>,
-    /// Whether that gives up data that only they have.
+    /// Whether removing them gives up data that only they have.
     lost: bool,
-    /// A member that can replace the one that is down: its address, and the IDs of the old and the new one.
+    /// A member that can replace the one that is down: its address, and the IDs of the old and the
+    /// new one.
     heir: Option<Box<(SocketAddr, NodeId, NodeId)>>,
 }
 
 impl RecoveryAdvice {
-    /// What to do about these members; `lost` if data that only they have is waited for, `decides` if the ring can be
-    /// changed.
+    /// The advice for these down members. `lost` says that data that only they have is waited for,
+    /// and `decides` that the ring can be changed.
     pub fn of(ring: &Ring, down: &[MemberNumber], lost: bool, decides: bool) -> Self {
         let is_reborn = |number: &MemberNumber| {
             ring.member(*number).is_some_and(|member| ring.is_reborn(member))
@@ -48,12 +52,12 @@ impl RecoveryAdvice {
         }
     }
 
-    /// For a member whose data has joined again as another member, which runs at `addr`.
+    /// The advice for a member whose data has joined again as another member, which runs at `addr`.
     pub fn replace(old: NodeId, new: NodeId, addr: SocketAddr) -> Self {
         RecoveryAdvice { heir: Some(Box::new((addr, old, new))), ..RecoveryAdvice::default() }
     }
 
-    /// As sentences.
+    /// The advice as sentences.
     pub fn words(&self) -> String {
         if let Some((addr, old, new)) = self.heir.as_deref() {
             return format!(
@@ -83,7 +87,7 @@ impl RecoveryAdvice {
     }
 }
 
-/// Each once, in order, so that the same is told in the same words.
+/// Sorts and deduplicates names, so that equal advice has equal text.
 fn sorted(names: impl Iterator<Item = String>) -> Vec<String> {
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }

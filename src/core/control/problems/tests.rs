@@ -1,4 +1,4 @@
-//! Every problem has short words, and a code of its own.
+//! Checks that every problem has a short text and a code of its own.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
