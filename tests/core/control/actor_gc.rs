@@ -1,4 +1,4 @@
-//! Retired actor IDs, from the shards that see them to the list in the ring.
+//! Retirement of actor IDs, from the shards that see them to the list in the ring.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ fn ring(net: &Net, place: usize) -> &Ring {
     &net.nodes[place].view.as_ref().expect("a member").ring
 }
 
-/// An actor ID of a place's member.
+/// An actor ID of the member at this index.
 fn life(net: &Net, place: usize, life: u64) -> Actor {
     Actor::new(net.nodes[place].view.as_ref().expect("a member").me.0, life)
 }
@@ -32,7 +32,7 @@ struct Shards {
     in_use: BTreeSet<Actor>,
     /// Nodes where a shard holds a hint, with its actor ID.
     hints: BTreeSet<(usize, Actor)>,
-    /// All requests to refuse actor IDs, by node.
+    /// All requests to fence actor IDs, by node.
     asked: BTreeSet<(usize, Actor)>,
 }
 
@@ -90,7 +90,7 @@ fn leave_dead(net: &mut Net, place: usize) {
     leave(net, &format!("n{}", place + 1));
 }
 
-/// A node's second shard sees `lives`.
+/// Has a node's second shard report that it sees these actor IDs.
 fn sees(net: &mut Net, place: usize, lives: &[Actor]) {
     net.step(place, Event::Seen(1, lives.to_vec()));
 }
@@ -158,7 +158,7 @@ fn whoever_leads_next_goes_on() {
     for place in 0..3 {
         sees(&mut net, place, &[old]);
     }
-    // Two have answered, including the leader; one has not.
+    // Two members have answered, including the leader. One has not.
     for _ in 0..8 {
         net.run(0.25);
         shards.answer(&mut net, 0);
@@ -168,7 +168,8 @@ fn whoever_leads_next_goes_on() {
     let leads = net.machine(1).leader().expect("a leader");
     let place = (0..3).find(|place| net.nodes[*place].view.as_ref().expect("one").me == leads);
     let place = place.expect("one of the three");
-    // The leader leaves for good. Only its successor can decide that, and its answers are lost.
+    // The leader leaves for good. Only the next leader can decide that, and the answers that the
+    // old one collected are lost.
     let name = ring(&net, place).member(leads).expect("a member").name.clone();
     net.kill(place);
     let other = (place + 1) % 3;
@@ -207,7 +208,7 @@ fn lives_of_members_that_are_gone_are_over_and_unknown_members_are_not_gone() {
     sees(&mut net, 0, &[gone, later]);
     shards.run(&mut net, 10);
     assert_eq!(listed(&net, 1), BTreeSet::from([gone]));
-    // It may be a member of a ring not yet known here.
+    // That member may belong to a ring that is not known here yet.
     assert_eq!(shards.asked.iter().filter(|(_, actor)| *actor == later).count(), 0);
 }
 
@@ -231,7 +232,7 @@ fn a_life_that_was_in_use_is_over_once_its_member_says_so() {
     let mut shards = Shards::in_use([some]);
     sees(&mut net, 0, &[some]);
     shards.run(&mut net, 10);
-    // It uses a new actor ID, and has written nothing that a clock would show.
+    // The member uses a new actor ID, and has written nothing that a clock would show.
     shards.in_use.clear();
     shards.run(&mut net, 60);
     assert_eq!(listed(&net, 1), BTreeSet::new(), "it was in use a moment ago");

@@ -1,4 +1,4 @@
-//! Nodes that should share a cluster and do not: each says so, and none looks healthy.
+//! Nodes that should be in one cluster but are not. Each reports that, and none looks healthy.
 
 use super::changes::settle;
 use super::net::{Net, seconds};
@@ -38,7 +38,7 @@ fn nodes_that_were_tried_alone_say_that_they_are_not_one_cluster() {
             assert!(has(&net, place, "other-cluster"), "{:?}", net.machine(place).doctor());
         }
     }
-    // It says so at its start, once, with the remedy.
+    // Each node logs it once at its start, with the remedy.
     for node in &net.nodes {
         let said = node.said.iter().filter(|line| line.contains("`ringdove import"));
         assert_eq!(said.count(), 1, "{:?}", node.said);

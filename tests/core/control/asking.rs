@@ -8,14 +8,14 @@ use ringdove::wire::ProposedChange;
 use super::changes::{change, five, leave, ring, shards_report};
 use super::net::{Net, seconds};
 
-/// The place of the leader.
+/// The index of the leader among the nodes.
 fn leading(net: &Net) -> usize {
     let leader = net.machine(0).leader().expect("a leader");
     let leads = |place: &usize| net.nodes[*place].view.as_ref().expect("one").me == leader;
     (0..net.nodes.len()).find(leads).expect("it runs")
 }
 
-/// The asked node keeps the change until the next leader can drive it.
+/// The node that received a request keeps it until the next leader can drive it.
 #[test]
 fn a_change_asked_for_right_after_the_leader_died_is_decided() {
     for seed in 0..10 {
@@ -30,7 +30,8 @@ fn a_change_asked_for_right_after_the_leader_died_is_decided() {
     }
 }
 
-/// The next leader sees a new ring, but not whose change it was. The asked node does.
+/// The next leader sees a new ring, but not which request caused it. The node that received the
+/// request does.
 #[test]
 fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
     let mut decided = 0;
@@ -65,7 +66,8 @@ fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
     assert!(decided > 10 || !crate::histories::all(), "{decided} were decided");
 }
 
-/// If that node missed more than one ring, it cannot tell either, and says so.
+/// If the node that received the request has missed more than one ring, it cannot tell the outcome
+/// either, and says so.
 #[test]
 fn a_change_that_may_have_been_decided_is_not_refused() {
     let mut net = five(260);

@@ -1,4 +1,4 @@
-//! Ring changes on request, from the asked node until rebalancing ends.
+//! Requested ring changes, from the node that receives the request until rebalancing ends.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ pub fn shards_report(net: &mut Net) {
     some_report(net, |_| true);
 }
 
-/// The same, of some reports only.
+/// Sends only those reports of the shards that `which` selects.
 pub fn some_report(net: &mut Net, which: impl Fn(&Report) -> bool) {
     for place in 0..net.nodes.len() {
         let node = &net.nodes[place];
@@ -218,7 +218,8 @@ fn a_pause_is_told_though_nothing_waits() {
     assert!((0..5).all(|place| told(&net, place) == [false; 2]));
 }
 
-/// Five members, two of them down and then told to leave: partitions with both of them are stuck.
+/// Five members, of which two are down and then told to leave. Partitions that have both as
+/// replicas are stuck.
 fn two_of_five_leave_and_are_dead(seed: u64) -> Net {
     let mut net = five(seed);
     net.run(1.0);
@@ -226,7 +227,8 @@ fn two_of_five_leave_and_are_dead(seed: u64) -> Net {
     net.run(20.0);
     change(&mut net, 0, &[leave("n4", false), leave("n5", false)]).expect("decided");
     for _ in 0..60 {
-        // Shards report only if they reach enough replicas. Not checked here: the leader checks too.
+        // Real shards report only if they reach enough replicas. That is skipped here, because the
+        // leader checks it too.
         shards_report(&mut net);
         net.run(0.5);
     }
@@ -331,7 +333,7 @@ fn reports_reach_a_leader_that_their_member_does_not() {
     let (cut, other) = ((leads + 1) % 5, (leads + 2) % 5);
     net.cut.extend([(leads, cut), (cut, leads)]);
     net.run(10.0);
-    // It loses partitions, and reports when it has dropped them.
+    // The member loses partitions, and reports when it has dropped them.
     let heavier = format!("n{}", other + 1);
     change(&mut net, other, &[ProposedChange::Weight { member: heavier, weight: 4 }])
         .expect("decided");
@@ -390,7 +392,7 @@ fn a_majority_that_is_gone_for_good_is_gone_on_without() {
     net.run(20.0);
     assert_eq!(ring(&net, 3).members.len(), 2);
     assert_eq!(ring(&net, 4).members.len(), 2);
-    // It learns of this, and says so, once.
+    // The node that was given up learns of this, and logs it once.
     let given_up = net.nodes[0].said.iter().filter(|line| line.contains("without this node"));
     assert_eq!(given_up.count(), 1, "{:?}", net.nodes[0].said);
     // Several such nodes change nothing either, and do not ask for that ring again and again.
@@ -454,12 +456,12 @@ fn a_wiped_directory_takes_the_place_of_what_it_was() {
     let ring = ring(&net, late);
     let new = ring.member_by_id(net.machine(late).id()).expect("a member");
     assert_eq!((ring.member(old), new.weight, new.number.0), (None, 2, 6));
-    // It had 2/6 of all three copies, and has as much again.
+    // The node had 2/6 of all three copies, and has as much again.
     assert!(held(ring, new.number).abs_diff(16384) < 500, "{}", held(ring, new.number));
 }
 
-/// An abort cancels only changes asked for: the old node ID of a wiped node never returns, and its partitions need a
-/// new replica.
+/// An abort cancels only requested changes. The old node ID of a wiped node never returns, and its
+/// partitions need a new replica.
 #[test]
 fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
     let mut net = five(49);
@@ -473,7 +475,7 @@ fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
     let aborted = ring(&net, 0).clone();
     let leaves: Vec<_> = aborted.members.iter().filter(|member| member.leaving).collect();
     assert!(leaves.len() == 1 && leaves[0].number == old, "{leaves:?}");
-    // Its partitions go to its new node ID. Nothing else moves, whatever the weights.
+    // The node's partitions go to its new node ID. Nothing else moves, whatever the weights.
     let new = aborted.members.last().expect("a member").number;
     for at in &aborted.partitions {
         let replicas = |replica_set: &[MemberNumber]| {
@@ -490,8 +492,8 @@ fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
     assert_eq!(net.machine(0).status_part().health, "healthy");
 }
 
-/// A node that rejoined with a new ID may be told to leave before its old ID is removed. Even then an abort must not
-/// keep the old ID as a member.
+/// A node that rejoined with a new ID may be told to leave before its old ID is removed. Even then
+/// an abort must not keep the old ID as a member.
 #[test]
 fn what_a_wiped_node_was_goes_before_who_it_became() {
     let mut net = five(51);
@@ -510,7 +512,8 @@ fn what_a_wiped_node_was_goes_before_who_it_became() {
     assert_eq!(net.machine(0).status_part().health, "healthy");
 }
 
-/// Of two members the older one breaks a tie. Without its disk nothing can be decided, and `doctor` names the remedy.
+/// Of two members the older one breaks a tie. Without its disk nothing can be decided, and `doctor`
+/// names the remedy.
 #[test]
 fn two_members_go_on_when_the_older_one_is_somebody_new() {
     for wiped in [true, false] {
@@ -534,7 +537,7 @@ fn two_members_go_on_when_the_older_one_is_somebody_new() {
         let down = |it: &Finding| it.code == "down" && it.members.contains(&gone);
         assert!(!findings.iter().any(down), "it runs: {findings:?}");
         ask(&mut net, left, Ask::Force { left: vec![stays] }).expect("forced");
-        // Each may hear of the ring first.
+        // Either node may hear of the ring first.
         let joined =
             |net: &Net| net.nodes[old].view.is_some() && ring(net, left).members.len() == 2;
         assert!(net.run_until(seconds(20.0), joined));
@@ -544,8 +547,8 @@ fn two_members_go_on_when_the_older_one_is_somebody_new() {
     }
 }
 
-/// Whichever nodes join, leave, die and return: a node that has done its due work is idle for a moment. The net fails
-/// if one is always due.
+/// Whichever nodes join, leave, die and return, a node that has done its due work is idle for a
+/// moment. The simulated network fails the test if a node always has a timer due.
 #[test]
 fn nobody_is_always_due_whoever_comes_and_goes() {
     let mut left = 0;

@@ -1,7 +1,8 @@
-//! The bytes of datagrams and of the control file: frozen ones, changed ones, and rubbish.
+//! The encoding of datagrams and of the control file: golden vectors, corrupted bytes and random
+//! bytes.
 //!
-//! `RINGDOVE_WRITE_VECTORS=1 cargo test --test control` rewrites the frozen files. Review the difference: a change to a
-//! released format is always wrong.
+//! `RINGDOVE_WRITE_VECTORS=1 cargo test --test control` rewrites the frozen files. Review the
+//! difference: a change to a released format is always wrong.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -118,7 +119,7 @@ fn digest() -> Digest {
     Digest { of: MemberNumber(1), claim: Some(Claim::alive(3, 0)), contact: essentials, details }
 }
 
-/// All that gossip says of members.
+/// A sample of each datagram that gossips about members.
 fn gossip() -> Vec<(&'static str, Datagram)> {
     let (head, seq, target) = (head(), 300, MemberNumber(7));
     let errand = |answered, news| IndirectProbe { head, seq, target, answered, news };
@@ -390,7 +391,7 @@ fn fields_beyond_their_limits_are_refused() {
     }
 }
 
-/// A header over any body.
+/// Puts a valid header in front of any body.
 fn sealed(body: &[u8]) -> Vec<u8> {
     let mut bytes = samples()[0].1.encode()[..8].to_vec();
     bytes.extend_from_slice(&crc32c::crc32c(body).to_le_bytes());
@@ -418,7 +419,7 @@ proptest! {
     }
 }
 
-/// Strange datagrams at any stage leave the machine as it would be without them.
+/// Malformed datagrams at any stage leave the machine as it would be without them.
 #[test]
 fn strange_datagrams_stop_nobody() {
     let mut random = ChaCha8Rng::seed_from_u64(16);
@@ -534,7 +535,8 @@ fn nothing_is_sent_before_the_boot_counter_is_on_the_disk() {
     assert!(!machine.status_part().waiting.contains("no space"));
 }
 
-/// Only the leader admits new nodes, so a waiting one asks the last leader that was named, not earlier ones.
+/// Only the leader admits new nodes, so a waiting one asks the last leader that was named, not
+/// earlier ones.
 #[test]
 fn who_waits_to_join_asks_the_last_leader_that_was_named() {
     let config = ControlConfig {
@@ -569,7 +571,8 @@ fn who_waits_to_join_asks_the_last_leader_that_was_named() {
     assert!(asked.contains(&leaders[19]) && asked.len() < 20, "{asked:?}");
 }
 
-/// Versions that build different rings from the same cards must not found: both say so.
+/// Releases that build different rings from the same founders must not found a cluster, and both
+/// say why.
 #[test]
 fn another_ring_of_the_same_founders_is_refused() {
     for end in ["voted", "founded"] {

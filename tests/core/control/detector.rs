@@ -35,7 +35,8 @@ fn a_dead_replica_is_avoided_within_seconds_and_all_agree_soon() {
     }
 }
 
-/// All members soon see a dead one as down: the more of them confirm that it is silent, the sooner.
+/// All members soon see a killed member as down. The more of them confirm the suspicion, the
+/// sooner.
 #[test]
 fn all_agree_soon_that_a_dead_member_is_down() {
     for count in [3, 10, 30] {
@@ -84,7 +85,8 @@ fn probes(net: &mut Net, place: usize, length: f64) -> usize {
     net.watch.probed.keys().filter(|(from, _)| *from == place).count()
 }
 
-/// An answer is late if it takes longer than usual for that member. Then others are asked to probe it.
+/// An ack is late if it takes longer than that member's normal round trip. Relays are then asked to
+/// probe it.
 #[test]
 fn on_a_fast_network_relays_are_asked_sooner() {
     let asked_after = |delay: f64| {
@@ -106,7 +108,8 @@ fn on_a_fast_network_relays_are_asked_sooner() {
     assert!(fast * 2 < slow, "{fast:?}, and on a slow network {slow:?}");
 }
 
-/// A node in trouble probes others more slowly for a while: after others suspected it, and after a pause.
+/// A node in poor local health probes more slowly for a while: after others suspected it, and after
+/// a pause.
 #[test]
 fn who_has_troubles_takes_its_time() {
     for paused in [false, true] {
@@ -132,7 +135,8 @@ fn who_has_troubles_takes_its_time() {
     }
 }
 
-/// A node that hears no other suspects itself first: it marks none as down, and does not disturb others.
+/// A node that receives nothing suspects itself first. It declares no member down, and does not
+/// disturb others.
 #[test]
 fn a_deaf_node_condemns_nobody() {
     let count = 10;
@@ -156,7 +160,8 @@ fn a_deaf_node_condemns_nobody() {
     assert!(net.run_slices(5.0, all_up), "{:?}", missed(&net));
 }
 
-/// Trap 15. In small clusters every member probes all others in turn: chance leaves none out.
+/// Trap 15. In small clusters every member probes all others in turn, so none is left out by
+/// chance.
 #[test]
 fn small_clusters_probe_everybody() {
     for count in 2..=6 {

@@ -39,7 +39,8 @@ fn a_node_that_never_had_others_waits_for_its_disk_alone() {
     let mut net = Net::empty(1);
     net.weather = Weather { disk: Duration::ZERO, ..Weather::fine() };
     net.add(&[]);
-    // Each save takes one step. A new node saves its start, its vote and its ring, a restarted one its start.
+    // Each save takes one step. A new node saves its start, its vote and its ring, a restarted one
+    // its start.
     for saves in [3, 1, 1] {
         net.start(0);
         assert!(net.run_until(STEP * saves, |net| net.nodes[0].view.is_some()), "{saves} saves");
@@ -158,8 +159,8 @@ fn one_name_for_several_nodes_founds_nothing() {
     assert!(net.waiting(0).contains("leads to several"), "{}", net.waiting(0));
 }
 
-/// A vote in flight still counts when it arrives. By then its voter must not have a new node ID: it first withdraws the
-/// vote, for longer than any answer counts.
+/// A vote in flight still counts when it arrives, so its voter must not have a new node ID by then.
+/// The voter first withholds the vote for longer than any answer counts.
 #[test]
 fn nobody_gives_way_while_its_vote_may_still_count() {
     let mut counted_late = 0;
@@ -186,7 +187,8 @@ fn nobody_gives_way_while_its_vote_may_still_count() {
     assert!(counted_late > 5, "{counted_late} of 60 were founded by a vote that came late");
 }
 
-/// A node that knows all votes is slow to save the ring. Others hear of the ring before they give way.
+/// A node that knows all votes is slow to save the ring. The others hear of the ring before they
+/// withdraw their votes.
 #[test]
 fn a_slow_disk_makes_nobody_give_way() {
     let mut slow = 0;
@@ -208,8 +210,9 @@ fn a_slow_disk_makes_nobody_give_way() {
     assert!(slow > 10 || !histories::all(), "{slow} of 40 had a slow disk");
 }
 
-/// The basic property: whatever happens while a cluster is being founded, there is one ring or none. Once the network
-/// heals there is one, with all nodes except those that lost their disk too late.
+/// The basic property: whatever happens while a cluster is being founded, there is one ring or
+/// none. Once the network heals there is one, with all nodes except those that lost their disk too
+/// late.
 #[test]
 fn founding_survives_everything() {
     let mut founded_in_storm = 0;
@@ -267,14 +270,14 @@ fn founding_survives_everything() {
     assert!(left_out > 0, "{left_out} were left out");
 }
 
-/// A random fault.
+/// Injects a random fault.
 fn storm(net: &mut Net, count: usize, wiped: Option<&mut BTreeSet<usize>>) {
     let node = net.dice.0.random_range(0..count);
     let running = net.nodes[node].machine.is_some();
     match net.dice.0.random_range(0..11) {
         _ if !running && net.dice.0.random_bool(0.6) => net.start(node),
         0..=2 => {
-            // A restart, sometimes with another zone: the node's vote must stand anyway.
+            // A restart, sometimes with another zone. The node's vote must stand anyway.
             net.kill(node);
             if net.dice.0.random_bool(0.3) {
                 net.nodes[node].config.zone = format!("z{}", net.dice.0.random_range(0..3));

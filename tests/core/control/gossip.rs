@@ -1,4 +1,4 @@
-//! Gossip at scale and in bad weather: the traps that other systems fell into, each a test.
+//! Gossip at scale and on bad networks. Each trap that other systems fell into is a test.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ pub fn head(net: &Net, from: usize, to: usize) -> GossipHeader {
     GossipHeader { to: net.nodes[to].disk.id, ..net.watch.heads[&from] }
 }
 
-/// A member says this to another.
+/// Delivers these updates from one member to another.
 pub fn tell(net: &mut Net, from: usize, to: usize, news: Vec<News>) {
     let gossip = Gossip { head: head(net, from, to), news };
     net.step(to, Event::Datagram(addr(from), Datagram::Rumours(gossip).encode()));
@@ -247,7 +247,8 @@ fn pause_sweep() {
     }
 }
 
-/// Trap 8. Addresses are values: they are swapped, reused and taken over, and each member is found where it is.
+/// Trap 8. Addresses are not identities. They are swapped, reused and taken over, and each member
+/// is still found.
 #[test]
 fn addr_chaos() {
     let count = 8;
@@ -261,7 +262,7 @@ fn addr_chaos() {
             moving.iter().for_each(|place| net.kill(*place));
             net.run(0.7);
             if a == b {
-                // It moves, and its old address is used again.
+                // The member moves, and its old address is used again.
                 let new = free.remove(0);
                 free.push(net.nodes[a].addr);
                 (net.nodes[a].addr, net.nodes[a].config.advertise) = (new, new);
@@ -284,8 +285,8 @@ fn addr_chaos() {
     }
 }
 
-/// A member's identity does not depend on the source address of its datagrams: a new name, which only anti-entropy
-/// spreads, reaches all although addresses are translated on the way.
+/// A member's identity does not depend on the source address of its datagrams. A new name, which
+/// only anti-entropy spreads, reaches all members although addresses are translated on the way.
 #[test]
 fn members_behind_translated_addresses_learn_everything() {
     let count = 10;
@@ -304,7 +305,7 @@ fn members_behind_translated_addresses_learn_everything() {
     assert!(net.run_slices(20.0, told));
 }
 
-/// Loss alone takes no node down.
+/// Packet loss alone gets no node declared down.
 #[test]
 fn loss_is_no_death() {
     for (loss, most) in [(0.1, 8), (0.3, usize::MAX)] {
@@ -328,7 +329,7 @@ fn loss_is_no_death() {
     }
 }
 
-/// A member says all this to another.
+/// Delivers any number of updates from one member to another, as facts.
 pub fn tell_facts(net: &mut Net, from: usize, to: usize, mut news: Vec<News>) {
     while !news.is_empty() {
         let gossip =
@@ -338,8 +339,9 @@ pub fn tell_facts(net: &mut Net, from: usize, to: usize, mut news: Vec<News>) {
     }
 }
 
-/// Three of `count` members run, and know each other. One of them knows all others, as after a long time: for each a
-/// name of 64 bytes, and an address that is not in the ring.
+/// A network in which three of `count` members run and know each other. One of them also knows all
+/// the others, as after a long time: each has a name of 64 bytes, and an address that is not in the
+/// ring.
 pub fn three_of(seed: u64, count: usize) -> Net {
     let running = 3;
     let mut net = Net::members(seed, count, running);
@@ -368,7 +370,7 @@ pub fn three_of(seed: u64, count: usize) -> Net {
     net
 }
 
-/// The number of members whose address, and whose name, a node knows in such a net.
+/// For how many members a node of [`three_of`] knows the address, and for how many the name.
 pub fn placed_and_named(net: &Net, place: usize) -> (usize, usize) {
     let lines = net.machine(place).members();
     let elsewhere = |number: usize| addr(number - 1 + lines.len()).to_string();
@@ -376,7 +378,8 @@ pub fn placed_and_named(net: &Net, place: usize) -> (usize, usize) {
     (placed.count(), lines.iter().filter(|line| line.name.len() == 64).count())
 }
 
-/// Trap 4. Only the number of datagrams grows with the cluster. The net checks their lengths in all tests.
+/// Trap 4. Only the number of datagrams grows with the cluster. The net checks their lengths in all
+/// tests.
 #[test]
 fn size_5000() {
     let count = if histories::all() { 5000 } else { 1000 };
@@ -444,7 +447,8 @@ pub fn any_news() -> impl Strategy<Value = News> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Traps 13 and 17. Whatever a member sends in valid form, others go on: no panic, endless gossip or long datagram.
+    /// Traps 13 and 17. Whatever a member sends in valid form, others go on: no panic, endless
+    /// gossip or long datagram.
     #[test]
     fn hostile_members(
         news in prop::collection::vec(any_news(), 0..12),

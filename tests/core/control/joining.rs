@@ -45,7 +45,7 @@ fn a_node_whose_seeds_are_in_a_cluster_joins_it() {
     // No data is copied here, so the new node does not have all its replicas.
     let states: Vec<String> = net.machine(0).members().into_iter().map(|line| line.state).collect();
     assert_eq!(states, ["UN", "UN", "UN", "UJ"]);
-    // It stays a member.
+    // The node stays a member across a restart.
     net.kill(late);
     net.start(late);
     assert!(net.run_until(seconds(10.0), Net::settled));
@@ -115,8 +115,8 @@ fn who_is_bound_stays_bound() {
     assert!(net.nodes[late].view.is_none(), "it joined a second cluster");
 }
 
-/// Leaders are killed at every moment of a join; disks are slow and messages lost. `Net` fails on two rings of one
-/// epoch, and on rings that are used before they are on the disk.
+/// Leaders are killed at every moment of a join; disks are slow and messages lost. `Net` fails on
+/// two rings of one epoch, and on rings that are used before they are on the disk.
 #[test]
 fn a_join_survives_the_loss_of_leaders() {
     let mut joined_in_storm = 0;
@@ -145,7 +145,8 @@ fn a_join_survives_the_loss_of_leaders() {
     assert!(joined_in_storm > 5 || !histories::all(), "{joined_in_storm} joined in the storm");
 }
 
-/// The leader takes partitions from step to step as members report; its successor goes on where it stopped.
+/// The leader takes partitions from step to step as members report; its successor goes on where it
+/// stopped.
 #[test]
 fn rows_go_to_a_newcomer_as_members_report() {
     let mut net = Net::cluster(6, 3);
@@ -217,7 +218,7 @@ fn who_joins_knows_everybody_after_one_round_trip() {
     );
 }
 
-/// The successor of the first node's ring, without one member.
+/// The ring after the first node's ring, without one member.
 fn without(net: &Net, leaver: usize) -> Ring {
     let old = net.nodes[0].view.as_ref().expect("a member").ring.clone();
     let number = old.member_by_id(net.nodes[leaver].disk.id).expect("a member").number;
@@ -264,8 +265,8 @@ fn who_is_left_out_says_when_it_may_go() {
     assert!(net.machine(leaver).view().is_none());
 }
 
-/// A node that was removed from the ring while it was stopped or cut off learns this from any node it contacts, and
-/// names the remedy. With its data it can rejoin under a new node ID.
+/// A node that was removed from the ring while it was stopped or cut off learns this from any node
+/// it contacts, and names the remedy. With its data it can rejoin under a new node ID.
 #[test]
 fn who_was_taken_out_while_away_is_told() {
     for cut_off in [false, true] {
@@ -306,7 +307,8 @@ fn who_was_taken_out_while_away_is_told() {
     }
 }
 
-/// The ring of the remaining node names one member, like that of a lone node. Only the node that left must rejoin.
+/// The ring of the remaining node names one member, like that of a lone node. Only the node that
+/// left must rejoin.
 #[test]
 fn who_left_a_cluster_of_two_has_others_to_join() {
     let mut net = Net::cluster(8, 2);
@@ -319,8 +321,8 @@ fn who_left_a_cluster_of_two_has_others_to_join() {
     assert_eq!(others, [false, true]);
 }
 
-/// Many nodes join three at once, and all see all within half a minute. `RINGDOVE_JOINS=1000` asks for more,
-/// `--nocapture` shows how long it took.
+/// Many nodes join three at once, and all see all within half a minute. `RINGDOVE_JOINS=1000` asks
+/// for more, `--nocapture` shows how long it took.
 #[test]
 fn a_crowd_joins_at_once() {
     let count = std::env::var("RINGDOVE_JOINS")
@@ -337,7 +339,8 @@ fn a_crowd_joins_at_once() {
     println!("{count} joined and all saw all after {:.1?}", net.now - began);
 }
 
-/// A joining node follows the first answer. If another seed leads to a different cluster, it must report that error.
+/// A joining node follows the first answer. If another seed leads to a different cluster, it must
+/// report that error.
 #[test]
 fn who_joins_says_when_a_seed_is_in_another_cluster() {
     let mut net = Net::cluster(15, 3);

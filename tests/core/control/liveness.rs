@@ -229,7 +229,7 @@ fn a_cluster_that_moved_as_a_whole_is_found_through_names() {
 fn another_clusters_heartbeats_change_nothing() {
     let mut net = Net::cluster(13, 2);
     assert!(net.run_until(seconds(10.0), Net::settled));
-    // Another cluster, that believes its second member to be where ours is.
+    // Another cluster believes that its second member is at the address of ours.
     let mut other = Net::cluster(14, 2);
     assert!(other.run_until(seconds(10.0), Net::settled));
     other.kill(1);
@@ -268,10 +268,12 @@ fn another_clusters_heartbeats_change_nothing() {
     assert!(status.sentences.iter().any(|line| line.contains("another cluster")));
 }
 
-/// Trap 9. Two processes with one ID and one boot counter: others accept one, and count what the other says.
+/// Trap 9. Two processes with one ID and one boot counter: others accept one, and count what the
+/// other says.
 #[test]
 fn a_copied_directory_is_noticed() {
-    // The copy is from this boot, or from before it. In the second case both count the same.
+    // The copy is from this boot, or from before it. In the second case both processes have the
+    // same boot counter.
     for before in [0, 1] {
         let mut net = Net::cluster(15, 3);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -378,7 +380,8 @@ fn a_member_without_lanes_is_of_no_use_and_that_is_said() {
     let status = net.machine(0).status_part();
     assert_eq!((status.health.as_str(), status.members_up), ("degraded", 2));
     assert!(status.sentences.iter().any(|line| line.contains("is unreachable")), "{status:?}");
-    // It may have ended with its lanes, until it goes on answering without them.
+    // The member may have been killed, which closes lanes. That is ruled out once it keeps
+    // answering without them.
     net.run(4.0);
     let status = net.machine(0).status_part();
     assert!(status.sentences.iter().any(|line| line.contains("data connections are not open")));
@@ -400,7 +403,8 @@ fn a_killed_member_is_never_said_to_answer() {
         let killed = net.nodes[3].view.as_ref().expect("founded").me;
         let told = |net: &Net, code| net.machine(0).doctor().iter().any(|it| it.code == code);
         net.kill(3);
-        // The system closes the connections of a process at once, and heartbeats are awaited longer.
+        // The operating system closes a killed process's connections at once, while the failure
+        // detector takes longer.
         net.step(0, Event::Lane(killed, false));
         assert!(told(&net, "unreachable"), "seed {seed}");
         for _ in 0..100 {
@@ -481,7 +485,8 @@ fn a_full_disk_does_not_hide_that_owners_are_missing() {
     assert!(told(&net), "{:?}", net.machine(0).status_part().sentences);
 }
 
-/// The fourth replaced the first, and must still pull from two of the three earlier replicas.
+/// The fourth member has replaced the first, and must still pull from two of the three earlier
+/// replicas.
 #[test]
 fn who_settles_in_a_row_counts_only_if_enough_owners_before_live() {
     let mut net = Net::members(25, 5, 0);
@@ -550,7 +555,8 @@ fn owners_that_share_a_zone_are_told_of_where_zones_are_named() {
     }
 }
 
-/// Trap 9. A node whose disk is an older copy learns it from nodes that heard more of it.
+/// Trap 9. A node whose disk is an older copy learns that from the members that remember its later
+/// log positions.
 #[test]
 fn a_disk_that_went_back_is_noticed() {
     let mut net = Net::cluster(20, 2);
@@ -576,8 +582,8 @@ fn a_disk_that_went_back_is_noticed() {
     }
 }
 
-/// Trap 9. A copy of the directory, made between two boots, reaches the same boot number again. Nodes that heard the
-/// earlier boot say so.
+/// Trap 9. A copy of the directory, made between two boots, reaches the same boot number again.
+/// Nodes that heard the earlier boot say so.
 #[test]
 fn a_copy_that_comes_to_the_same_life_is_told() {
     let mut net = Net::cluster(22, 3);
@@ -595,8 +601,8 @@ fn a_copy_that_comes_to_the_same_life_is_told() {
     assert_eq!(others, [false; 2]);
 }
 
-/// Trap 9. A running node that others believe to have stopped says so, and is back once restarted. A boot that has
-/// ended never comes back, whatever is said of it, or by it.
+/// Trap 9. A running node that others believe to have stopped reports that, and is back after a
+/// restart. A run that has ended never comes back, whatever is said about it or by it.
 #[test]
 fn who_is_said_to_have_stopped_is_back_with_its_next_life() {
     let mut net = Net::members(21, 5, 5);

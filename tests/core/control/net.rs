@@ -1,7 +1,8 @@
-//! The simulator's control machines with checks of their own.
+//! A simulated network of control machines, with checks of its own.
 //!
-//! Every step checks that these never happen: two rings of one cluster and epoch, a node ID that votes twice, a ring
-//! that is used without the written vote of all its members, a datagram that is too long.
+//! Every step checks that none of these happens: two rings of one cluster and epoch, a node ID that
+//! votes twice, a ring that is used without the saved vote of all its members, a datagram that is
+//! too long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -55,7 +56,8 @@ pub struct Checks {
     pub given: Option<Ring>,
     /// Further datagrams that never arrive.
     pub lost: Option<fn(&Datagram) -> bool>,
-    /// The places of nodes that act as a release before protocol 7, whose datagrams tell no protocols.
+    /// The indexes of nodes that act as a release before protocol 7, whose datagrams carry no
+    /// protocols.
     pub old: Vec<usize>,
     /// By prober and target: the last probe, and the longest gap.
     pub probed: BTreeMap<(usize, usize), (Duration, Duration)>,
@@ -160,7 +162,7 @@ impl Net {
         net
     }
 
-    /// Adds a node that is not started yet; `seeds` are places of nodes.
+    /// Adds a node that is not started yet. `seeds` are indexes of nodes.
     pub fn add(&mut self, seeds: &[usize]) -> usize {
         self.add_all(1, seeds);
         self.nodes.len() - 1
@@ -175,8 +177,8 @@ impl Net {
         net
     }
 
-    /// A net of `count` members with a given ring, which they did not found. Only the first `running` of them exist,
-    /// and are started.
+    /// A net of `count` members with a given ring, which they did not found. Only the first
+    /// `running` of them exist, and are started.
     pub fn members(seed: u64, count: usize, running: usize) -> Self {
         let mut net = Net::empty(seed);
         net.add_all(running, &[]);
@@ -206,7 +208,7 @@ impl Net {
         self.run_until(seconds(length), |_| false);
     }
 
-    /// Runs for so long, or until `done`, which is looked at now and then.
+    /// Runs for this many seconds, or until `done`, which is checked every 50 ms.
     pub fn run_slices(&mut self, length: f64, done: impl Fn(&Net) -> bool) -> bool {
         let end = self.now + seconds(length);
         while !done(self) {
@@ -238,7 +240,7 @@ impl Net {
         self.machine(place).status_part().waiting
     }
 
-    /// Members up in a node's view, itself too.
+    /// The members that are up in a node's view, including the node itself.
     pub fn seen(&self, place: usize) -> BTreeSet<MemberNumber> {
         let Some(view) = self.nodes[place].view.as_ref() else { return BTreeSet::new() };
         let numbers = view.ring.members.iter().map(|member| member.number);

@@ -14,7 +14,8 @@ fn is_there(at: &Partition) -> bool {
     at.change.is_none() && at.goal.is_none()
 }
 
-/// Whether partitions have reached their goals, and leaving members have left. Down nodes may keep copies.
+/// Whether partitions have reached their goals, and leaving members have left. Down nodes may keep
+/// copies.
 pub fn is_done(ring: &Ring) -> bool {
     ring.partitions.iter().all(is_there) && !ring.members.iter().any(|member| member.leaving)
 }
@@ -174,7 +175,7 @@ fn who_left_while_down_is_given_up_by_its_id() {
     goes_down(&mut net, 3);
     change(&mut net, 0, &[leave("n4", false)]).expect("decided");
     go_on_until(&mut net, 0, |ring| has_left(ring, "n4"));
-    // When back it learns this, and that it must keep its disk.
+    // When the node is back it learns that it was removed, and that it must keep its disk.
     net.start(3);
     net.run(5.0);
     let told = net.waiting(3);
@@ -220,7 +221,7 @@ fn who_leaves_keeps_its_copies_while_too_few_others_have_them() {
     assert_eq!(lacking(ring(&net, 0)), 0);
 }
 
-/// A member that was never heard does not stay new for ever.
+/// A member that was never heard from does not count as new for ever.
 #[test]
 fn rows_go_elsewhere_when_who_was_to_own_them_was_never_heard() {
     let mut net = five(78);
@@ -235,7 +236,8 @@ fn rows_go_elsewhere_when_who_was_to_own_them_was_never_heard() {
 /// A leaving member stays while its vote is needed, and does not block other changes.
 #[test]
 fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
-    // The oldest member is one of those that go down: without it half of the members decide nothing.
+    // The oldest member is one of those that go down: without it half of the members decide
+    // nothing.
     let founded = |seed| {
         let mut net = Net::cluster(seed, 7);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -268,7 +270,7 @@ fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
     go_on_until(&mut net, 6, |ring| has_left(ring, "n4"));
 }
 
-/// Two of three may leave, and the third once it is not needed any more.
+/// Two of three leaving members may go, and the third once its vote is no longer needed.
 #[test]
 fn of_those_who_leave_as_many_go_as_are_not_needed() {
     let mut net = Net::cluster(80, 4);
@@ -298,7 +300,7 @@ fn of_those_who_leave_as_many_go_as_are_not_needed() {
     go_on_until(&mut net, asked, |ring| stay(ring) == 0);
 }
 
-/// A report that a leaving member has nothing left to deliver is void once an abort kept it.
+/// A report that a leaving member has no hints left is void once an abort has kept that member.
 #[test]
 fn who_heard_long_ago_that_a_member_may_go_lets_it_stay() {
     let mut net = five(81);
@@ -324,7 +326,8 @@ fn who_heard_long_ago_that_a_member_may_go_lets_it_stay() {
     go_on_until(&mut net, 0, |ring| has_left(ring, "n5"));
 }
 
-/// Five members: the fifth is leaving, and the third and the fourth are settling in shared partitions.
+/// Five members: the fifth is leaving, and the third and the fourth are settling in shared
+/// partitions.
 fn three_of_five_settle(seed: u64) -> Net {
     let mut net = five(seed);
     change(&mut net, 0, &[leave("n5", false)]).expect("decided");
@@ -339,7 +342,8 @@ fn three_of_five_settle(seed: u64) -> Net {
     net
 }
 
-/// The doctor's remedies for problems that have lasted for a while. A member that rejoined with a new ID cannot be started again.
+/// The remedies that `doctor` gives for problems that have lasted a while. A member that has
+/// rejoined with a new ID cannot be started again.
 fn advice(net: &Net) -> Vec<String> {
     let findings = net.machine(0).doctor().into_iter().filter(|it| it.since_ms > Some(40_000));
     let advice: Vec<String> = findings.map(|finding| finding.next).collect();
@@ -349,8 +353,9 @@ fn advice(net: &Net) -> Vec<String> {
     advice
 }
 
-/// A new replica and another one lost their disks before the new one had settled: no node can replace it until an
-/// operator declares one of them lost. `doctor` says so, and its advice resolves the problem.
+/// A new replica and another one lost their disks before the new one had settled: no node can
+/// replace it until an operator declares one of them lost. `doctor` says so, and its advice
+/// resolves the problem.
 #[test]
 fn who_follows_the_doctor_gets_out_when_two_owners_of_a_row_are_wiped() {
     let mut net = three_of_five_settle(84);
@@ -378,7 +383,8 @@ fn who_follows_the_doctor_gets_out_when_two_owners_of_a_row_are_wiped() {
     assert!(rests(ring(&net, 0)) && advised > 0, "{advised}: {:?}", net.machine(0).doctor());
 }
 
-/// The same, but the other replica is only stopped: to start it is enough.
+/// A new replica lost its disk before it had settled, and another replica is only stopped. Starting
+/// that one is enough.
 #[test]
 fn who_is_only_stopped_is_to_be_started_though_another_owner_is_wiped() {
     let mut net = three_of_five_settle(85);

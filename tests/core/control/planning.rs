@@ -50,7 +50,7 @@ fn members_that_are_down_put_rows_at_risk_and_send_nothing() {
     assert!(net.machine(0).plan_shown(&[]).is_err());
 }
 
-/// How much of all copies each member owns, and should own, by name.
+/// How much of all copies each member holds, and should hold, by name.
 fn owned(net: &Net, place: usize) -> Vec<(String, u32, u32)> {
     let shown = net.machine(place).ring_shown();
     let slots = |name: &String| {

@@ -65,7 +65,7 @@ fn other_members_show_the_codes_of_a_nodes_notices_until_they_are_cleared() {
 fn members_follow_a_node_that_corrects_its_address_while_it_runs() {
     let mut net = settled(4);
     net.kill(2);
-    // It still advertises the address that it had.
+    // The node still advertises its old address.
     net.nodes[2].addr = addr(102);
     net.start(2);
     net.run(10.0);

@@ -1,4 +1,5 @@
-//! Nodes that were restored from backups: while no quorum of the others was left, or beside their predecessors.
+//! Nodes that were restored from backups: while no quorum of the others was left, or beside their
+//! predecessors.
 
 use ringdove::control::{Ask, ControlState, Predecessor};
 
@@ -9,7 +10,7 @@ fn copies(net: &Net, places: &[usize]) -> Vec<ControlState> {
     places.iter().map(|place| net.nodes[*place].disk.clone()).collect()
 }
 
-/// Starts a node on a backup. It goes on under a new ID, as the server has it do.
+/// Starts a node on a backup, under a new ID as the server would.
 fn restore(net: &mut Net, place: usize, backup: &ControlState) {
     net.nodes[place].disk = restored(net, backup.clone());
     net.start(place);
@@ -35,7 +36,8 @@ fn are_one_cluster_of(net: &Net, places: &[usize], members: usize) -> bool {
     rings[0].is_some() && rings.iter().all(|ring| *ring == rings[0]) && places.iter().all(names_all)
 }
 
-/// The seeds of all are restored and wait; the other two, whom no seed list names, go on by an operator's word.
+/// All seeds are restored and wait. The other two members, which no seed list names, continue after
+/// `force-epoch`.
 #[test]
 fn restored_seeds_join_the_members_that_went_on_without_them() {
     let mut net = Net::empty(95);
@@ -55,7 +57,8 @@ fn restored_seeds_join_the_members_that_went_on_without_them() {
     net.run(30.0);
     for place in 0..2 {
         let waits = net.waiting(place);
-        // What it waits for stays the same: it does not forget the others between two of their calls.
+        // The reason for waiting stays the same, because the node does not forget the members
+        // between two of their hellos.
         for _ in 0..100 {
             net.run(0.1);
             assert_eq!(net.waiting(place), waits, "node {place}");
@@ -75,7 +78,8 @@ fn restored_seeds_join_the_members_that_went_on_without_them() {
     );
 }
 
-/// One backup is from before its node was replaced, so nobody can stand in for the member that replaced it.
+/// One backup is from before its node was replaced, so no node can stand in for the member that
+/// replaced it.
 #[test]
 fn a_backup_from_before_a_replacement_is_named_with_the_way_out() {
     let mut net = Net::empty(97);
@@ -102,8 +106,8 @@ fn a_backup_from_before_a_replacement_is_named_with_the_way_out() {
     assert!(net.run_until(seconds(120.0), |net| are_one_cluster(net, &[0, 1, 2])));
 }
 
-/// The machines of a cluster come back after its backups were started elsewhere. No rule can keep them from going on,
-/// so both sides say it, and the advised restart makes one cluster of them.
+/// The machines of a cluster come back after its backups were started elsewhere. No rule can keep
+/// them from running, so both sides report it, and the advised restart makes them one cluster.
 #[test]
 fn originals_that_run_beside_their_restored_copies_are_told_and_can_join_them() {
     let mut net = Net::empty(96);
@@ -150,10 +154,10 @@ fn originals_that_run_beside_their_restored_copies_are_told_and_can_join_them() 
     );
 }
 
-/// The place of a node that runs on a backup of the first of three members.
+/// The index of the node that runs on a backup of the first of three members.
 const COPY: usize = 3;
 
-/// Three members, and a fourth place with a restored backup of the first, which is not started yet.
+/// Three members, and a fourth node with a restored backup of the first, which is not started yet.
 fn with_copy(seed: u64, seeds: &[usize]) -> Net {
     let mut net = Net::cluster(seed, 3);
     assert!(net.run_until(seconds(20.0), |net| are_one_cluster(net, &[0, 1, 2])));

@@ -1,4 +1,5 @@
-//! Nodes that gave up their IDs because their logs were salvaged. They run on the members' own directories.
+//! Nodes that gave up their IDs because their logs were salvaged. They run on the members' own
+//! directories.
 
 use ringdove::control::Ask;
 
@@ -13,7 +14,7 @@ fn three(seed: u64) -> Net {
     net
 }
 
-/// Starts the directory of a node that does not run at a place, under a new ID.
+/// Starts the directory of the stopped node `from` as node `to`, under a new ID.
 fn salvage(net: &mut Net, from: usize, to: usize, sure: bool) {
     let mut state = net.nodes[from].disk.clone();
     state.succeed_in_place(None, sure, &mut net.dice.0);

@@ -1,4 +1,5 @@
-//! More of the traps that other systems fell into: ghosts, clocks, copies, second clusters, and merges that depend on the order.
+//! More traps that other systems fell into: ghosts, clocks, copies, second clusters, and merges
+//! that depend on order.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,10 +24,12 @@ use super::net::{Net, seconds};
 use super::outages::finish;
 use crate::histories;
 
-/// Trap 1, ghosts: members that died and were removed come back with peers that lag behind, or never go. Of 20 members
-/// three die and one is cut off; others join; then the dead are removed. No node ever lists a member that is in no
-/// ring. From five seconds after it hears of the new ring no node lists a removed member, whatever is still said of it,
-/// or by it.
+/// Trap 1, ghosts: members that died and were removed come back through peers that lag behind, or
+/// never go.
+///
+/// Of 20 members three die and one is cut off. Others join, and then the three are removed. No node
+/// ever lists a member that is in no ring. From five seconds after it hears of the new ring, no
+/// node lists a removed member, whatever is still said about it or by it.
 #[test]
 fn ghosts() {
     let (count, cut_off, dead) = (20, 16, [17, 18, 19]);
@@ -66,7 +69,7 @@ fn ghosts() {
     assert!(net.run_slices(5.0, |net| others.iter().all(|place| removed(net, *place))));
     for round in 0..60 {
         if round == 30 {
-            // The cut-off node still has them as members, alive for long.
+            // The node that was cut off still has them as members, and considers them alive.
             net.cut.clear();
         }
         if round == 40 {
@@ -91,7 +94,8 @@ fn ghosts() {
     assert!(removed(&net, cut_off));
 }
 
-/// Trap 6, clocks: a node's clock does not affect other nodes, and its first value has no effect at all.
+/// Trap 6, clocks: a node's clock does not affect other nodes, and its first value has no effect at
+/// all.
 #[test]
 fn clock_chaos() {
     let run = |years: [u64; 5]| {
@@ -114,7 +118,8 @@ fn clock_chaos() {
     for years in [[0, 1, 2, 3, 4], [10, 0, 10, 0, 48_501], [30; 5]] {
         assert_eq!(run(years), right, "{years:?}");
     }
-    // Clocks that jump: forward is like a pause, backward like time standing still. No node is down for long.
+    // A clock that jumps forward acts like a pause, and one that jumps back like time standing
+    // still. No node is down for long.
     let mut net = Net::members(6, 10, 10);
     net.nodes.iter_mut().for_each(|node| node.skew = seconds(1000.0));
     assert!(net.run_slices(5.0, all_up));
@@ -137,7 +142,7 @@ fn a_suspicion_does_not_ripen_in_a_pause() {
     let (count, suspect) = (10, 5);
     let mut net = Net::members(7, count, count);
     assert!(net.run_slices(5.0, all_up));
-    // It hears of the suspicion, then nothing for a long time, not even the refutation.
+    // The node hears of the suspicion, and then nothing for a long time, not even the refutation.
     let links = (1..count).flat_map(|other| [(0, other), (other, 0)]);
     net.cut.extend(links);
     let boot = net.nodes[suspect].disk.boot;
@@ -154,8 +159,8 @@ fn a_suspicion_does_not_ripen_in_a_pause() {
     assert!(net.run_slices(3.0, all_up), "{:?}", missed(&net));
 }
 
-/// Trap 7, pauses: a suspicion almost certain before a pause takes no effect right after it. The node first hears what
-/// was said meanwhile.
+/// Trap 7, pauses: a suspicion that had almost timed out before a pause takes no effect right after
+/// it. The node first reads what was sent meanwhile.
 #[test]
 fn nobody_is_condemned_right_after_a_pause() {
     let (count, suspect) = (10, 5);
@@ -174,7 +179,7 @@ fn nobody_is_condemned_right_after_a_pause() {
     let mut net = begin();
     assert!(net.run_until(seconds(300.0), is_down), "who is not refuted is down");
     let ripe = net.now;
-    // The same again, but with a pause just before that.
+    // Repeat the run, with a pause just before the timeout.
     let mut net = begin();
     net.run((ripe - net.now).as_secs_f64() - 0.01);
     net.nodes[0].paused = net.now + seconds(100.0);
@@ -184,7 +189,7 @@ fn nobody_is_condemned_right_after_a_pause() {
     assert!(net.run_slices(3.0, all_up), "{:?}", missed(&net));
 }
 
-/// Trap 7, pauses: no member is avoided because its answer came in a pause of this node.
+/// Trap 7, pauses: no member is avoided because its ack arrived while this node was paused.
 #[test]
 fn answers_that_came_in_a_pause_count() {
     for seed in 0..20 {
@@ -201,9 +206,10 @@ fn answers_that_came_in_a_pause_count() {
     }
 }
 
-/// Trap 11, changes that hinder each other, or hang on one dead node. Of seven members one is down. One joins, one
-/// leaves and one is replaced, all at once, and two more are cut off before data moves. All changes complete without
-/// them, and they follow when they are back. Those three share a zone, so each partition has at most one replica there.
+/// Trap 11, changes that hinder each other, or hang on one dead node. Of seven members one is down.
+/// One joins, one leaves and one is replaced, all at once, and two more are cut off before data
+/// moves. All changes complete without them, and they follow when they are back. Those three share
+/// a zone, so each partition has at most one replica there.
 #[test]
 fn ring_ops() {
     for seed in 0..if histories::all() { 3 } else { 1 } {
@@ -262,8 +268,8 @@ fn ring_ops() {
     }
 }
 
-/// Trap 14, second clusters: nodes that start while they do not reach each other are one cluster in the end, or none, however
-/// long that takes.
+/// Trap 14, second clusters: nodes that start while they do not reach each other are one cluster in
+/// the end, or none, however long that takes.
 #[test]
 fn no_second_cluster() {
     for groups in [vec![0..1, 1..2, 2..3, 3..4, 4..5], vec![0..2, 2..5], vec![0..4, 4..5]] {
@@ -283,7 +289,8 @@ fn no_second_cluster() {
     }
 }
 
-/// Trap 16, hot soft state: values that change a thousand times a second change no fingerprint, and cost nothing.
+/// Trap 16, hot soft state: values that change a thousand times a second change no fingerprint, and
+/// cost nothing.
 #[test]
 fn hot_soft_state() {
     for count in [3, 10] {
@@ -337,7 +344,8 @@ fn who_stops_in_order_is_missed_at_once() {
     }
 }
 
-/// What a node knows after some news, except of the two that got them.
+/// What a node knows of the members after some updates, apart from the two members that received
+/// them.
 fn knowledge(net: &Net, place: usize) -> Vec<(Option<Claim>, String, String)> {
     let lines = net.machine(place).members();
     let others = lines.iter().filter(|line| line.number > 2);
@@ -351,11 +359,12 @@ fn knowledge(net: &Net, place: usize) -> Vec<(Option<Claim>, String, String)> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: if crate::histories::all() { 100 } else { 25 }, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Trap 12, anti-entropy: the knowledge after some news depends neither on their order nor on how often they came.
-    /// Nodes that differ, for whatever reason, become equal by comparing.
+    /// Trap 12, anti-entropy: the state after some updates depends neither on their order nor on
+    /// duplicates. Nodes that differ, for whatever reason, become equal by comparing.
     #[test]
     fn anti_entropy(news in prop::collection::vec(any_news(), 1..30), seed in any::<u64>()) {
-        // Of running nodes only refutable news: they alone announce their address, and that they leave.
+        // Only refutable updates about running nodes, because they alone announce their address and
+        // their shutdown.
         let refutable = |news: &News| {
             let News { of, claim, .. } = news;
             of.0 > 3 || claim.boot == 0 || (claim.boot == 1 && claim.state != MemberState::Left && claim.incarnation < u64::MAX)
@@ -383,10 +392,13 @@ proptest! {
     }
 }
 
-/// Trap 12, essentials before bulk: when both do not fit, addresses are known long before names, whether the node with
-/// less asks or the one with more tells. Told, a node has less than a tenth of the names by then. If it asks, names
-/// come with addresses: it asks for a few members at a time, and names fill the space that their addresses leave free
-/// in the datagrams of the answer. To leave that empty would bring no address sooner.
+/// Trap 12, starvation: when not everything fits, addresses are known long before names, whichever
+/// side starts the comparison.
+///
+/// If the node that knows more starts, the other has less than a tenth of the names once it has all
+/// addresses. If the node that knows less starts, names arrive along with addresses. It asks for a
+/// few members at a time, and names fill the space that their addresses leave in the answer.
+/// Leaving that space empty would bring no address sooner.
 #[test]
 fn essentials_before_bulk() {
     let count = if histories::all() { 300 } else { 150 };

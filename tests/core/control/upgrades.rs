@@ -17,7 +17,8 @@ enum Run {
     Holding,
 }
 
-/// Starts a node, or restarts it. Returns `false` if the old release would refuse its data directory.
+/// Starts a node, or restarts it. Returns `false` if the old release would refuse its data
+/// directory.
 fn start(net: &mut Net, place: usize, run: Run) -> bool {
     net.kill(place);
     if run == Run::Old && net.nodes[place].disk.protocol_needed() > 0 {
@@ -121,7 +122,8 @@ fn one_holding_member_keeps_the_way_back_open_until_it_is_restarted_without_that
 #[test]
 fn a_member_that_is_down_holds_the_switch_back_until_it_is_removed() {
     let mut net = founded(5, &[Run::Old, Run::New, Run::New, Run::New]);
-    // It was new when it was last heard, but it may come back with any release.
+    // The member ran the new release when it was last heard from, but it may come back with any
+    // release.
     net.kill(3);
     net.run(10.0);
     start(&mut net, 0, Run::New);
@@ -144,7 +146,8 @@ fn a_member_whose_disk_is_full_holds_the_switch_back() {
     assert!(net.run_until(seconds(20.0), is_switched));
 }
 
-/// Members change their release at any moment, also while the leader acts on what it heard of their last process.
+/// Members change their release at any moment, also while the leader acts on what it heard of their
+/// last process.
 #[test]
 fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
     for seed in histories::some_of(0..40) {

@@ -1,4 +1,4 @@
-//! Members that cannot vote, or must not: the others go on without them, and people are told.
+//! Members that cannot vote, or must not. The others continue without them, and operators are told.
 
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::{Epoch, Member};
@@ -21,7 +21,7 @@ fn says(net: &Net, place: usize, what: &str) -> bool {
     net.machine(place).doctor().iter().any(|finding| finding.what.contains(what))
 }
 
-/// Where the oldest member runs.
+/// The index of the oldest member among the nodes.
 fn oldest(net: &Net) -> usize {
     let age = |member: &&Member| (member.since, member.number);
     let oldest = ring(net, 0).members.iter().min_by_key(age).expect("a member").id;
@@ -42,12 +42,12 @@ fn who_may_have_forgotten_votes_gives_none_and_is_not_counted() {
     net.run(3.0);
     let forgot = format!("disk of n{} is older than it was", back + 1);
     assert!((0..3).all(|place| says(&net, place, &forgot)), "{:?}", net.machine(back).doctor());
-    // With it there would be two of three.
+    // With the restored member's vote there would be two of three.
     net.kill(other);
     net.run(15.0);
     let said = outcome(&mut net, stays, ask(2));
     assert!(matches!(said, Outcome::Undecided(_)), "{said:?}");
-    // Neither later writes nor a restart bring back what it forgot.
+    // Neither later writes nor a restart bring back the forgotten votes.
     net.step(back, Event::LogPosition(vec![200, 200]));
     net.run(5.0);
     net.kill(back);
@@ -85,7 +85,7 @@ fn who_may_have_forgotten_votes_is_told_how_to_come_back() {
             assert_eq!(next(&format!("Restart {mine}: it rejoins")), !older, "{findings:?}");
             assert_eq!(next(&format!("force-epoch --left {other} ")), older, "{findings:?}");
         }
-        // The advice helps.
+        // Following the advice solves the problem.
         net.kill(back);
         if older {
             // A member heard just now is not given up.
@@ -143,7 +143,7 @@ fn who_asks_a_node_whose_disk_refuses_the_ring_hears_that_it_is_decided() {
     assert!(why.contains("the change is decided, with epoch 2"), "{why}");
 }
 
-/// One other hears it, so all know that it is up.
+/// One other member still hears the oldest, so all know that it is up.
 #[test]
 fn an_oldest_member_that_reaches_too_few_is_passed_over_until_it_reaches_them() {
     let mut net = five(62);
@@ -170,7 +170,7 @@ fn an_oldest_member_whose_disk_refuses_its_votes_is_passed_over() {
     let full = oldest(&net);
     net.nodes[full].full = true;
     let asked = (full + 1) % 5;
-    // Only an attempt shows it.
+    // Only an attempt to vote reveals the refusing disk.
     outcome(&mut net, asked, ask(2));
     net.run(20.0);
     let told = format!("n{} reports that it cannot lead", full + 1);

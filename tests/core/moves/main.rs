@@ -1,38 +1,44 @@
-//! A replica set that changes, gains and loses nodes. The steps in `ring::steps` are taken from this model.
+//! An executable model of a replica set that replaces, gains and loses replicas. The steps in
+//! `ring::steps` are taken from this model.
 //!
-//! One key, one replica set, random histories (`world.rs`): clients with old rings, nodes that are down, replicas
-//! replaced before they settled, disks that go back in time. Every read is checked. Each rule (`rules.rs`) can be
-//! broken, and is then caught within a stated number of histories.
+//! One key, one replica set, random histories (`world.rs`): clients with old rings, nodes that are
+//! down, replicas replaced before they settled, disks that go back in time. Every read is checked.
+//! Each rule (`rules.rs`) can be broken, and is then caught within a stated number of histories.
 //!
 //! # Results
 //!
-//! A set is *whole* when each acknowledged quorum write is on a majority of it. Majorities meet, so reads are right in
-//! a whole set; and the next change may begin only in a whole set, because it relies on that. For a set of N replicas,
-//! `maj(N) = N/2 + 1` and `enough(N) = N - maj(N) + 1`.
+//! A set is *whole* when each acknowledged quorum write is on a majority of it. Majorities overlap,
+//! so reads are correct in a whole set. The next change relies on that, and may begin only in a
+//! whole set. For a set of N replicas, `maj(N) = N/2 + 1` and `enough(N) = N - maj(N) + 1`.
 //!
-//! **A move** (N stays): the new replica pulls from enough(N) others after their fence: the set is whole.
+//! **A move** (N stays): the new replica pulls from enough(N) others after their fence, and then
+//! the set is whole.
 //!
 //! **A gain** (N to N+1): for the reads alone the new replica need not pull at all, because
-//! `maj(N+1) - 1 + maj(N) > N`. But the set is then whole at once only if N is even. If N is odd (1 to 2, 3 to 4) it
-//! takes enough(N) = (N+1)/2 fenced replicas. So the rule is the same as for a move: enough(N). The old replicas need
-//! nothing, even when the quorum grows: maj(N+1) of them is no less than maj(N), and meets every old quorum.
+//! `maj(N+1) - 1 + maj(N) > N`. But the set is then whole at once only if N is even. If N is odd (1
+//! to 2, 3 to 4) it takes enough(N) = (N+1)/2 fenced replicas. So the rule is the same as for a
+//! move: enough(N). The old replicas need nothing, even when the quorum grows: maj(N+1) of them is
+//! no less than maj(N), and meets every old quorum.
 //!
-//! **A loss** (N to N-1): reads are right at once, by the same inequality. But if N is odd (3 to 2, 5 to 4) the set is
-//! *not* whole: a write may be on the lost replica and `maj(N) - 1` others, and the next change, of one replica, loses
-//! it. So a loss has a second half. The set *covers*: all its replicas count, and no other may go or move until
-//! maj(N-1) of them have pulled from the lost one, after its fence, or from enough(N) of the old set (themselves
-//! included). If one dies before that, the set may *gain*: the new one pulls from enough of the old set and enough of
-//! the shorter one, and the set is whole. For even N nothing would be needed; the rule is kept the same.
+//! **A loss** (N to N-1): reads are right at once, by the same inequality. But if N is odd (3 to 2,
+//! 5 to 4) the set is *not* whole: a write may be on the lost replica and `maj(N) - 1` others, and
+//! the next change, of one replica, loses it. So a loss has a second half. The set *covers*: all
+//! its replicas count, and no other may go or move until maj(N-1) of them have pulled from the lost
+//! one, after its fence, or from enough(N) of the old set (themselves included). If one dies before
+//! that, the set may *gain*: the new one pulls from enough of the old set and enough of the shorter
+//! one, and the set is whole. For even N nothing would be needed; the rule is kept the same.
 //!
-//! **Retries**: `before` holds each replica set since the last whole one, and a new replica pulls from enough of each,
-//! *by the length of that set*: they differ by one in a gain. It counts itself in sets that it was in.
+//! **Retries**: `before` holds each replica set since the last whole one. A new replica pulls from
+//! enough of each, *by the size of that set*, because sizes differ by one in a gain. It counts
+//! itself in sets that it was in.
 //!
-//! **`one` and `all`** are no majorities. A replica counts there only after it has pulled from each one removed from
-//! its sets (as the sets were then: a node that comes back has a new ID), and only if that one *owed nothing* itself:
-//! pulling from a replica that has not yet pulled from its own predecessor brings nothing that only the predecessor
-//! had. The histories below catch a rule that counts pulls whatever the source owes.
+//! **`one` and `all`** are not majorities. At these levels a replica counts only after it has
+//! pulled from each replica that was removed from its sets (as the sets were then, because a node
+//! that comes back has a new ID). That source must itself have *owed nothing*: a replica that has
+//! not yet pulled from its own predecessor cannot supply what only the predecessor had. The
+//! histories below catch a rule that counts pulls regardless of what the source owes.
 //!
-//! Not here: hints, slots, actors, many keys. The real shards are tested in the simulator.
+//! The model has no hints, slots or actors, and only one key. The simulator tests the real shards.
 
 #[path = "../../../src/core/histories.rs"]
 mod histories;
@@ -75,7 +81,7 @@ fn caught(rule: Rule) -> (Shape, u64) {
 
 #[test]
 fn every_broken_rule_is_caught() {
-    // The others take thousands of histories.
+    // The remaining rules take thousands of histories to catch.
     let most = if histories::all() { u64::MAX } else { 60 };
     for rule in RULES.into_iter().filter(|rule| caught(*rule).1 <= most) {
         let (shape, within) = caught(rule);
@@ -134,7 +140,8 @@ fn sets(of: usize, count: usize) -> impl Iterator<Item = Set> + Clone {
 
 #[test]
 fn the_numbers_are_the_least() {
-    // How many replicas a new one pulls from, so that each quorum write is on a majority of the longer set.
+    // How many replicas a new one pulls from, so that each quorum write is on a majority of the
+    // longer set.
     let gain = |len: usize| {
         let whole = |pulled: usize| {
             sets(len, majority(len)).all(|write| {
@@ -145,7 +152,7 @@ fn the_numbers_are_the_least() {
         (0..=len).find(|pulled| whole(*pulled)).expect("all of them will do")
     };
     assert_eq!([1, 2, 3, 4, 5, 6, 7].map(gain), [1, 0, 2, 0, 3, 0, 4]);
-    // For correct reads of the longer set alone: none.
+    // For correct reads of the longer set alone, the new replica need not pull at all.
     for len in 1..8 {
         let meets = |read: Set| sets(len, majority(len)).all(|write| write.and(read).len() > 0);
         let reads = || sets(len + 1, majority(len + 1));

@@ -1,6 +1,6 @@
 //! Counts of events in histories, which show that something happened.
 
-/// The events of a history: they tell a clean one from an empty one.
+/// The events of a history. They distinguish a correct history from one in which nothing happened.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Outcomes {
     pub reads: usize,

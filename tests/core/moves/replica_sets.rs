@@ -1,8 +1,9 @@
 //! A replica set and the steps that it can be in, with the numbers that make the steps safe.
 //!
-//! Not here: when nodes learn of a set, and the messages (`world.rs`).
+//! `world.rs` models the messages, and when nodes learn of a set.
 
-/// A node, by its place in [`crate::world::World::nodes`]. One that lost its disk is a new node.
+/// A node, by its index in [`crate::world::World::nodes`]. A node that lost its disk counts as a
+/// new node.
 pub type Name = u8;
 
 /// A set of nodes.
@@ -47,8 +48,8 @@ pub fn majority(len: usize) -> usize {
     len / 2 + 1
 }
 
-/// How many fenced replicas of a set a node must pull from to hold every write that a majority of it acknowledged: one
-/// more than a majority leaves out.
+/// How many fenced replicas of a set a node must pull from to hold every write that a majority of
+/// it acknowledged: one more than a majority leaves out.
 pub fn enough(len: usize) -> usize {
     len - majority(len) + 1
 }
@@ -56,14 +57,15 @@ pub fn enough(len: usize) -> usize {
 /// The step that a set is in.
 #[derive(Debug, Clone)]
 pub enum Step {
-    /// None. *Whole*: each acknowledged write is on a majority of the set, by name.
+    /// No change is in progress, and each acknowledged write is on a majority of the set.
     Whole,
     /// Writes go to `incoming` too, which has no vote.
     Prepare { incoming: Name, outgoing: Option<Name> },
-    /// `incoming` is in the set, and counts after it has pulled from enough of each set in `before`.
+    /// `incoming` is in the set, and counts after it has pulled from enough of each set in
+    /// `before`.
     Settle { incoming: Name, before: Vec<Set> },
-    /// `lost` was removed and not replaced. All in the set count, but the set is not whole before a majority of it
-    /// holds what `lost` held.
+    /// `lost` was removed and not replaced. All in the set count, but the set is not whole before a
+    /// majority of it holds what `lost` held.
     Cover { lost: Name, before: Set },
 }
 

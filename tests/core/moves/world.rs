@@ -1,11 +1,12 @@
-//! Nodes, clients that write and read one key, and a leader that changes the replica set: a random history per seed.
+//! Nodes, clients that write and read one key, and a leader that changes the replica set: a random
+//! history per seed.
 //!
 //! A replica's state of the key is two sets of writes, *held* and *covered*. A write carries the
-//! context that its client had read, or none. A replica that lost its disk comes back with a new name, and an old copy
-//! as a head start.
+//! context that its client had read, or none. A replica that lost its disk comes back with a new
+//! name, and with an old copy as a head start.
 //!
-//! Every read is checked: its joined answer covers all writes acknowledged before it began, and shows none that one of
-//! those had seen. Not here: hints, slots, actors; the simulator has them.
+//! Every read is checked: its joined answer covers all writes acknowledged before it began, and
+//! shows none that one of those had seen.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -23,11 +24,11 @@ type Writes = u128;
 struct Debt {
     /// The epoch of the change: an answer counts if its source knew that epoch.
     epoch: usize,
-    /// Each set, with those pulled from.
+    /// Each earlier set, with the members that were pulled from.
     sets: Vec<(Set, Set)>,
     /// Nodes removed from these sets by that epoch: writes that only they hold are on no replica.
     left: Set,
-    /// Nodes pulled from when they owed nothing themselves.
+    /// Nodes that were pulled from while they owed nothing themselves.
     clean: Set,
 }
 
@@ -57,11 +58,13 @@ struct Node {
     epoch: usize,
     held: Writes,
     covered: Writes,
-    /// Whether it counts at `quorum` as a replica.
+    /// Whether the node counts as a replica at `quorum`.
     counts: bool,
     debts: Vec<Debt>,
-    /// Only with [`Rule::Reborn`] broken: its disk went back in time, and these vouched for it since.
+    /// Whether the node's disk was rolled back and it has not caught up. Used only with
+    /// [`Rule::Reborn`] broken.
     doubt: bool,
+    /// The replicas that the node has pulled from since its disk was rolled back.
     vouched: Set,
 }
 
@@ -92,9 +95,9 @@ struct Operation {
     kind: Kind,
     client: usize,
     epoch: usize,
-    /// The writes acknowledged before it began.
+    /// The writes that were acknowledged before the operation began.
     needs: Writes,
-    /// What its client had seen.
+    /// What the operation's client had seen.
     seen: Writes,
     /// Nodes still to reach, the next at the end.
     rest: Vec<Name>,
@@ -112,16 +115,16 @@ pub struct Shape {
     pub reads: Level,
 }
 
-/// Odds in a history: writes that spread anyway hide a broken rule.
+/// The probabilities of a history. They vary, because writes that spread anyway hide a broken rule.
 #[derive(Debug, Clone, Copy)]
 struct Temper {
-    /// How likely a request does not arrive.
+    /// The probability that a request is lost.
     loss: f64,
-    /// How likely an operation goes on to one more replica when it has its level.
+    /// The probability that an operation reaches one more replica after it has met its level.
     spreads: f64,
-    /// How likely a node that could stop or come back is up after that.
+    /// The probability that a randomly picked node is up afterwards.
     wakes: f64,
-    /// How likely a background step tells a node of a newer set.
+    /// The probability that a background step tells a node of a newer set.
     tells: f64,
 }
 
@@ -130,11 +133,11 @@ pub struct World {
     rng: ChaCha8Rng,
     shape: Shape,
     broken: Option<Rule>,
-    /// All nodes ever; one that lost its disk stays here, and never answers again.
+    /// All nodes that ever existed. One that lost its disk stays here, and never answers again.
     nodes: Vec<Node>,
     gone: Set,
     replica_sets: Vec<ReplicaSet>,
-    /// Operations that have not ended.
+    /// The operations in flight.
     flying: Vec<usize>,
     operations: Vec<Operation>,
     acknowledged: Writes,
@@ -583,7 +586,7 @@ impl World {
         self.outcomes.drops += 1;
         let clean = !self.rule(Rule::Clean) || self.owes_nothing(name);
         let node = &mut self.nodes[usize::from(name)];
-        // Its debts stay: it cannot speak for replicas removed before it.
+        // The node's debts stay, because it cannot speak for replicas that were removed before it.
         (node.held, node.covered) = (0, 0);
         for heir in heirs {
             let heir = &mut self.nodes[usize::from(heir)];
@@ -593,7 +596,8 @@ impl World {
 
     // Disks.
 
-    /// A replica comes back with an old copy of its disk. One at a time: a quorum of two tolerates one lost disk.
+    /// A replica comes back with an old copy of its disk. One at a time: a quorum of two tolerates
+    /// one lost disk.
     fn roll_back(&mut self) {
         let Some((name, old)) = self.backups.choose(&mut self.rng).cloned() else { return };
         let replica_set = &self.replica_sets[self.latest()];
@@ -614,7 +618,8 @@ impl World {
         }
     }
 
-    /// Only where a node keeps its name with an old disk: it pulls from enough others, and counts again.
+    /// Lets a node that kept its name with an old disk pull from another replica. It counts again
+    /// once it has pulled from enough.
     fn vouch(&mut self) {
         let name = self.anybody();
         let Some(node) = self.node(name).cloned() else { return };
