@@ -206,7 +206,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn varints_come_back(value: u64) {
+        fn varints_round_trip(value: u64) {
             let mut bytes = Vec::new();
             bytes.put_varint(value);
             let mut reader = Reader::new(&bytes);

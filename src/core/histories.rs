@@ -24,7 +24,7 @@ pub(crate) fn some_of(seeds: Range<u64>) -> Range<u64> {
 }
 
 /// The stride through a long series of fault positions: 1 to try them all, or more to try a sample.
-#[allow(dead_code, reason = "not every test that includes this file has such a row")]
+#[allow(dead_code, reason = "not every test that includes this file has such a series")]
 pub(crate) fn step() -> usize {
     if all() { 1 } else { 11 }
 }

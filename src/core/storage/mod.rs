@@ -55,7 +55,7 @@ pub use files::disk::{
     free_bytes, key_file_bytes, lacks_room,
 };
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
-pub use files::notes::MetaFiles;
+pub use files::meta_files::MetaFiles;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::expiries::Expiry;
 pub use log::checkpoint::Counters;

@@ -96,8 +96,10 @@ fn counters(store: &mut Store<RealDisk>) -> BTreeMap<Key, u64> {
     let entries: Vec<_> =
         slots.into_iter().flat_map(|slot| store.walk(slot, None).collect::<Vec<_>>()).collect();
     let mut read = |((_, key), entry): (Position, Entry<ValuePointer>)| {
-        let [(dot, place)] = entry.values() else { panic!("{key}: {entry:?}") };
-        let Ok(ReadResult::Now(value)) = store.read(*place) else { panic!("{key} is unreadable") };
+        let [(dot, pointer)] = entry.values() else { panic!("{key}: {entry:?}") };
+        let Ok(ReadResult::Now(value)) = store.read(*pointer) else {
+            panic!("{key} is unreadable")
+        };
         assert!(value.bytes.iter().all(|byte| *byte == dot.counter as u8));
         (key, dot.counter)
     };
@@ -264,7 +266,7 @@ fn a_log_without_some_inner_segments_is_copied_and_checked() {
 }
 
 #[test]
-fn each_damaged_place_is_named_with_its_keys() {
+fn each_damaged_location_is_reported_with_its_keys() {
     let home = tempfile::tempdir().expect("a directory");
     written(home.path());
     let log = home.path().join("shard-0");
@@ -290,8 +292,8 @@ fn each_damaged_place_is_named_with_its_keys() {
         flipped[3] ^= 1;
         fs::write(&third, flipped).expect("written");
     });
-    let places: Vec<_> = found.iter().map(|it| (it.file.as_str(), it.offset as usize)).collect();
-    assert_eq!(places, [(&*names[1], starts[1]), (&*names[1], starts[4]), (&*names[2], 0)]);
+    let offsets: Vec<_> = found.iter().map(|it| (it.file.as_str(), it.offset as usize)).collect();
+    assert_eq!(offsets, [(&*names[1], starts[1]), (&*names[1], starts[4]), (&*names[2], 0)]);
     assert_eq!(found.iter().map(|it| it.keys.len()).collect::<Vec<_>>(), [1, 1, 0], "{found:?}");
 
     let found = damage(&|| {
@@ -334,7 +336,7 @@ fn a_broken_batch_costs_all_its_keys_unless_there_is_a_key_file() {
     fs::write(&segment, bytes).expect("written");
     let lost = || {
         let damage = check_log(home.path(), Batch(0)).expect("it can be read").damage;
-        damage.iter().map(|place| place.keys.len()).collect::<Vec<_>>()
+        damage.iter().map(|damage| damage.keys.len()).collect::<Vec<_>>()
     };
     assert_eq!(lost(), [9]);
     fs::write(home.path().join(names::key_file(1)), keys).expect("written");
@@ -412,9 +414,9 @@ fn a_restore_that_fails_leaves_nothing() {
     fs::write(&last, &whole).expect("written");
     for data in [&new, &empty] {
         put_back(data).expect("the backup is whole");
-        let replica = |path: &Path| fs::metadata(path).map(|found| (found.uid(), found.gid())).ok();
+        let owner = |path: &Path| fs::metadata(path).map(|found| (found.uid(), found.gid())).ok();
         for path in [data.join("node.note"), data.join("shard-0/checkpoint-1.note")] {
-            assert_eq!(replica(&path), replica(&home.path().join("data/shard-0")));
+            assert_eq!(owner(&path), owner(&home.path().join("data/shard-0")));
         }
         assert_eq!(
             MetaFiles::read(data, "node").expect("whole").as_deref(),

@@ -200,7 +200,7 @@ fn a_log_stays_within_twice_its_live_data_and_a_few_segments() {
         compact(&mut store, &mut writer);
         assert_eq!(state(&mut store), writer.state);
         let (mut again, _) = open(&disk);
-        assert!(!again.is_compacting(), "a start finds as much dead data as the process before");
+        assert!(!again.is_compacting(), "a start finds as much garbage as the process before");
         assert_eq!(state(&mut again), writer.state);
     }
 }
@@ -279,7 +279,7 @@ fn put_value(store: &mut Store<MemoryDisk>, key: &str, counter: u64, meta: Meta,
     make_ahead(store);
 }
 
-pub fn place(store: &Store<MemoryDisk>, key: &str) -> ValuePointer {
+pub fn pointer(store: &Store<MemoryDisk>, key: &str) -> ValuePointer {
     let key = Key::new("default", key.as_bytes()).expect("a key");
     let entry = store.entry(Token::of(&key).slot(), &key).expect("it was put");
     entry.values()[0].1
@@ -305,14 +305,14 @@ fn a_moved_value_is_as_old_as_it_was() {
     drop(store);
     let (mut store, _) = open(&disk);
     put(&mut store, "new", 2);
-    let before = [place(&store, "old"), place(&store, "new")];
+    let before = [pointer(&store, "old"), pointer(&store, "new")];
     for counter in 3..400 {
         put(&mut store, "other", counter);
         compact_as(&mut store, &Counters::default());
     }
-    let after = [place(&store, "old"), place(&store, "new")];
+    let after = [pointer(&store, "old"), pointer(&store, "new")];
     assert!(before.iter().zip(after).all(|(before, after)| before.segment < after.segment));
-    assert_eq!(after.map(|place| store.is_new(place)), [false, true]);
+    assert_eq!(after.map(|pointer| store.is_new(pointer)), [false, true]);
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn a_directory_of_format_2_opens() {
 }
 
 #[test]
-fn a_value_that_rotted_is_moved_as_it_is_and_a_hint_is_named() {
+fn a_corrupt_value_is_moved_unchanged_and_a_corrupt_hint_is_reported() {
     let disk = MemoryDisk::new(0);
     let (mut store, _) = open(&disk);
     put(&mut store, "old", 1);
@@ -360,8 +360,8 @@ fn a_value_that_rotted_is_moved_as_it_is_and_a_hint_is_named() {
     let hint = store.stage_hint(4, slot, &key, delta);
     settle(&mut store);
     let hinted = store.hint(hint).expect("it is kept").delta.values[0].1;
-    for place in [place(&store, "old"), hinted] {
-        disk.flip(&format!("{:08}.seg", place.segment), 8 * u64::from(place.offset + 50));
+    for pointer in [pointer(&store, "old"), hinted] {
+        disk.flip(&format!("{:08}.seg", pointer.segment), 8 * u64::from(pointer.offset + 50));
     }
     (2..60).for_each(|counter| put(&mut store, "other", counter));
     let mut named = None;
@@ -376,16 +376,16 @@ fn a_value_that_rotted_is_moved_as_it_is_and_a_hint_is_named() {
         make_ahead(&mut store);
     }
     assert_eq!(named, Some(hint));
-    let moved = place(&store, "old");
+    let moved = pointer(&store, "old");
     assert!(moved.segment > 2 && store.read(moved).is_err());
     let original = Value { bytes: vec![b'x'; 900].into(), ..Value::default() };
     assert!(!store.repair_value(moved, &original), "its new batch is valid as it is");
-    assert!(place(&open(&disk).0, "old") == moved, "the log opens");
+    assert!(pointer(&open(&disk).0, "old") == moved, "the log opens");
 }
 
 /// A bad sector under the only copy of a value must not block compaction for ever.
 #[test]
-fn what_the_disk_never_returns_is_given_up_after_some_tries() {
+fn an_unreadable_value_is_given_up_after_some_attempts() {
     for is_hint in [false, true] {
         let disk = MemoryDisk::new(0);
         let (mut store, _) = open(&disk);
@@ -419,9 +419,9 @@ fn what_the_disk_never_returns_is_given_up_after_some_tries() {
         assert!(!store.is_compacting(), "the log was emptied");
         assert_eq!((tries, dropped), (if is_hint { 10 } else { 9 }, hint));
         if !is_hint {
-            let moved = place(&store, "old");
+            let moved = pointer(&store, "old");
             assert!(moved.segment > 2 && store.read(moved).is_err(), "it is known to be damaged");
-            assert!(place(&open(&disk).0, "old") == moved, "the log opens");
+            assert!(pointer(&open(&disk).0, "old") == moved, "the log opens");
         }
     }
 }

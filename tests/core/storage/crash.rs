@@ -69,7 +69,7 @@ struct Run {
     /// The highest batch that was reported synced.
     reported: u64,
     /// The log end for the restore-detection file.
-    page: Option<LogEnd>,
+    recorded_end: Option<LogEnd>,
     /// The highest batch whose data may have been sent to other nodes.
     left: u64,
 }
@@ -82,8 +82,8 @@ fn run(
     (seed, rounds): (u64, u32),
     dies: Option<&MemoryDisk>,
 ) -> Run {
-    let dead = || dies.is_some_and(MemoryDisk::fault_reached);
-    let mut end = Run { page: Some(store.end()), ..Run::default() };
+    let has_died = || dies.is_some_and(MemoryDisk::fault_reached);
+    let mut end = Run { recorded_end: Some(store.end()), ..Run::default() };
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut jobs: VecDeque<SyncJob<_>> = VecDeque::new();
     let mut segment = None;
@@ -92,12 +92,12 @@ fn run(
             writer.change(store);
         }
         let flushed = store.flush();
-        if dead() {
+        if has_died() {
             return Run { reported: store.synced().0, ..end };
         }
         // Record the log's end, as a driver does before it sends anything.
         let whole = !store.unwritten() && store.poisoned().is_none();
-        end.page = whole.then(|| store.end());
+        end.recorded_end = whole.then(|| store.end());
         end.left = store.open_batch().0 - 1;
         match flushed {
             Ok(job) => jobs.extend(job),
@@ -110,7 +110,7 @@ fn run(
         {
             store.on_segment(job.run());
         }
-        while !dead() && jobs.len() > rng.random_range(0..4) {
+        while !has_died() && jobs.len() > rng.random_range(0..4) {
             let job = jobs.pop_front().expect("there is one");
             let synced: Result<Vec<()>, _> = job.handles.iter().map(SyncHandle::sync).collect();
             match synced {
@@ -118,7 +118,7 @@ fn run(
                 Err(error) => store.poison(error.to_string()),
             }
         }
-        if dead() || store.poisoned().is_some() {
+        if has_died() || store.poisoned().is_some() {
             break;
         }
     }
@@ -129,7 +129,7 @@ fn run(
 fn check(disk: &MemoryDisk, writer: &Writer, run: &Run) -> (Store<MemoryDisk>, u64) {
     let (mut store, opened) = Store::open(disk.clone(), SMALL).expect("a crash is no damage");
     let (last, reported) = (opened.batches, run.reported);
-    if run.page == Some(store.end()) {
+    if run.recorded_end == Some(store.end()) {
         assert!(
             last >= run.left,
             "a dot of batch {} is out there and would be given again",
@@ -161,7 +161,7 @@ fn every_call_of_a_write_sequence_may_fail() {
                     Err(_) => Run::default(),
                     Ok((mut store, _)) => {
                         let end = run(&mut store, &mut writer, (seed, 25), crash.dies(&disk));
-                        kept += u64::from(end.page == Some(store.end()));
+                        kept += u64::from(end.recorded_end == Some(store.end()));
                         let waits = store.unwritten() && store.poisoned().is_none();
                         if waits && matches!(crash, Crash::FailOnce) {
                             assert_eq!(state(&mut store), writer.state, "it is read all the same");
@@ -183,7 +183,7 @@ fn every_call_of_a_write_sequence_may_fail() {
                 let end = run(&mut store, &mut writer, (seed + 1, 8), None);
                 drop(store);
                 disk.power_loss();
-                check(&disk, &writer, &Run { page: None, ..end });
+                check(&disk, &writer, &Run { recorded_end: None, ..end });
                 n += step() as u64;
             }
             assert!(n > 30, "only {n} calls were tried: {crash:?} {seed}");
@@ -211,7 +211,7 @@ fn every_call_of_a_recovery_may_fail() {
                     writer.change(&mut store);
                     append(&mut store);
                 }
-                (end.page, end.left) = (Some(store.end()), store.open_batch().0 - 1);
+                (end.recorded_end, end.left) = (Some(store.end()), store.open_batch().0 - 1);
                 drop(store);
                 if seed % 2 == 0 {
                     disk.power_loss()

@@ -60,7 +60,7 @@ fn every_bit_that_flips_in_a_synced_batch_is_damage_and_nothing_is_touched() {
 }
 
 #[test]
-fn damage_is_told_with_what_was_lost_and_what_was_not() {
+fn damage_is_reported_with_what_was_lost_and_what_was_not() {
     let disk = MemoryDisk::new(0);
     let (mut store, _) = Store::open(disk.clone(), SMALL).expect("it is empty");
     let dots = |counter| DotSet::of(Dot::new(Actor::new(1, 1), counter));
@@ -116,17 +116,17 @@ fn every_bit_that_flips_in_the_tail_cuts_it() {
 fn a_flipped_bit_never_reaches_a_reader() {
     let (disk, _) = written(3);
     let (mut store, _) = open(&disk).expect("nothing is wrong");
-    let places: Vec<_> = store
+    let pointers: Vec<_> = store
         .slots()
         .flat_map(|slot| store.walk(slot, None).collect::<Vec<_>>())
         .flat_map(|(_, entry)| entry.values().to_vec())
-        .map(|(_, place)| place)
+        .map(|(_, pointer)| pointer)
         .collect();
-    assert!(places.len() > 3);
-    for place in places {
-        for bit in u64::from(place.offset) * 8..u64::from(place.offset + place.len) * 8 {
+    assert!(pointers.len() > 3);
+    for pointer in pointers {
+        for bit in u64::from(pointer.offset) * 8..u64::from(pointer.offset + pointer.len) * 8 {
             disk.flip(FIRST, bit);
-            let refused = store.read(place);
+            let refused = store.read(pointer);
             assert!(matches!(refused, Err(StoreError::Damaged { .. })), "{refused:?}");
             disk.flip(FIRST, bit);
         }
@@ -134,27 +134,27 @@ fn a_flipped_bit_never_reaches_a_reader() {
 }
 
 #[test]
-fn a_value_that_rotted_is_put_right_where_it_lies_and_the_log_opens() {
+fn a_corrupt_value_is_repaired_in_place_and_the_log_opens() {
     let (disk, _) = written(3);
     let (mut store, _) = open(&disk).expect("nothing is wrong");
     let slot = store.slots().next().expect("there are some");
     let mut values = Vec::new();
     for (_, entry) in store.occupied().flat_map(|slot| store.walk(slot, None)).collect::<Vec<_>>() {
-        for (_, place) in entry.values() {
-            let Ok(ReadResult::Now(value)) = store.read(*place) else { panic!("it is there") };
-            values.push((*place, value));
+        for (_, pointer) in entry.values() {
+            let Ok(ReadResult::Now(value)) = store.read(*pointer) else { panic!("it is there") };
+            values.push((*pointer, value));
         }
     }
     assert!(values.len() > 3);
     let whole = disk.contents();
-    for (at, (place, value)) in values.iter().enumerate() {
-        for bit in u64::from(place.offset) * 8..u64::from(place.offset + place.len) * 8 {
+    for (at, (pointer, value)) in values.iter().enumerate() {
+        for bit in u64::from(pointer.offset) * 8..u64::from(pointer.offset + pointer.len) * 8 {
             disk.flip(FIRST, bit);
             let corrupt = disk.contents();
             let (_, another) = &values[(at + 1) % values.len()];
-            assert!(!store.repair_value(*place, another), "that is not what lay there");
+            assert!(!store.repair_value(*pointer, another), "that is not what lay there");
             assert_eq!(disk.contents(), corrupt);
-            assert!(store.repair_value(*place, value));
+            assert!(store.repair_value(*pointer, value));
             assert_eq!(disk.contents(), whole);
         }
     }
@@ -212,7 +212,7 @@ fn a_segment_that_is_missing_or_another_is_damage() {
     });
     assert!(matches!(foreign, Err(StoreError::Foreign { .. })), "{foreign:?}");
     let beside = with(&|files| drop(files.insert("thesis.txt".to_owned(), vec![1, 2, 3])));
-    assert!(beside.is_ok(), "other files are nobody's business");
+    assert!(beside.is_ok(), "other files are ignored");
 }
 
 #[test]

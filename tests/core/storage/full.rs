@@ -12,7 +12,7 @@ use crate::{SMALL, histories, make_ahead, open, settle};
 /// writes to existing segments.
 #[test]
 fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
-    let mut mended = 0;
+    let mut repaired = 0;
     for seed in 0..40 {
         let disk = MemoryDisk::new(seed);
         let (mut store, _) = open(&disk);
@@ -39,7 +39,7 @@ fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
             assert!(batches >= acknowledged, "{acknowledged} batches were acknowledged");
             assert_eq!(state(&mut again), writer.at[&batches]);
             settle(&mut again);
-            mended += u64::from(again.synced().0 < batches);
+            repaired += u64::from(again.synced().0 < batches);
             killed.make_room();
             settle(&mut again);
             assert_eq!((again.append_blocked(), again.synced().0), (None, batches));
@@ -49,13 +49,16 @@ fn a_write_that_finds_no_room_waits_for_it_and_loses_nothing() {
 
             disk.make_room();
             settle(&mut store);
-            assert!(!store.unwritten() && store.no_room_for(0).is_none(), "nobody restarted it");
+            assert!(
+                !store.unwritten() && store.no_room_for(0).is_none(),
+                "it recovers without a restart"
+            );
         }
         drop(store);
         disk.power_loss();
         assert_eq!(state(&mut open(&disk).0), writer.state);
     }
-    assert!(mended > 40, "only {mended} logs were opened that had to be mended later");
+    assert!(repaired > 40, "only {repaired} logs were opened that had to be mended later");
 }
 
 /// If the rename succeeds and the fsync of the directory fails, the segment exists although its
@@ -113,8 +116,8 @@ fn a_disk_that_fills_with_old_data_takes_values_again_by_itself() {
             let mut steps = 0;
             while !offer(&mut store, counter) {
                 (refused, steps) = (refused + 1, steps + 1);
-                let books = (store.log_bytes(), disk.used(), store.low_space().map(str::to_owned));
-                assert!(steps < 300, "seed {seed}: no value is taken after {counter}: {books:?}");
+                let usage = (store.log_bytes(), disk.used(), store.low_space().map(str::to_owned));
+                assert!(steps < 300, "seed {seed}: no value is taken after {counter}: {usage:?}");
                 tidy(&mut store);
             }
             counter += 1;

@@ -41,10 +41,10 @@ fn write(store: &mut Store<MemoryDisk>) {
     store.stage_entry(slot, &tea, &[dot(1, 1)], &[], entry(vec![(dot(1, 1), put(b"green"))]));
     store.stage_entry(odd_slot, &odd, &[dot(2, 1)], &[], entry(vec![(dot(2, 1), put(b"\n"))]));
     settle(store);
-    let [(first, place)] = *store.entry(slot, &tea).expect("it was put").values() else {
+    let [(first, pointer)] = *store.entry(slot, &tea).expect("it was put").values() else {
         panic!("one value was put")
     };
-    let both = vec![(first, Body::Kept(place)), (dot(2, 7), put(&[b'x'; 40]))];
+    let both = vec![(first, Body::Kept(pointer)), (dot(2, 7), put(&[b'x'; 40]))];
     let residual = DotSet::of(dot(3, 9));
     store.stage_entry(slot, &tea, &[dot(2, 7)], &[], Entry::from_parts(both, residual));
     store.stage_entry(odd_slot, &odd, &[dot(1, 4), dot(2, 2)], &[], Entry::default());
@@ -88,7 +88,7 @@ pub fn golden(path: &str, found: &[u8]) {
 }
 
 #[test]
-fn all_records_in_words() {
+fn the_dump_shows_every_kind_of_record() {
     let (disk, _) = written();
     let mut words = Vec::new();
     for (name, bytes) in disk.contents() {
@@ -98,7 +98,7 @@ fn all_records_in_words() {
 }
 
 #[test]
-fn a_torn_segment_in_words() {
+fn the_dump_accounts_for_a_torn_batch() {
     let (disk, _) = written();
     let (name, mut bytes) = disk.contents().pop_first().expect("the first segment");
     let second = (8..).step_by(8).find(|at| bytes[*at..].starts_with(b"RDov")).expect("a batch");
@@ -131,7 +131,7 @@ pub fn fixture_store(version: u16) -> (Store<RealDisk>, TempDir) {
         std::fs::write(dir.path().join(name), bytes).expect("a copy");
     }
     golden(&format!("fixtures/storage-v{version}.dump"), &words);
-    let disk = RealDisk::open(dir.path()).expect("nobody else has it");
+    let disk = RealDisk::open(dir.path()).expect("it is not locked");
     let (store, opened) = Store::open(disk, TINY).expect("it opens");
     assert_eq!(opened.torn_bytes, 0);
     (store, dir)
@@ -150,7 +150,7 @@ fn a_real_directory_is_the_same_after_reopening() {
     let big = value(&vec![7; ringdove::key::VALUE_BYTES_MAX], DotSet::EMPTY);
     let mut before = None;
     for actor_nonce in 1..=3 {
-        let disk = RealDisk::open(dir.path()).expect("nobody else has it");
+        let disk = RealDisk::open(dir.path()).expect("it is not locked");
         // A value of 8 MiB is larger than the segments asked for here.
         let (mut store, opened) = Store::open(disk, TINY).expect("it opens");
         assert_eq!((opened.batches, opened.torn_bytes), (actor_nonce - 1, 0));

@@ -26,7 +26,7 @@ fn log(seed: u64) -> (MemoryDisk, Writer) {
 }
 
 #[test]
-fn a_log_opens_the_same_with_all_some_or_none_of_them() {
+fn a_log_opens_the_same_with_all_some_or_no_key_files() {
     for seed in histories::some_of(0..40) {
         let (disk, writer) = log(seed);
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -46,7 +46,7 @@ fn a_log_opens_the_same_with_all_some_or_none_of_them() {
 /// The later segments may lose all their unsynced data, so that the log ends in a segment with a
 /// key file.
 #[test]
-fn nothing_is_appended_to_a_segment_that_has_one() {
+fn nothing_is_appended_to_a_segment_that_has_a_key_file() {
     for seed in histories::some_of(0..40) {
         let (disk, mut writer) = log(seed);
         let before = disk.contents();
@@ -74,7 +74,7 @@ fn nothing_is_appended_to_a_segment_that_has_one() {
 }
 
 #[test]
-fn a_damaged_one_is_written_again() {
+fn a_damaged_key_file_is_written_again() {
     let (disk, _) = log(0);
     let name = &keyed(&disk)[1];
     let whole = disk.contents().remove(name);

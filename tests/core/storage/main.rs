@@ -4,7 +4,6 @@
 mod compaction;
 mod crash;
 mod damage;
-mod deadest;
 mod full;
 mod golden;
 #[path = "../../../src/core/histories.rs"]
@@ -13,6 +12,7 @@ mod keys;
 mod oracle;
 mod renewals;
 mod salvage;
+mod victims;
 
 use oracle::{Writer, state};
 use rand::rngs::ChaCha8Rng;
@@ -147,7 +147,7 @@ fn a_record_may_be_larger_than_the_segment_that_is_ready() {
 }
 
 #[test]
-fn a_kept_life_counts_above_all_that_it_ever_wrote() {
+fn a_kept_actor_id_continues_above_every_counter_that_it_wrote() {
     let disk = MemoryDisk::new(0);
     let (mut store, _) = open(&disk);
     let [slot, other] = [1, 2].map(|number| Slot::new(number).expect("a slot"));
@@ -163,9 +163,9 @@ fn a_kept_life_counts_above_all_that_it_ever_wrote() {
     drop(store);
     let options = Options { last_actor_nonce: Some(actor_nonce), ..SMALL };
     let (mut store, _) = Store::open(disk.clone(), options).expect("it opens");
-    assert_eq!(store.end(), end, "opening changes nothing that a page says");
+    assert_eq!(store.end(), end, "opening changes nothing that the restore-detection file records");
     assert_eq!(store.minted_by(actor_nonce), [(slot, 5), (other, 8)].into());
-    assert!(store.minted_by(before).is_empty(), "nobody may go on under another life");
+    assert!(store.minted_by(before).is_empty(), "no counters are offered for another actor ID");
     store.stage_clock(slot, &DotSet::of(dot(actor_nonce, 6)));
     settle(&mut store);
     assert_ne!(store.end(), end);
@@ -207,7 +207,10 @@ fn a_full_disk_says_so_before_anything_is_staged_and_recovers_by_itself() {
     let (mut store, _) = open(&disk);
     assert_eq!(state(&mut store), full, "a full disk is opened and read");
     disk.heal();
-    assert!(make_ahead(&mut store) && store.no_room_for(500).is_none(), "nobody restarted it");
+    assert!(
+        make_ahead(&mut store) && store.no_room_for(500).is_none(),
+        "it recovers without a restart"
+    );
     put(&mut store, written + 1);
     settle(&mut store);
     let after = state(&mut store);
@@ -255,23 +258,23 @@ fn reads_that_come_later_give_what_was_stored_then() {
     let (mut store, _) = open(&disk);
     let mut writer = Writer::new(5, 300);
     (0..10).for_each(|_| writer.change(&mut store));
-    let places = |store: &Store<MemoryDisk>| -> Vec<ValuePointer> {
+    let pointers = |store: &Store<MemoryDisk>| -> Vec<ValuePointer> {
         let slots: Vec<Slot> = store.slots().collect();
         let entries = slots.into_iter().flat_map(|slot| store.walk(slot, None));
-        entries.flat_map(|(_, entry)| entry.values().to_vec()).map(|(_, place)| place).collect()
+        entries.flat_map(|(_, entry)| entry.values().to_vec()).map(|(_, pointer)| pointer).collect()
     };
-    let places = places(&store);
-    assert!(places.len() > 2);
+    let pointers = pointers(&store);
+    assert!(pointers.len() > 2);
     let mut staged = Vec::new();
-    for place in &places {
-        match store.read(*place).expect("it is in memory") {
+    for pointer in &pointers {
+        match store.read(*pointer).expect("it is in memory") {
             ReadResult::Now(value) => staged.push(value),
             ReadResult::Later(_) => panic!("what is not written yet needs no disk"),
         }
     }
     settle(&mut store);
-    for (place, staged) in places.into_iter().zip(staged) {
-        let ReadResult::Later(ticket) = store.read(place).expect("it is asked for") else {
+    for (pointer, staged) in pointers.into_iter().zip(staged) {
+        let ReadResult::Later(ticket) = store.read(pointer).expect("it is asked for") else {
             panic!("this disk makes every read wait")
         };
         // The log grows while the read is in flight.

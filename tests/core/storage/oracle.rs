@@ -24,7 +24,7 @@ pub struct State {
     pub hints: BTreeMap<HintId, (u16, u16, Vec<u8>, Delta<Value>)>,
     pub deletes: BTreeMap<(u16, Dot), Vec<u8>>,
     pub marks: BTreeMap<u16, DotSet>,
-    pub dead: RetiredActors,
+    pub retired: RetiredActors,
     pub refused: BTreeSet<Actor>,
 }
 
@@ -60,8 +60,8 @@ impl State {
 }
 
 /// Reads a value, and completes the read if it is asynchronous.
-fn try_read<D: TestDisk>(store: &mut Store<D>, place: ValuePointer) -> Result<Value, StoreError> {
-    match store.read(place)? {
+fn try_read<D: TestDisk>(store: &mut Store<D>, pointer: ValuePointer) -> Result<Value, StoreError> {
+    match store.read(pointer)? {
         ReadResult::Now(value) => Ok(value),
         ReadResult::Later(ticket) => {
             let due = store.disk_mut().due();
@@ -84,14 +84,14 @@ pub fn state<D: TestDisk>(store: &mut Store<D>) -> State {
 pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
     let mut corrupt = BTreeSet::new();
     let mut intact = |store: &mut Store<D>, values: &[(Dot, ValuePointer)]| {
-        let values = values.iter().map(|(dot, place)| (*dot, try_read(store, *place).ok()));
+        let values = values.iter().map(|(dot, pointer)| (*dot, try_read(store, *pointer).ok()));
         let values: Vec<_> = values.collect();
         corrupt.extend(values.iter().filter(|(_, value)| value.is_none()).map(|(dot, _)| *dot));
         let values = values.into_iter().filter_map(|(dot, value)| Some((dot, value?)));
         values.collect::<Vec<_>>()
     };
-    let mut state = State { dead: store.retired().clone(), ..State::default() };
-    state.refused.extend(doomed().filter(|actor| store.refuses(*actor)));
+    let mut state = State { retired: store.retired().clone(), ..State::default() };
+    state.refused.extend(actors_to_retire().filter(|actor| store.refuses(*actor)));
     let slots: Vec<Slot> = store.slots().collect();
     let (mut keys, mut expiring) = (0, 0);
     for slot in slots {
@@ -100,7 +100,10 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
         let walked: Vec<_> = store.walk(slot, None).collect();
         assert!(walked.is_sorted_by(|a, b| a.0 < b.0), "a walk is in (token, key) order");
         let values = walked.iter().flat_map(|(_, entry)| entry.values());
-        assert_eq!(store.bytes(slot), values.map(|(_, place)| u64::from(place.len)).sum::<u64>());
+        assert_eq!(
+            store.bytes(slot),
+            values.map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>()
+        );
         for ((token, key), entry) in walked {
             assert_eq!(store.entry(slot, &key).as_ref(), Some(&entry));
             keys += u64::from(!entry.values().is_empty());
@@ -135,7 +138,7 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
 }
 
 /// The actor IDs that the tests retire. Two of them also appear in writes.
-fn doomed() -> impl Iterator<Item = Actor> {
+fn actors_to_retire() -> impl Iterator<Item = Actor> {
     [(9, 1), (5, 5), (3, 77), (6, 6)]
         .into_iter()
         .map(|(member, actor_nonce)| Actor::new(member, actor_nonce))
@@ -178,7 +181,7 @@ impl Writer {
             store.keep_together(self.rng.random_range(0..4000));
         }
         match self.rng.random_range(0..12) {
-            10 => self.bury(store),
+            10 => self.retire(store),
             0..=4 => self.put(store),
             5 => self.drop_sibling(store),
             6 => self.remove(store),
@@ -219,8 +222,8 @@ impl Writer {
 
     fn context(&mut self) -> DotSet {
         if self.rng.random_bool(0.2) {
-            let closed = self.rng.random_range(0..=self.state.dead.count());
-            return DotSet::of_retired(closed, &self.state.dead);
+            let closed = self.rng.random_range(0..=self.state.retired.count());
+            return DotSet::of_retired(closed, &self.state.retired);
         }
         let count = self.rng.random_range(0..3);
         let dot = |rng: &mut ChaCha8Rng| Dot::new(Actor::new(9, 1), rng.random_range(1..9));
@@ -233,7 +236,7 @@ impl Writer {
         let before = store.entry(slot, &key).unwrap_or_default();
         let (mut held, _) = self.state.entries.remove(&at).unwrap_or_default();
         let mut bodies: Vec<(Dot, Body)> =
-            before.values().iter().map(|(dot, place)| (*dot, Body::Kept(*place))).collect();
+            before.values().iter().map(|(dot, pointer)| (*dot, Body::Kept(*pointer))).collect();
         if self.rng.random_bool(0.5) || held.len() > 4 {
             held.clear();
             bodies.clear();
@@ -271,8 +274,8 @@ impl Writer {
     fn drop_sibling(&mut self, store: &mut Store<MemoryDisk>) {
         let (slot, key) = self.key();
         let before = store.entry(slot, &key).unwrap_or_default();
-        let [(dot, place), _, ..] = *before.values() else { return self.put(store) };
-        let entry = Entry::from_parts(vec![(dot, Body::Kept(place))], DotSet::EMPTY);
+        let [(dot, pointer), _, ..] = *before.values() else { return self.put(store) };
+        let entry = Entry::from_parts(vec![(dot, Body::Kept(pointer))], DotSet::EMPTY);
         store.stage_entry(slot, &key, &[], &[], entry);
         let at = (slot.number(), Token::of(&key), key.as_bytes().to_vec());
         let (held, residual) = self.state.entries.get_mut(&at).expect("the store has it");
@@ -307,21 +310,23 @@ impl Writer {
     }
 
     /// Takes one random step of retiring an actor ID, or resets a slot.
-    fn bury(&mut self, store: &mut Store<MemoryDisk>) {
+    fn retire(&mut self, store: &mut Store<MemoryDisk>) {
         let (slot, _) = self.key();
         let number = slot.number();
-        let next: Vec<Actor> =
-            doomed().filter(|actor| !self.state.dead.contains(*actor)).take(1).collect();
+        let next: Vec<Actor> = actors_to_retire()
+            .filter(|actor| !self.state.retired.contains(*actor))
+            .take(1)
+            .collect();
         match self.rng.random_range(0..8) {
             0..=1 => {
                 let next = next.last().copied().unwrap_or(Actor::new(7, 7));
                 store.stage_refused(next);
-                self.state.refused.extend(doomed().filter(|actor| *actor == next));
+                self.state.refused.extend(actors_to_retire().filter(|actor| *actor == next));
             }
             2 => {
                 store.stage_retired(&next);
                 self.state.refused.retain(|actor| !next.contains(actor));
-                self.state.dead = self.state.dead.and(next).expect("each once");
+                self.state.retired = self.state.retired.and(next).expect("each once");
             }
             3 => {
                 store.stage_slot_reset(slot);
@@ -331,7 +336,7 @@ impl Writer {
                 self.state.marks.remove(&number);
             }
             _ => {
-                let folded = DotSet::of_retired(self.state.dead.count(), &self.state.dead);
+                let folded = DotSet::of_retired(self.state.retired.count(), &self.state.retired);
                 if !folded.is_empty() {
                     store.stage_clock(slot, &folded);
                     self.state.clocks.entry(number).or_default().union(&folded);

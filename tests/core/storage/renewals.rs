@@ -6,7 +6,7 @@ use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::storage::{Body, Counters, Disk, MemoryDisk, Store, salvage};
 
-use crate::compaction::{compact_as, place, put, put_for, put_sized};
+use crate::compaction::{compact_as, pointer, put, put_for, put_sized};
 use crate::golden::{fixture_store, golden};
 use crate::{SMALL, open, settle};
 
@@ -28,7 +28,7 @@ fn renewals(counter: u64, deadline: Option<u64>) -> Renewals {
 fn renew(store: &mut Store<MemoryDisk>, name: &str, renewals: Renewals) {
     let (key, dots) = (key(name), Vec::from_iter(renewals.dots()));
     let slot = Token::of(&key).slot();
-    let entry = store.entry(slot, &key).unwrap_or_default().map(|_, place| Body::Kept(place));
+    let entry = store.entry(slot, &key).unwrap_or_default().map(|_, pointer| Body::Kept(pointer));
     store.stage_entry(slot, &key, &dots, &[], entry.with_renewals(renewals));
     settle(store);
 }
@@ -78,12 +78,12 @@ fn renewals_outlive_restarts_compactions_and_a_salvage() {
     let saved = MemoryDisk::new(0);
     salvage(&mut disk.copy(0), saved.clone(), SMALL).expect("nothing is damaged");
     check(&open(&saved).0);
-    let before = place(&store, "longer");
+    let before = pointer(&store, "longer");
     for counter in 10..400 {
         put(&mut store, "other", counter);
         compact_as(&mut store, &Counters::default());
     }
-    assert!(place(&store, "longer").segment > before.segment, "it was not moved");
+    assert!(pointer(&store, "longer").segment > before.segment, "it was not moved");
     check(&store);
     check(&open(&disk.copy(0)).0);
 }

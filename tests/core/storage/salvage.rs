@@ -91,7 +91,7 @@ fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, Sa
 }
 
 #[test]
-fn what_is_saved_is_true_and_all_that_whole_batches_say() {
+fn salvage_saves_only_correct_data_and_all_that_is_in_intact_batches() {
     let (mut kept, mut dropped, mut deleted, mut whole) = (0, 0, 0, 0);
     for seed in some_of(0..150) {
         let log = Log::write(seed);

@@ -12,7 +12,7 @@ use super::manifest::{FileChecksum, MANIFEST, Manifest};
 use super::scan::Damage;
 use super::verify::{CheckedLog, check_log};
 use super::writer::{BackupError, failed};
-use crate::storage::files::notes::note_file;
+use crate::storage::files::meta_files::note_file;
 use crate::storage::log::checkpoint::NAMES;
 use crate::storage::{Batch, LogEnd, MetaFiles, StoreError};
 

@@ -53,8 +53,8 @@ fn load(
     entry: &Entry<ValuePointer>,
 ) -> Result<Entry<Value>, StoreError> {
     let mut values = Vec::with_capacity(entry.values().len());
-    for (dot, place) in entry.values() {
-        let ReadResult::Now(value) = store.read(*place)? else {
+    for (dot, pointer) in entry.values() {
+        let ReadResult::Now(value) = store.read(*pointer)? else {
             return Err(io::Error::other("a read of a backup was deferred").into());
         };
         values.push((*dot, value));

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn it_comes_back_as_it_was_and_no_changed_byte_goes_unnoticed() {
+    fn a_manifest_round_trips_and_every_changed_byte_is_detected() {
         let text = sample().encode();
         assert_eq!(Manifest::decode(&text), Some(sample()));
         let new = Manifest {

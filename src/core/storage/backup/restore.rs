@@ -12,10 +12,10 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use super::manifest::{FileChecksum, Manifest};
-use super::writer::{BackupError, failed, fsync_directory, keep_replica, require_empty};
+use super::writer::{BackupError, copy_ownership, failed, fsync_directory, require_empty};
 use crate::storage::MetaFiles;
 use crate::storage::files::directory::Directory;
-use crate::storage::files::notes::note_file;
+use crate::storage::files::meta_files::note_file;
 use crate::storage::files::private;
 
 /// Copies the files of a backup into `data`, which must be missing or empty. `last` has the name of
@@ -85,12 +85,12 @@ fn copy(
     for shard in 0..manifest.logs.len() {
         fsync_directory(&data.join(format!("shard-{shard}")))?;
     }
-    keep_replica(backup, data).map_err(failed(data))?;
+    copy_ownership(backup, data).map_err(failed(data))?;
     fsync_directory(data)?;
     for (name, document) in notes {
         let (path, bytes) = (data.join(note_file(name)), MetaFiles::seal(document));
         write(&path, &bytes)?;
-        keep_replica(backup, &path).map_err(failed(&path))?;
+        copy_ownership(backup, &path).map_err(failed(&path))?;
         fsync_directory(data)?;
         written += bytes.len() as u64;
     }

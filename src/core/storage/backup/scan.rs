@@ -251,7 +251,7 @@ impl Scan {
 fn next_header(segment: u32, bytes: &[u8], at: usize) -> Option<usize> {
     let written = zeros::written(&bytes[at..])?;
     let first = at + (written.start / ALIGNMENT * ALIGNMENT).max(ALIGNMENT);
-    let is_header = |place: &usize| match batch::read_header(&bytes[*place..]) {
+    let is_header = |offset: &usize| match batch::read_header(&bytes[*offset..]) {
         Ok(header) => header.segment == segment,
         Err(no_batch) => matches!(no_batch, BatchError::Format(_)),
     };

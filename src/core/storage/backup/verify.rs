@@ -42,8 +42,8 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
     with_snapshot(dir, |snapshot| {
         let refused = match Store::open(&mut *snapshot, Options::default()) {
             Ok((mut store, _)) => {
-                let places = places(&store);
-                let (mut checked, broken) = read(store.disk_mut(), &places, least)?;
+                let pointers = pointers(&store);
+                let (mut checked, broken) = read(store.disk_mut(), &pointers, least)?;
                 checked.keys = store.key_count();
                 checked.recovering = store.recovering();
                 name_keys(&store, broken, &mut checked.damage);
@@ -71,27 +71,28 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
 fn entries<'s>(
     store: &'s Store<&mut Snapshot>,
 ) -> Box<dyn Iterator<Item = (Key, Vec<ValuePointer>)> + 's> {
-    let places =
-        |entry: &Entry<ValuePointer>| entry.values().iter().map(|(_, place)| *place).collect();
+    let pointers =
+        |entry: &Entry<ValuePointer>| entry.values().iter().map(|(_, pointer)| *pointer).collect();
     let keys = store.occupied().flat_map(|slot| store.walk(slot, None));
-    let keys = keys.map(move |((_, key), entry)| (key, places(&entry)));
+    let keys = keys.map(move |((_, key), entry)| (key, pointers(&entry)));
     let hints = store.hints().map(|(_, head)| {
-        (head.key.clone(), head.delta.values.iter().map(|(_, place)| *place).collect())
+        (head.key.clone(), head.delta.values.iter().map(|(_, pointer)| *pointer).collect())
     });
     Box::new(keys.chain(hints))
 }
 
 /// The pointers to all live values, in ascending order.
-fn places(store: &Store<&mut Snapshot>) -> Vec<ValuePointer> {
-    let mut places: Vec<ValuePointer> = entries(store).flat_map(|(_, places)| places).collect();
-    places.sort_unstable();
-    places
+fn pointers(store: &Store<&mut Snapshot>) -> Vec<ValuePointer> {
+    let mut pointers: Vec<ValuePointer> =
+        entries(store).flat_map(|(_, pointers)| pointers).collect();
+    pointers.sort_unstable();
+    pointers
 }
 
 /// Scans the log and verifies the values at these pointers. Also returns the corrupt ones.
 pub(in crate::storage) fn read(
     snapshot: &Snapshot,
-    places: &[ValuePointer],
+    pointers: &[ValuePointer],
     least: Batch,
 ) -> Result<(CheckedLog, Vec<ValuePointer>), StoreError> {
     let (mut scan, mut sums, mut broken) =
@@ -124,10 +125,11 @@ pub(in crate::storage) fn read(
         };
         sums.insert(file_name(segment), FileChecksum::of(&bytes));
         scan.segment(segment, &bytes, || snapshot.has_keys(segment))?;
-        let from = places.partition_point(|place| place.segment < segment);
-        let here = places[from..].iter().take_while(|place| place.segment == segment);
-        broken.extend(here.filter(|place| {
-            let stored = bytes.get(place.offset as usize..(place.offset + place.len) as usize);
+        let from = pointers.partition_point(|pointer| pointer.segment < segment);
+        let here = pointers[from..].iter().take_while(|pointer| pointer.segment == segment);
+        broken.extend(here.filter(|pointer| {
+            let stored =
+                bytes.get(pointer.offset as usize..(pointer.offset + pointer.len) as usize);
             stored.is_none_or(|stored| decode_value(stored).is_err())
         }));
     }
@@ -142,15 +144,15 @@ fn name_keys(store: &Store<&mut Snapshot>, broken: Vec<ValuePointer>, damage: &m
     }
     let mut keys: BTreeMap<ValuePointer, Vec<Key>> =
         broken.into_iter().map(|at| (at, Vec::new())).collect();
-    for (key, places) in entries(store) {
-        for place in places {
-            if let Some(keys) = keys.get_mut(&place) {
+    for (key, pointers) in entries(store) {
+        for pointer in pointers {
+            if let Some(keys) = keys.get_mut(&pointer) {
                 keys.push(key.clone());
             }
         }
     }
-    damage.extend(keys.into_iter().map(|(place, keys)| {
+    damage.extend(keys.into_iter().map(|(pointer, keys)| {
         let why = "the value does not match its checksum".to_owned();
-        Damage { file: file_name(place.segment), offset: place.offset.into(), why, keys }
+        Damage { file: file_name(pointer.segment), offset: pointer.offset.into(), why, keys }
     }));
 }

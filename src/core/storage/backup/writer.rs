@@ -16,7 +16,7 @@ use thiserror::Error;
 use super::log_copy::{LogCopy, TargetError, copy_log, write};
 use super::manifest::{FileChecksum, MANIFEST, Manifest, Origin};
 use crate::storage::files::directory::{Directory, DirectoryError};
-use crate::storage::files::notes::note_file;
+use crate::storage::files::meta_files::note_file;
 use crate::storage::files::private;
 use crate::storage::{Batch, MetaFiles, StoreError};
 
@@ -197,7 +197,7 @@ impl BackupWriter {
         let lock = self.unfinished.join(LOCK);
         fs::remove_file(&lock).map_err(failed(&lock))?;
         if let Some(source) = &self.source {
-            keep_replica(source, &self.unfinished).map_err(failed(&self.unfinished))?;
+            copy_ownership(source, &self.unfinished).map_err(failed(&self.unfinished))?;
         }
         // The directory entries must be durable before the rename makes the backup look complete.
         fsync_directory(&self.unfinished)?;
@@ -281,7 +281,7 @@ fn require_empty_except(dir: &Path, allowed: &str) -> Result<(), BackupError> {
 
 /// Recursively gives `path` the user and group of `source`, as far as the caller is permitted to. A
 /// node that does not run as root must be able to use files that root copied.
-pub(in crate::storage) fn keep_replica(source: &Path, path: &Path) -> io::Result<()> {
+pub(in crate::storage) fn copy_ownership(source: &Path, path: &Path) -> io::Result<()> {
     let (wanted, found) = (fs::metadata(source)?, fs::symlink_metadata(path)?);
     if (wanted.uid(), wanted.gid()) != (found.uid(), found.gid()) {
         match lchown(path, Some(wanted.uid()), Some(wanted.gid())) {
@@ -291,7 +291,7 @@ pub(in crate::storage) fn keep_replica(source: &Path, path: &Path) -> io::Result
     }
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
-            keep_replica(source, &entry?.path())?;
+            copy_ownership(source, &entry?.path())?;
         }
     }
     Ok(())

@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_directory_and_its_files_are_their_owners_and_an_old_one_keeps_its_rights() {
+    fn new_files_are_private_and_an_existing_directory_keeps_its_permissions() {
         let home = tempfile::tempdir().unwrap();
         let (new, old) = (home.path().join("missing/new"), home.path().join("old"));
         fs::create_dir(&old).unwrap();

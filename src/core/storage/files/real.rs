@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_are_written_while_syncs_bring_little() {
+    fn zeros_are_written_while_each_fsync_covers_little_data() {
         let one_mib = |syncs| are_few(syncs, 1 << 20);
         assert_eq!([0, 1, 32, 33].map(one_mib), [false, true, true, false]);
     }
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ran_out_is_told_from_what_failed() {
+    fn exhausted_resources_are_distinguished_from_io_errors() {
         for code in [28, 122, 24, 23] {
             assert!(lacks_room(&io::Error::from_raw_os_error(code)), "{code}");
         }

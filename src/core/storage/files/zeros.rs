@@ -29,10 +29,10 @@ mod tests {
     #[test]
     fn what_is_written_is_found_wherever_it_is() {
         let len = 2 * BLOCK_BYTES + 5;
-        let places = [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, len - 6, len - 5, len - 1];
+        let pointers = [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, len - 6, len - 5, len - 1];
         assert_eq!(written(&vec![0; len]), None);
         assert_eq!(written(&[]), None);
-        for (first, last) in places.iter().flat_map(|a| places.iter().map(move |b| (*a, *b))) {
+        for (first, last) in pointers.iter().flat_map(|a| pointers.iter().map(move |b| (*a, *b))) {
             let mut bytes = vec![0; len];
             (bytes[first], bytes[last]) = (1, 1);
             assert_eq!(written(&bytes), Some(first.min(last)..first.max(last) + 1));

@@ -53,9 +53,9 @@ impl Index {
         token: Token,
         key: &[u8],
         dots: &[Dot],
-        (dot, place): (Dot, ValuePointer),
+        (dot, pointer): (Dot, ValuePointer),
     ) {
-        self.replace_entry(slot, token, key, dots, Some(IndexEntry::Single(dot, place)));
+        self.replace_entry(slot, token, key, dots, Some(IndexEntry::Single(dot, pointer)));
     }
 
     fn log_deletes(&mut self, slot: Slot, key: &[u8], deletes: &[Dot]) {
@@ -92,7 +92,7 @@ impl Index {
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
-        let Index { slots, space: worth, fingerprints, .. } = self;
+        let Index { slots, space, fingerprints, .. } = self;
         if !dots.is_empty() {
             fingerprints.changed(slot);
         }
@@ -105,16 +105,16 @@ impl Index {
         let before = match (spot, now) {
             (Lookup::Taken(at), Some(now)) => {
                 let held = slot.keys.value_mut(at);
-                account_replacement(worth, key, Some(held), Some(&now));
+                account_replacement(space, key, Some(held), Some(&now));
                 Some(std::mem::replace(held, now))
             }
             (Lookup::Taken(at), None) => {
                 let before = slot.keys.remove(at);
-                account_replacement(worth, key, Some(&before), None);
+                account_replacement(space, key, Some(&before), None);
                 Some(before)
             }
             (Lookup::Free(at), Some(now)) => {
-                account_replacement(worth, key, None, Some(&now));
+                account_replacement(space, key, None, Some(&now));
                 slot.keys.insert(at, token, key, now);
                 None
             }
@@ -194,7 +194,7 @@ const HINT_DONE_BYTES: u64 = 8;
 
 /// The approximate size of a hint's record.
 fn hint_bytes(head: &HintHead) -> u64 {
-    let values = head.delta.values.iter().map(|(_, place)| space::value_bytes(*place));
+    let values = head.delta.values.iter().map(|(_, pointer)| space::value_bytes(*pointer));
     space::record_bytes(head.key.as_bytes().len())
         + values.sum::<u64>()
         + head.delta.renewals.bytes()

@@ -57,15 +57,15 @@ impl IndexEntry {
             _ if !entry.renewals().is_empty() => {
                 IndexEntry::Full(Box::new(FullEntry { entry: entry.clone(), recorded }))
             }
-            [(dot, place)] if entry.residual().is_empty() => IndexEntry::Single(*dot, *place),
+            [(dot, pointer)] if entry.residual().is_empty() => IndexEntry::Single(*dot, *pointer),
             _ => IndexEntry::Full(Box::new(FullEntry { entry, recorded })),
         }
     }
 
     pub(in crate::storage) fn entry(&self) -> Entry<ValuePointer> {
         match self {
-            IndexEntry::Single(dot, place) => {
-                Entry::from_parts(vec![(*dot, *place)], DotSet::EMPTY)
+            IndexEntry::Single(dot, pointer) => {
+                Entry::from_parts(vec![(*dot, *pointer)], DotSet::EMPTY)
             }
             IndexEntry::Full(other) => other.entry.clone(),
         }
@@ -79,12 +79,12 @@ impl IndexEntry {
     }
 
     /// Whether the entry's record or one of its values is in a victim segment.
-    pub(in crate::storage) fn has_data_in(&self, going: &VictimSegments) -> bool {
+    pub(in crate::storage) fn has_data_in(&self, victims: &VictimSegments) -> bool {
         match self {
-            IndexEntry::Single(_, place) => going.has(place.segment),
+            IndexEntry::Single(_, pointer) => victims.has(pointer.segment),
             IndexEntry::Full(other) => {
-                let old = |(_, place): &(Dot, ValuePointer)| going.has(place.segment);
-                going.has(other.recorded) || other.entry.values().iter().any(old)
+                let old = |(_, pointer): &(Dot, ValuePointer)| victims.has(pointer.segment);
+                victims.has(other.recorded) || other.entry.values().iter().any(old)
             }
         }
     }
@@ -93,7 +93,7 @@ impl IndexEntry {
     #[inline]
     pub(in crate::storage) fn bytes(&self) -> u64 {
         match self {
-            IndexEntry::Single(_, place) => place.len.into(),
+            IndexEntry::Single(_, pointer) => pointer.len.into(),
             IndexEntry::Full(other) => bytes_of(other.entry.values()),
         }
     }
@@ -102,7 +102,7 @@ impl IndexEntry {
     /// may be an earlier one.
     pub(in crate::storage) fn record_segment(&self) -> u32 {
         match self {
-            IndexEntry::Single(_, place) => place.segment,
+            IndexEntry::Single(_, pointer) => pointer.segment,
             IndexEntry::Full(other) => other.recorded,
         }
     }
@@ -121,18 +121,18 @@ impl IndexEntry {
         }
     }
 
-    pub(in crate::storage) fn has_pointer(&self, place: ValuePointer) -> bool {
+    pub(in crate::storage) fn has_pointer(&self, pointer: ValuePointer) -> bool {
         match self {
-            IndexEntry::Single(_, only) => *only == place,
-            IndexEntry::Full(other) => other.entry.values().iter().any(|(_, one)| *one == place),
+            IndexEntry::Single(_, only) => *only == pointer,
+            IndexEntry::Full(other) => other.entry.values().iter().any(|(_, one)| *one == pointer),
         }
     }
 
     pub(in crate::storage) fn each_pointer(&self, mut visit: impl FnMut(ValuePointer)) {
         match self {
-            IndexEntry::Single(_, place) => visit(*place),
+            IndexEntry::Single(_, pointer) => visit(*pointer),
             IndexEntry::Full(other) => {
-                other.entry.values().iter().for_each(|(_, place)| visit(*place))
+                other.entry.values().iter().for_each(|(_, pointer)| visit(*pointer))
             }
         }
     }
@@ -140,7 +140,7 @@ impl IndexEntry {
 
 /// Updates the counts of live bytes and garbage when a key's entry changes from `before` to `now`.
 pub(in crate::storage) fn account_replacement(
-    worth: &mut SpaceUsage,
+    space: &mut SpaceUsage,
     key: &[u8],
     before: Option<&IndexEntry>,
     now: Option<&IndexEntry>,
@@ -150,28 +150,28 @@ pub(in crate::storage) fn account_replacement(
     if let (Some(IndexEntry::Single(_, before)), Some(IndexEntry::Single(_, now))) = (before, now)
         && before != now
     {
-        worth.add_live(short + space::value_bytes(*now));
-        return worth.mark_garbage(before.segment, short + space::value_bytes(*before));
+        space.add_live(short + space::value_bytes(*now));
+        return space.mark_garbage(before.segment, short + space::value_bytes(*before));
     }
     // A value in both entries stays where it is, so it is neither new nor garbage.
-    let kept = |other: Option<&IndexEntry>, place: ValuePointer| {
-        other.is_some_and(|held| held.has_pointer(place))
+    let kept = |other: Option<&IndexEntry>, pointer: ValuePointer| {
+        other.is_some_and(|held| held.has_pointer(pointer))
     };
     let head = |held: &IndexEntry| match held {
         IndexEntry::Single(..) => short,
         IndexEntry::Full(other) => space::record_bytes(key.len()) + other.renewals().bytes(),
     };
     if let Some(now) = now {
-        worth.add_live(head(now));
-        now.each_pointer(|place| {
-            worth.add_live(if kept(before, place) { 0 } else { space::value_bytes(place) })
+        space.add_live(head(now));
+        now.each_pointer(|pointer| {
+            space.add_live(if kept(before, pointer) { 0 } else { space::value_bytes(pointer) })
         });
     }
     if let Some(before) = before {
-        worth.mark_garbage(before.record_segment(), head(before));
-        before.each_pointer(|place| {
-            if !kept(now, place) {
-                worth.mark_garbage(place.segment, space::value_bytes(place));
+        space.mark_garbage(before.record_segment(), head(before));
+        before.each_pointer(|pointer| {
+            if !kept(now, pointer) {
+                space.mark_garbage(pointer.segment, space::value_bytes(pointer));
             }
         });
     }
@@ -179,5 +179,5 @@ pub(in crate::storage) fn account_replacement(
 
 /// The size of these values as stored.
 fn bytes_of(values: &[(Dot, ValuePointer)]) -> u64 {
-    values.iter().map(|(_, place)| u64::from(place.len)).sum()
+    values.iter().map(|(_, pointer)| u64::from(pointer.len)).sum()
 }

@@ -348,10 +348,10 @@ mod tests {
             }
             (Lookup::Free(_), None) => None,
         };
-        let place = (token, key.to_vec());
+        let position = (token, key.to_vec());
         let expected = match value {
-            Some(value) => model.insert(place, value),
-            None => model.remove(&place),
+            Some(value) => model.insert(position, value),
+            None => model.remove(&position),
         };
         assert_eq!(before, expected);
     }
@@ -361,8 +361,9 @@ mod tests {
             .walk(after)
             .map(|(token, key, value)| ((token, key.to_bytes().into_owned()), *value));
         let expected = model.iter().map(|((token, key), value)| ((*token, key.clone()), *value));
-        let expected = expected
-            .filter(|(place, _)| after.is_none_or(|after| (place.0, place.1.as_slice()) > after));
+        let expected = expected.filter(|(position, _)| {
+            after.is_none_or(|after| (position.0, position.1.as_slice()) > after)
+        });
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected));
         assert_eq!(table.is_empty(), model.is_empty());
     }

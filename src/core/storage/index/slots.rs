@@ -128,9 +128,9 @@ impl Index {
     }
 
     /// Replaces the ring's list of retired actors.
-    pub(in crate::storage) fn set_retired(&mut self, dead: RetiredActors) {
-        self.refused.retain(|actor| !dead.contains(*actor));
-        self.retired = dead;
+    pub(in crate::storage) fn set_retired(&mut self, retired: RetiredActors) {
+        self.refused.retain(|actor| !retired.contains(*actor));
+        self.retired = retired;
     }
 
     /// Refuses all dots of this actor from now on.

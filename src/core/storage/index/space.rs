@@ -26,8 +26,8 @@ pub(in crate::storage) fn short_record_bytes(key: &[u8]) -> u64 {
 }
 
 /// The approximate size of a value in a record.
-pub(in crate::storage) fn value_bytes(place: ValuePointer) -> u64 {
-    VALUE_OVERHEAD + u64::from(place.len)
+pub(in crate::storage) fn value_bytes(pointer: ValuePointer) -> u64 {
+    VALUE_OVERHEAD + u64::from(pointer.len)
 }
 
 /// The live bytes and the garbage of a log.

@@ -32,7 +32,7 @@ impl Index {
         &self,
         slot: Slot,
         after: Option<&Position>,
-        going: &VictimSegments,
+        victims: &VictimSegments,
         most: usize,
     ) -> (VictimSearch, usize) {
         let after = after.map(|(token, key)| (*token, key.as_bytes()));
@@ -40,7 +40,7 @@ impl Index {
         let mut looked = 0;
         for (token, key, held) in slot.keys.walk(after) {
             looked += 1;
-            if held.has_data_in(going) {
+            if held.has_data_in(victims) {
                 return (VictimSearch::Key((token, key.unpack()), held.entry()), looked);
             }
             if looked == most {
@@ -54,11 +54,11 @@ impl Index {
     pub(in crate::storage) fn victim_deletes(
         &self,
         slot: Slot,
-        going: &VictimSegments,
+        victims: &VictimSegments,
     ) -> BTreeMap<Key, Vec<Dot>> {
         let mut old: BTreeMap<Key, Vec<Dot>> = BTreeMap::new();
         for (dot, logged) in self.slot(slot).into_iter().flat_map(|slot| &slot.deletes) {
-            if going.has(logged.recorded) {
+            if victims.has(logged.recorded) {
                 old.entry(logged.key.unpack()).or_default().push(*dot);
             }
         }
@@ -69,10 +69,10 @@ impl Index {
     pub(in crate::storage) fn next_victim_hint(
         &self,
         from: HintId,
-        going: &VictimSegments,
+        victims: &VictimSegments,
     ) -> Option<(HintId, &HintHead)> {
         let mut hints = self.hints.range(from..);
-        let old = hints.find(|(_, (recorded, _))| going.has(*recorded));
+        let old = hints.find(|(_, (recorded, _))| victims.has(*recorded));
         old.map(|(id, (_, head))| (*id, head))
     }
 }

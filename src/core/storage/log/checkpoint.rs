@@ -37,7 +37,7 @@ use super::removed::{RemovedRun, RemovedSegments};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::ring::Slot;
 use crate::storage::LogEnd;
-use crate::storage::files::notes::note_file;
+use crate::storage::files::meta_files::note_file;
 use crate::storage::{Batch, Disk, FileName, MetaFiles, StoreError};
 
 const FORMAT: u16 = 2;

@@ -67,9 +67,9 @@ pub(in crate::storage) fn keys(header: Header, at: usize, bytes: &[u8], keyed: b
     let body = &body[..body.len().min(header.body_len as usize)];
     let is_broken = |stored: &Stored| match stored {
         Stored::There(_) => false,
-        Stored::Here(place) => {
-            let from = place.offset as usize - at;
-            !bytes.get(from..from + place.len as usize).is_some_and(is_intact)
+        Stored::Here(pointer) => {
+            let from = pointer.offset as usize - at;
+            !bytes.get(from..from + pointer.len as usize).is_some_and(is_intact)
         }
     };
     let mut keys = Vec::new();

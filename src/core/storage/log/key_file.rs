@@ -28,11 +28,11 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use super::batch::{self, HEADER_BYTES};
-use super::record::{EntryDots, Record, RecordWriter, Records, SimpleRecord, Stored};
+use super::record::{EntryDots, Record, RecordWriter, Records, ShortRecord, Stored};
 use crate::causality::Actor;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::files::disk::Extract;
-use crate::storage::files::notes::MetaFiles;
+use crate::storage::files::meta_files::MetaFiles;
 use crate::storage::{Body, LogEnd, ValuePointer};
 
 const FORMAT: u16 = 2;
@@ -46,7 +46,7 @@ const ALWAYS_ALLOWED_BYTES: usize = 64 << 10;
 /// A record that [`SegmentSpan::read`] found.
 pub(in crate::storage) enum ScannedRecord<'a> {
     /// A record of a single value that is stored in the same segment.
-    Short(SimpleRecord<'a>, ValuePointer),
+    Short(ShortRecord<'a>, ValuePointer),
     Other(Record),
 }
 
@@ -92,8 +92,8 @@ impl<'a> KeyFile<'a> {
         if segment == u32::MAX || last.batch <= before.batch {
             return Err(Malformed("a part of the log that cannot be"));
         }
-        let stretch = SegmentSpan { segment, before, last };
-        let rows = if format == 1 {
+        let span = SegmentSpan { segment, before, last };
+        let body = if format == 1 {
             Some((&[][..], reader.rest()))
         } else if reader.byte()? == 0 {
             None
@@ -101,7 +101,7 @@ impl<'a> KeyFile<'a> {
             let actors = reader.count(8)?;
             Some((reader.take(actors * 8)?, reader.rest()))
         };
-        Ok(KeyFile { span: stretch, tail, end, body: rows })
+        Ok(KeyFile { span, tail, end, body })
     }
 }
 
@@ -122,31 +122,31 @@ impl KeyFileBuilder {
         write(RecordWriter::new(&mut self.bytes, &mut Vec::new()));
     }
 
-    fn short_record(&mut self, short_record: &SimpleRecord<'_>, place: ValuePointer) {
+    fn short_record(&mut self, record: &ShortRecord<'_>, pointer: ValuePointer) {
         let next = self.actors.len();
-        let actor = *self.actors.entry(short_record.dot.actor).or_insert(next);
-        self.order.push((short_record.slot.number() + 1, self.bytes.len()));
-        short_record.write_to_key_file(&mut self.bytes, actor, place);
+        let actor = *self.actors.entry(record.dot.actor).or_insert(next);
+        self.order.push((record.slot.number() + 1, self.bytes.len()));
+        record.write_to_key_file(&mut self.bytes, actor, pointer);
     }
 
     fn record(&mut self, record: Record) {
         let rank = record.slot().map_or(0, |slot| slot.number() + 1);
-        self.add(rank, |scribe| match record {
+        self.add(rank, |writer| match record {
             Record::Entry { slot, token, key, dots, deletes, expiries, entry } => {
                 let entry = entry.map(|_, stored| kept(stored));
                 let named = EntryDots { added: &dots, deletes: &deletes, expiries: &expiries };
-                scribe.entry(slot, (token, &key), named, &entry);
+                writer.entry(slot, (token, &key), named, &entry);
             }
             Record::Hint { id, owed_to, slot, key, delta } => {
-                scribe.hint(id, owed_to, slot, &key, &delta.map(|_, stored| kept(stored)));
+                writer.hint(id, owed_to, slot, &key, &delta.map(|_, stored| kept(stored)));
             }
-            Record::Clock { slot, clock } => scribe.clock(slot, &clock),
-            Record::HintDone { id } => scribe.hint_done(id),
-            Record::Mark { slot, mark } => scribe.mark(slot, &mark),
-            Record::Recovering { recovering } => scribe.recovering(recovering),
-            Record::Retired { before, actors } => scribe.retired(before, &actors),
-            Record::Refused { actor } => scribe.refused(actor),
-            Record::SlotReset { slot } => scribe.slot_reset(slot),
+            Record::Clock { slot, clock } => writer.clock(slot, &clock),
+            Record::HintDone { id } => writer.hint_done(id),
+            Record::Mark { slot, mark } => writer.mark(slot, &mark),
+            Record::Recovering { recovering } => writer.recovering(recovering),
+            Record::Retired { before, actors } => writer.retired(before, &actors),
+            Record::Refused { actor } => writer.refused(actor),
+            Record::SlotReset { slot } => writer.slot_reset(slot),
         });
     }
 
@@ -157,17 +157,19 @@ impl KeyFileBuilder {
         out.put_varint(actors.len() as u64);
         actors.into_iter().for_each(|(actor, _)| out.put_u64_le(actor.bits()));
         let ends = self.order.iter().skip(1).map(|(_, start)| *start).chain([self.bytes.len()]);
-        let rows = self.order.iter().zip(ends).map(|((rank, start), end)| (*rank, *start, end));
-        let mut rows: Vec<(u16, usize, usize)> = rows.collect();
+        let ranges = self.order.iter().zip(ends).map(|((rank, start), end)| (*rank, *start, end));
+        let mut ranges: Vec<(u16, usize, usize)> = ranges.collect();
         // The sort must be stable, because later records of a slot replace earlier ones.
-        rows.sort_by_key(|(rank, _, _)| *rank);
+        ranges.sort_by_key(|(rank, _, _)| *rank);
         out.reserve(self.bytes.len());
-        rows.into_iter().for_each(|(_, start, end)| out.extend_from_slice(&self.bytes[start..end]));
+        ranges
+            .into_iter()
+            .for_each(|(_, start, end)| out.extend_from_slice(&self.bytes[start..end]));
     }
 }
 
 fn kept(stored: Stored) -> Body {
-    Body::Kept(stored.place())
+    Body::Kept(stored.pointer())
 }
 
 impl SegmentSpan {
@@ -182,8 +184,8 @@ impl SegmentSpan {
         for (at, header, body) in batch::run(bytes, self.before) {
             let mut records = Records::new(body, self.segment, (at + HEADER_BYTES) as u32);
             loop {
-                if let Some((simple, place)) = records.next_short() {
-                    visit(ScannedRecord::Short(simple, place));
+                if let Some((short, pointer)) = records.next_short() {
+                    visit(ScannedRecord::Short(short, pointer));
                     continue;
                 }
                 match records.next() {
@@ -207,10 +209,10 @@ impl SegmentSpan {
 impl Extract for SegmentSpan {
     /// Builds the key file from a segment's bytes.
     fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
-        let mut rows = KeyFileBuilder::default();
+        let mut builder = KeyFileBuilder::default();
         let (tail, end) = self.read(bytes, |met| match met {
-            ScannedRecord::Short(simple, place) => rows.short_record(&simple, place),
-            ScannedRecord::Other(record) => rows.record(record),
+            ScannedRecord::Short(short, pointer) => builder.short_record(&short, pointer),
+            ScannedRecord::Other(record) => builder.record(record),
         })?;
         let mut document = Vec::new();
         document.put_u16_le(FORMAT);
@@ -219,10 +221,10 @@ impl Extract for SegmentSpan {
         document.put_u32_le(end as u32);
         self.before.write(&mut document);
         self.last.write(&mut document);
-        let has_rows = rows.bytes.len() <= ALWAYS_ALLOWED_BYTES.max(end / MAX_SIZE_DIVISOR);
-        document.put_byte(has_rows.into());
-        if has_rows {
-            rows.write(&mut document);
+        let has_records = builder.bytes.len() <= ALWAYS_ALLOWED_BYTES.max(end / MAX_SIZE_DIVISOR);
+        document.put_byte(has_records.into());
+        if has_records {
+            builder.write(&mut document);
         }
         Ok(MetaFiles::seal(&document))
     }
@@ -237,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_of_the_log_that_cannot_be_is_refused() {
+    fn an_impossible_segment_span_is_refused() {
         let is_read = |segment: u32, before: u64, last: u64| {
             let mut document = Vec::new();
             document.put_u16_le(FORMAT);

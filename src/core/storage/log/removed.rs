@@ -111,9 +111,9 @@ mod tests {
     }
 
     fn and(removed: &RemovedSegments, segments: &[u32]) -> RemovedSegments {
-        let stretch =
+        let span =
             |segment: u32| SegmentSpan { segment, before: end(segment - 1), last: end(segment) };
-        removed.and(segments.iter().copied().map(stretch))
+        removed.and(segments.iter().copied().map(span))
     }
 
     #[test]

@@ -163,8 +163,8 @@ impl Segments {
     }
 
     /// The set of removed segments as it will be once these victims are removed, too.
-    pub(in crate::storage) fn removed_with(&self, going: &VictimSegments) -> RemovedSegments {
-        self.removed.and(going.0.iter().map(|segment| self.span(*segment)))
+    pub(in crate::storage) fn removed_with(&self, victims: &VictimSegments) -> RemovedSegments {
+        self.removed.and(victims.0.iter().map(|segment| self.span(*segment)))
     }
 
     /// Forgets the segments that are removed.
@@ -247,10 +247,10 @@ impl Segments {
 
     /// Records whether a segment's key file was written. A failure is not retried before the next
     /// start.
-    pub(in crate::storage) fn on_key_file(&mut self, segment: u32, on_key_file: bool) {
+    pub(in crate::storage) fn on_key_file(&mut self, segment: u32, is_written: bool) {
         self.unkeyed = self.unkeyed.max(segment + 1);
         if let Some(file) = self.get_mut(segment) {
-            file.keyed = on_key_file;
+            file.keyed = is_written;
         }
     }
 

@@ -50,10 +50,10 @@ impl StagedBatch {
         batch::seal(&mut self.bytes, header)
     }
 
-    fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
-        let from = place.offset.checked_sub(self.offset)? as usize;
-        let bytes = self.bytes.get(from..from + place.len as usize);
-        bytes.filter(|_| self.segment == place.segment)
+    fn bytes_at(&self, pointer: ValuePointer) -> Option<&[u8]> {
+        let from = pointer.offset.checked_sub(self.offset)? as usize;
+        let bytes = self.bytes.get(from..from + pointer.len as usize);
+        bytes.filter(|_| self.segment == pointer.segment)
     }
 }
 
@@ -66,7 +66,7 @@ pub(in crate::storage) struct Staging {
     /// The cache of the most recently appended batches.
     pub(in crate::storage) tail: TailCache,
     spots: Vec<ValueSpan>,
-    places: Vec<ValuePointer>,
+    pointers: Vec<ValuePointer>,
     segment_bytes: u32,
     /// The total size of all records staged since the log was opened.
     pub(in crate::storage) added: u64,
@@ -85,7 +85,7 @@ impl Staging {
             open: StagedBatch::new(batch, segment, offset, Vec::new()),
             tail: TailCache::default(),
             spots: Vec::new(),
-            places: Vec::new(),
+            pointers: Vec::new(),
             segment_bytes,
             added: 0,
         }
@@ -113,11 +113,11 @@ impl Staging {
         self.open.records += 1;
         let StagedBatch { segment, offset, .. } = self.open;
         let base = offset + start as u32;
-        let place =
+        let pointer =
             |spot: &ValueSpan| ValuePointer { segment, offset: base + spot.offset, len: spot.len };
-        self.places.clear();
-        self.places.extend(self.spots.iter().map(place));
-        &self.places
+        self.pointers.clear();
+        self.pointers.extend(self.spots.iter().map(pointer));
+        &self.pointers
     }
 
     /// Whether the open batch, including the record that is being staged, fits into its segment. A
@@ -250,8 +250,8 @@ impl Staging {
     }
 
     /// The bytes of a value that is staged but not appended yet.
-    pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
-        let open = self.open.bytes_at(place);
-        open.or_else(|| self.sealed.iter().find_map(|staged| staged.bytes_at(place)))
+    pub(in crate::storage) fn bytes_at(&self, pointer: ValuePointer) -> Option<&[u8]> {
+        let open = self.open.bytes_at(pointer);
+        open.or_else(|| self.sealed.iter().find_map(|staged| staged.bytes_at(pointer)))
     }
 }

@@ -81,13 +81,13 @@ impl TailCache {
 
     /// The bytes of a value, if they are cached.
     #[inline]
-    pub(in crate::storage) fn bytes_at(&self, place: ValuePointer) -> Option<&[u8]> {
+    pub(in crate::storage) fn bytes_at(&self, pointer: ValuePointer) -> Option<&[u8]> {
         let before =
-            |kept: &CachedRun| (kept.segment, kept.offset) <= (place.segment, place.offset);
+            |kept: &CachedRun| (kept.segment, kept.offset) <= (pointer.segment, pointer.offset);
         let after = self.runs.partition_point(before);
         let kept = self.runs.get(after.checked_sub(1)?);
-        let kept = kept.filter(|kept| kept.segment == place.segment)?;
-        let (from, len) = ((place.offset - kept.offset) as usize, place.len as usize);
+        let kept = kept.filter(|kept| kept.segment == pointer.segment)?;
+        let (from, len) = ((pointer.offset - kept.offset) as usize, pointer.len as usize);
         self.ring[kept.at..kept.at + kept.len].get(from..from + len)
     }
 }
@@ -109,10 +109,10 @@ mod tests {
             let here = ValuePointer { segment: 1, offset, len: batch.len() as u32 };
             assert_eq!(tail.bytes_at(here), Some(&batch[..]));
             for offset in (0..log.len() as u32).step_by(13) {
-                let place = ValuePointer { segment: 1, offset, len: 1 };
-                let found = tail.bytes_at(place);
+                let pointer = ValuePointer { segment: 1, offset, len: 1 };
+                let found = tail.bytes_at(pointer);
                 assert!(found.is_none_or(|found| found == &log[offset as usize..][..1]));
-                assert_eq!(tail.bytes_at(ValuePointer { segment: 2, ..place }), None);
+                assert_eq!(tail.bytes_at(ValuePointer { segment: 2, ..pointer }), None);
             }
             let early =
                 ValuePointer { segment: 1, offset: log.len().saturating_sub(700) as u32, len: 1 };

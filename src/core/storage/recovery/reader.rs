@@ -83,8 +83,8 @@ impl LogReader {
     }
 
     /// Moves past a segment of `len` bytes that has a key file. Its last batch ends at `end`.
-    pub(super) fn keys(&mut self, stretch: SegmentSpan, end: u32, len: u32) {
-        let SegmentSpan { segment, before, last } = stretch;
+    pub(super) fn keys(&mut self, span: SegmentSpan, end: u32, len: u32) {
+        let SegmentSpan { segment, before, last } = span;
         self.replay.index.add_batches(segment, last.batch.0 - before.batch.0);
         self.ends.insert(segment, last);
         self.free.insert(segment, len - end);

@@ -98,12 +98,12 @@ pub(in crate::storage) fn recover<D: Disk>(
     index.on_segments_removed(&start.removed);
     let (last, link) = (reading.last, reading.link);
     let doubtful = reading.maybe_unsynced.into_iter().map(|(_, extent)| extent).collect();
-    let mending = TailRepair { maybe_unsynced: doubtful, torn: reading.torn };
-    let (synced, unmended) = match mending.run(disk, &segments) {
+    let repair = TailRepair { maybe_unsynced: doubtful, torn: reading.torn };
+    let (synced, pending_repair) = match repair.run(disk, &segments) {
         Ok(()) => (last, None),
         // Open anyway, so that a node on a full disk can serve reads. The batches that could not be
         // rewritten do not count as durable yet.
-        Err(error) if lacks_room(&error) => (reading.known_synced.min(last), Some(mending)),
+        Err(error) if lacks_room(&error) => (reading.known_synced.min(last), Some(repair)),
         Err(error) => return Err(error.into()),
     };
     // Finish an interrupted compaction: save both copies of the checkpoint and remove leftover
@@ -123,7 +123,7 @@ pub(in crate::storage) fn recover<D: Disk>(
         torn_bytes,
         minted,
         synced,
-        pending_repair: unmended,
+        pending_repair,
     })
 }
 

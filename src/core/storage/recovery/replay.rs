@@ -9,7 +9,7 @@ use crate::ring::Token;
 use crate::storage::files::names::key_file;
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::record::{BadRecord, Record, Records, SimpleRecord};
+use crate::storage::log::record::{BadRecord, Record, Records, ShortRecord};
 use crate::storage::{Batch, HintHead, StoreError, ValuePointer};
 
 /// The number of records whose index entries are prefetched together.
@@ -81,9 +81,9 @@ impl Replay {
             let room = (most - count).min(PREFETCH_RECORDS as u32) as usize;
             // Collect a run of short records first, so that their cache misses overlap.
             while ahead.len() < room
-                && let Some(simple) = records.next_short()
+                && let Some(short) = records.next_short()
             {
-                ahead.push(simple);
+                ahead.push(short);
             }
             if !ahead.is_empty() {
                 count += ahead.len() as u32;
@@ -137,9 +137,9 @@ impl Replay {
 
     /// Applies the next record, if there is one.
     fn next(&mut self, records: &mut Records<'_>) -> Result<bool, ReplayError> {
-        if let Some((simple, place)) = records.next_short() {
-            let token = Token::of_bytes(simple.key.whole(&mut self.key));
-            self.apply_short(token, &simple, place);
+        if let Some((short, pointer)) = records.next_short() {
+            let token = Token::of_bytes(short.key.whole(&mut self.key));
+            self.apply_short(token, &short, pointer);
             return Ok(true);
         }
         match records.next() {
@@ -154,28 +154,22 @@ impl Replay {
     }
 
     /// Applies and drains a run of short records, after prefetching their index entries.
-    fn apply_short_records(&mut self, records: &mut Vec<(SimpleRecord<'_>, ValuePointer)>) {
+    fn apply_short_records(&mut self, records: &mut Vec<(ShortRecord<'_>, ValuePointer)>) {
         let mut tokens = [Token(0); PREFETCH_RECORDS];
-        for (token, (simple, _)) in tokens.iter_mut().zip(records.iter()) {
-            *token = Token::of_bytes(simple.key.whole(&mut self.key));
+        for (token, (short, _)) in tokens.iter_mut().zip(records.iter()) {
+            *token = Token::of_bytes(short.key.whole(&mut self.key));
         }
         std::hint::black_box(self.index.prefetch(&tokens[..records.len()]));
-        for (token, (simple, place)) in tokens.into_iter().zip(records.drain(..)) {
-            self.apply_short(token, &simple, place);
+        for (token, (short, pointer)) in tokens.into_iter().zip(records.drain(..)) {
+            self.apply_short(token, &short, pointer);
         }
     }
 
-    fn apply_short(&mut self, token: Token, apply_short: &SimpleRecord<'_>, place: ValuePointer) {
-        self.minted.dots(apply_short.slot, apply_short.new_dots().iter().copied());
-        let key = apply_short.key.whole(&mut self.key);
-        self.index.put_value(
-            apply_short.slot,
-            token,
-            key,
-            apply_short.new_dots(),
-            (apply_short.dot, place),
-        );
-        self.index.expire(token, apply_short.expires.map(|at| (apply_short.dot, at)));
+    fn apply_short(&mut self, token: Token, short: &ShortRecord<'_>, pointer: ValuePointer) {
+        self.minted.dots(short.slot, short.new_dots().iter().copied());
+        let key = short.key.whole(&mut self.key);
+        self.index.put_value(short.slot, token, key, short.new_dots(), (short.dot, pointer));
+        self.index.expire(token, short.expires.map(|at| (short.dot, at)));
     }
 
     fn record(&mut self, mut record: Record) -> Result<(), String> {
@@ -186,13 +180,13 @@ impl Replay {
         record.resolve(index.retired()).map_err(|why| why.to_string())?;
         match record {
             Record::Entry { slot, token, key, dots, deletes, expiries, entry } => {
-                let entry = entry.map(|_, stored| stored.place());
+                let entry = entry.map(|_, stored| stored.pointer());
                 index.put_entry(slot, token, key.as_bytes(), &dots, &deletes, entry);
                 index.expire(token, expiries);
             }
             Record::Clock { slot, clock } => index.join_clock(slot, &clock),
             Record::Hint { id, owed_to, slot, key, delta } => {
-                let delta = delta.map(|_, value| value.place());
+                let delta = delta.map(|_, value| value.pointer());
                 index.put_hint(id, HintHead { owed_to, slot, key, delta });
             }
             Record::HintDone { id } => index.remove_hint(id),

@@ -12,8 +12,8 @@ use crate::fields::Malformed;
 use crate::key::Key;
 use crate::storage::ValuePointer;
 use crate::storage::files::directory::NOTE;
+use crate::storage::files::meta_files::MetaFiles;
 use crate::storage::files::names;
-use crate::storage::files::notes::MetaFiles;
 use crate::storage::files::zeros;
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
@@ -194,7 +194,7 @@ fn print_renewals(out: &mut impl Write, renewals: &Renewals) -> io::Result<()> {
 
 fn print_values(out: &mut impl Write, values: &[(Dot, Stored)], bytes: &[u8]) -> io::Result<()> {
     for (dot, stored) in values {
-        let ValuePointer { segment, offset, len } = stored.place();
+        let ValuePointer { segment, offset, len } = stored.pointer();
         write!(out, "    value {dot} ")?;
         match stored {
             Stored::There(_) => writeln!(out, "kept at {segment}:{offset} length {len}")?,

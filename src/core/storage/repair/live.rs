@@ -79,8 +79,8 @@ impl<D: Disk> Store<D> {
     fn kept_for(&self, record: &KeyRecord, is_last: bool) -> Option<&'static str> {
         let entry = self.entry(record.slot, &record.key);
         let held = |(dot, stored): &(Dot, Stored)| match stored {
-            Stored::Here(place) => {
-                entry.as_ref().is_some_and(|entry| entry.value(*dot) == Some(place))
+            Stored::Here(pointer) => {
+                entry.as_ref().is_some_and(|entry| entry.value(*dot) == Some(pointer))
             }
             Stored::There(_) => false,
         };
@@ -102,8 +102,8 @@ impl<D: Disk> Store<D> {
         let mut named = Vec::new();
         for SegmentFile { number: segment, name, len, .. } in self.segments.all().to_vec() {
             let bytes = self.disk_mut().read_now(&name, 0, len)?;
-            let stretch = self.segments.span(segment);
-            let (mut last, mut offset) = (stretch.before, 0);
+            let span = self.segments.span(segment);
+            let (mut last, mut offset) = (span.before, 0);
             for (at, header, body) in batch::run(&bytes, last) {
                 // These batches were written here, or checked when the log was opened: all their
                 // records are valid.
@@ -111,7 +111,7 @@ impl<D: Disk> Store<D> {
                 named.extend(records.flatten().filter_map(KeyRecord::of));
                 (last, offset) = (header.end(), (at + header.stride()) as u64);
             }
-            if last.batch < stretch.last.batch {
+            if last.batch < span.last.batch {
                 let why = format!("batch {} should follow here", last.batch.0 + 1);
                 return Err(StoreError::Damaged { file: name, offset, why });
             }
@@ -150,7 +150,7 @@ mod tests {
             self.store.flush().expect("there is room");
         }
 
-        fn place(&self, dot: Dot) -> ValuePointer {
+        fn pointer(&self, dot: Dot) -> ValuePointer {
             *self.store.entry(self.slot, &self.key).expect("it is there").value(dot).expect("too")
         }
 
@@ -170,7 +170,7 @@ mod tests {
         let mut log = Log::new();
         let new = || Body::New(Value::default());
         log.put(vec![(dot(1), new())], &[]);
-        log.put(vec![(dot(1), Body::Kept(log.place(dot(1)))), (dot(2), new())], &[]);
+        log.put(vec![(dot(1), Body::Kept(log.pointer(dot(1)))), (dot(2), new())], &[]);
         assert_eq!(log.live(), ["a value", "the key's entry"]);
         log.put(vec![(dot(3), new())], &[]);
         assert_eq!(log.live(), ["the key's entry"]);
@@ -187,10 +187,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_of_a_log_that_is_not_whole() {
+    fn live_records_of_a_damaged_log_are_an_error() {
         let mut log = Log::new();
         log.put(vec![(dot(1), Body::New(Value::default()))], &[]);
-        log.disk.flip(&file_name(1), 8 * u64::from(log.place(dot(1)).offset));
+        log.disk.flip(&file_name(1), 8 * u64::from(log.pointer(dot(1)).offset));
         assert!(log.store.live().is_err());
     }
 }

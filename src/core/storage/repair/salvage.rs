@@ -268,12 +268,12 @@ impl SalvageState {
                 let logged = deletes.into_iter().map(|dot| ((slot, dot), at.clone()));
                 self.deletes.extend(logged);
                 self.fresh.insert(at.clone());
-                let entry = entry.map(|_, stored| stored.place());
+                let entry = entry.map(|_, stored| stored.pointer());
                 self.keys.insert(at, SalvagedKey { entry, clock_then: None });
             }
             Record::Clock { slot, clock } => self.clocks.entry(slot).or_default().union(&clock),
             Record::Hint { id, owed_to, slot, key, delta } => {
-                let delta = delta.map(|_, value| value.place());
+                let delta = delta.map(|_, value| value.pointer());
                 self.hints.insert(id, HintHead { owed_to, slot, key, delta });
             }
             Record::HintDone { id } => {
@@ -336,18 +336,17 @@ fn write<D: Disk>(
     options: Options,
     pieces: SalvageState,
 ) -> Result<SalvageReport, StoreError> {
-    let SalvageState { clocks, keys, deletes, retired: dead, refused, hints, mut salvaged, .. } =
-        pieces;
+    let SalvageState { clocks, keys, deletes, retired, refused, hints, mut salvaged, .. } = pieces;
     let deleted: BTreeSet<KeyId> = deletes.into_values().collect();
     let (mut store, opened) = Store::open(into, options)?;
     assert_eq!(opened.batches, 0, "what is saved goes into an empty directory");
     // Synced data are missing, so this replica must not count for reads before it has caught up.
     store.stage_recovering(true);
     // The list comes before the entries, whose dot sets refer to it.
-    if !dead.is_empty() {
-        store.stage_retired(dead.actors());
+    if !retired.is_empty() {
+        store.stage_retired(retired.actors());
     }
-    for actor in refused.into_iter().filter(|actor| !dead.contains(*actor)) {
+    for actor in refused.into_iter().filter(|actor| !retired.contains(*actor)) {
         store.stage_refused(actor);
     }
     for (count, (at, piece)) in keys.into_iter().enumerate() {
@@ -359,7 +358,7 @@ fn write<D: Disk>(
         let (slot, _, key) = at;
         // Drop the whole key. Its residual context would cover the unreadable value, and so delete
         // that value on the other replicas.
-        let Some(values) = values(from, &dead, piece.entry.values()) else {
+        let Some(values) = values(from, &retired, piece.entry.values()) else {
             salvaged.keys_lost += 1;
             continue;
         };
@@ -393,7 +392,7 @@ fn write<D: Disk>(
     }
     for hint in hints.into_values() {
         let HintHead { owed_to, slot, key, delta } = hint;
-        let Some(values) = values(from, &dead, &delta.values) else {
+        let Some(values) = values(from, &retired, &delta.values) else {
             salvaged.hints_lost += 1;
             continue;
         };
@@ -410,16 +409,16 @@ fn write<D: Disk>(
 /// retired actors that are not listed.
 fn values<D: Disk>(
     disk: &mut D,
-    dead: &RetiredActors,
-    places: &[(Dot, ValuePointer)],
+    retired: &RetiredActors,
+    pointers: &[(Dot, ValuePointer)],
 ) -> Option<Vec<(Dot, Value)>> {
-    let read = |(dot, place): &(_, ValuePointer)| {
-        let bytes = disk.read_now(&file_name(place.segment), place.offset.into(), place.len);
+    let read = |(dot, pointer): &(_, ValuePointer)| {
+        let bytes = disk.read_now(&file_name(pointer.segment), pointer.offset.into(), pointer.len);
         let mut value = record::decode_value(&bytes.ok()?).ok()?;
-        value.resolve(dead).ok()?;
+        value.resolve(retired).ok()?;
         Some((*dot, value))
     };
-    places.iter().map(read).collect()
+    pointers.iter().map(read).collect()
 }
 
 fn foreign(segment: u32, offset: usize, what: String) -> StoreError {

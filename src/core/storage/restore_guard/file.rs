@@ -152,8 +152,8 @@ pub struct RestoreFile {
 impl RestoreFile {
     /// Opens and locks the file for a data directory's ID, in the directory given first. Creates
     /// the file if it does not exist.
-    pub fn open(pages: &Path, directory: u128) -> Result<Self, RestoreFileError> {
-        let path = pages.join(format!("ringdove-{directory:032x}.page"));
+    pub fn open(guard_dir: &Path, directory: u128) -> Result<Self, RestoreFileError> {
+        let path = guard_dir.join(format!("ringdove-{directory:032x}.page"));
         let failed = |why| RestoreFileError::Io(path.clone(), why);
         let boot = boot_id().map_err(failed)?;
         let mut options = OpenOptions::new();
@@ -357,18 +357,18 @@ mod tests {
     }
 
     #[test]
-    fn a_page_says_what_was_written_last_or_nothing() {
-        let pages = tempfile::tempdir().unwrap();
-        let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+    fn the_file_returns_the_last_log_ends_or_nothing() {
+        let guard_dir = tempfile::tempdir().unwrap();
+        let mut restore_file = RestoreFile::open(guard_dir.path(), 7).unwrap();
         assert_eq!(restore_file.written(2).unwrap(), None, "a new one");
         restore_file.begin(9, &[end(3, 5), end(0, 0)]).unwrap();
         restore_file.record_log_end(1, Some(end(1, 8))).unwrap();
-        let other = RestoreFile::open(pages.path(), 8).unwrap();
+        let other = RestoreFile::open(guard_dir.path(), 8).unwrap();
         assert_eq!(other.written(2).unwrap(), None, "another directory's");
-        let refused = RestoreFile::open(pages.path(), 7);
+        let refused = RestoreFile::open(guard_dir.path(), 7);
         assert!(matches!(refused, Err(RestoreFileError::InUse(_))), "{refused:?}");
         drop(restore_file);
-        let restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+        let restore_file = RestoreFile::open(guard_dir.path(), 7).unwrap();
         let written = PreviousRun { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
         assert_eq!(restore_file.written(2).unwrap(), Some(written.clone()));
         assert_eq!(restore_file.written(4).unwrap(), None, "of another number of shards");
@@ -391,9 +391,9 @@ mod tests {
     }
 
     #[test]
-    fn a_page_knows_the_control_state_or_says_nothing_of_it() {
-        let pages = tempfile::tempdir().unwrap();
-        let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+    fn the_file_returns_the_control_checksums_or_nothing() {
+        let guard_dir = tempfile::tempdir().unwrap();
+        let mut restore_file = RestoreFile::open(guard_dir.path(), 7).unwrap();
         assert_eq!(restore_file.control(1).unwrap(), None, "a new one");
         restore_file.begin(9, &[end(3, 5)]).unwrap();
         assert_eq!(restore_file.control(1).unwrap(), None, "nothing was said");
@@ -411,9 +411,9 @@ mod tests {
     }
 
     #[test]
-    fn a_page_keeps_the_control_state_over_the_next_start() {
-        let pages = tempfile::tempdir().unwrap();
-        let mut restore_file = RestoreFile::open(pages.path(), 7).unwrap();
+    fn the_file_keeps_the_control_state_across_the_next_start() {
+        let guard_dir = tempfile::tempdir().unwrap();
+        let mut restore_file = RestoreFile::open(guard_dir.path(), 7).unwrap();
         assert_eq!(restore_file.state().unwrap(), None, "a new one");
         restore_file.begin(9, &[end(3, 5); 64]).unwrap();
         assert_eq!(restore_file.state().unwrap(), None, "no state yet");
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_is_kept_only_by_who_ends_where_it_ended() {
+    fn an_actor_id_is_kept_only_if_every_log_ends_as_recorded() {
         let ends = [end(3, 5), end(1, 8)];
         let restore_file = PreviousRun { actor_nonce: 9, ends: ends.to_vec() };
         let draw = || u64::MAX;
@@ -446,7 +446,7 @@ mod tests {
             drawn,
             "... or another"
         );
-        assert_eq!(NonceChoice::after(Some(9), None, &ends, draw), drawn, "no page: a reboot");
+        assert_eq!(NonceChoice::after(Some(9), None, &ends, draw), drawn, "no file: a reboot");
         for other in [end(2, 5), end(4, 5), end(3, 6)] {
             let ends = [other, ends[1]];
             assert_eq!(

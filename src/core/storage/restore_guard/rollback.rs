@@ -19,7 +19,7 @@ use crate::storage::LogEnd;
 /// The oldest IDs are dropped first.
 const MAX_KEPT_LOG_ENDS: usize = 4096;
 /// The minimum number of earlier actor IDs that a directory keeps, however many shards it has.
-const MAX_RUNS_KEPT: usize = 256;
+const MIN_KEPT_RUNS: usize = 256;
 
 /// The state in which the last process with some actor ID left a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ impl Witness {
 
 /// Records the end state of an actor ID, and drops the oldest records when there are too many.
 pub fn note_end(ends: &mut Vec<RunEnd>, end: RunEnd) {
-    let most = (MAX_KEPT_LOG_ENDS / end.ends.len().max(1)).max(MAX_RUNS_KEPT);
+    let most = (MAX_KEPT_LOG_ENDS / end.ends.len().max(1)).max(MIN_KEPT_RUNS);
     ends.retain(|other| other.actor_nonce != end.actor_nonce);
     ends.push(end);
     ends.drain(..ends.len().saturating_sub(most));
@@ -127,12 +127,12 @@ mod tests {
         }
 
         fn start(&mut self, actor_nonce: u64) {
-            let mut lives = self.before();
+            let mut runs = self.before();
             if actor_nonce != self.actor_nonce {
-                note_end(&mut lives, self.end());
+                note_end(&mut runs, self.end());
             }
             self.runs =
-                lives.into_iter().map(|end| (end.actor_nonce, end.control, end.ends)).collect();
+                runs.into_iter().map(|end| (end.actor_nonce, end.control, end.ends)).collect();
             (self.actor_nonce, self.boot) = (actor_nonce, self.boot + 1);
             self.starts.push((actor_nonce, self.boot));
         }
@@ -256,11 +256,11 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_lives_are_forgotten_first() {
+    fn the_oldest_actor_ids_are_forgotten_first() {
         let end = |actor_nonce| RunEnd { actor_nonce, control: 0, ends: vec![0; 64] };
         let mut ends = Vec::new();
         (0..300).for_each(|actor_nonce| note_end(&mut ends, end(actor_nonce)));
-        assert_eq!((ends.len(), ends[0].actor_nonce), (MAX_RUNS_KEPT, 300 - MAX_RUNS_KEPT as u64));
+        assert_eq!((ends.len(), ends[0].actor_nonce), (MIN_KEPT_RUNS, 300 - MIN_KEPT_RUNS as u64));
         note_end(&mut ends, end(100));
         assert_eq!(ends.iter().filter(|end| end.actor_nonce == 100).count(), 1);
     }

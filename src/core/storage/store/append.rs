@@ -55,14 +55,14 @@ impl<D: Disk> Store<D> {
             return Ok(None);
         }
         self.append_blocked = None;
-        let flushed = self.repair_tail().and_then(|mended| {
+        let flushed = self.repair_tail().and_then(|repaired| {
             // No append before the tail repair is done, because the repair would zero the new
             // batches.
             let job = if self.pending_repair.is_none() { self.append()? } else { None };
             let upto = self.appended;
             // The repair has fsynced the replayed batches. A job without handles lets the caller
             // learn that they are durable.
-            Ok(job.or_else(|| mended.then(|| SyncJob { upto, handles: Vec::new() })))
+            Ok(job.or_else(|| repaired.then(|| SyncJob { upto, handles: Vec::new() })))
         });
         flushed.map_err(|error| {
             // It is unknown what reached the disk, so only recovery can establish the log's end
@@ -75,8 +75,8 @@ impl<D: Disk> Store<D> {
     /// Does the tail repair for which there was no room at startup. Blocks. Returns whether this
     /// call completed it.
     fn repair_tail(&mut self) -> io::Result<bool> {
-        let Some(mending) = &self.pending_repair else { return Ok(false) };
-        match mending.run(&mut self.disk, &self.segments) {
+        let Some(repair) = &self.pending_repair else { return Ok(false) };
+        match repair.run(&mut self.disk, &self.segments) {
             Ok(()) => self.pending_repair = None,
             Err(error) if lacks_room(&error) => self.append_blocked = Some(error.to_string()),
             Err(error) => return Err(error),

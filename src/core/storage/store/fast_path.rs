@@ -33,11 +33,12 @@ impl<D: Disk> Store<D> {
     }
 
     /// Prefetches values that will be copied soon, if they are in the tail cache.
-    pub fn prefetch_values<const N: usize>(&self, places: &[Option<ValuePointer>; N]) {
+    pub fn prefetch_values<const N: usize>(&self, pointers: &[Option<ValuePointer>; N]) {
         // Find all values before loading any. The CPU looks only a few instructions ahead during a
         // cache miss, so the loads overlap only in a tight loop.
         let mut values: [&[u8]; N] = [&[]; N];
-        let found = places.iter().flatten().filter_map(|place| self.staging.tail.bytes_at(*place));
+        let found =
+            pointers.iter().flatten().filter_map(|pointer| self.staging.tail.bytes_at(*pointer));
         let count = values.iter_mut().zip(found).map(|(value, bytes)| *value = bytes).count();
         let mut sum = 0;
         for bytes in values[..count].iter().filter(|bytes| !bytes.is_empty()) {
@@ -54,7 +55,7 @@ impl<D: Disk> Store<D> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
         let (value, renewed) = match keys.at(spot) {
-            Some(IndexEntry::Single(dot, place)) => (Some((*dot, *place)), false),
+            Some(IndexEntry::Single(dot, pointer)) => (Some((*dot, *pointer)), false),
             Some(IndexEntry::Full(other)) => (Some(other.renewed_value()?), true),
             None => (None, false),
         };
@@ -79,10 +80,10 @@ impl<D: Disk> Store<D> {
         dot: Dot,
         value: ValueRef<'_>,
     ) {
-        let places = self.staging.add(&self.segments, |scribe| {
-            scribe.value(slot, (token, key), dot, value);
+        let pointers = self.staging.add(&self.segments, |writer| {
+            writer.value(slot, (token, key), dot, value);
         });
-        let held = IndexEntry::Single(dot, places[0]);
+        let held = IndexEntry::Single(dot, pointers[0]);
         self.index.record_in(self.staging.end().0);
         self.index.replace_entry_at(found.spot, (slot, token, key), &[dot], Some(held));
         if let Some(at) = value.expires_at() {
@@ -98,9 +99,9 @@ impl<D: Disk> Store<D> {
     /// Appends the encoded value at a pointer to `out`. Returns `false` if the value has expired,
     /// is corrupt or cannot be read synchronously. The caller then uses [`Store::read`], which
     /// gives the reason.
-    pub fn copy_value(&mut self, place: ValuePointer, now_ms: u64, out: &mut Vec<u8>) -> bool {
+    pub fn copy_value(&mut self, pointer: ValuePointer, now_ms: u64, out: &mut Vec<u8>) -> bool {
         let start = out.len();
-        self.copy_stored(place, out) && is_live(&out[start..], now_ms)
+        self.copy_stored(pointer, out) && is_live(&out[start..], now_ms)
     }
 
     /// Like [`Store::copy_value`], for a value whose renewals give it this deadline. The copy shows
@@ -108,30 +109,30 @@ impl<D: Disk> Store<D> {
     #[cold]
     pub fn copy_renewed(
         &mut self,
-        place: ValuePointer,
+        pointer: ValuePointer,
         deadline: Option<u64>,
         now_ms: u64,
         out: &mut Vec<u8>,
     ) -> bool {
         let start = out.len();
         deadline.is_none_or(|at| at > now_ms)
-            && self.copy_stored(place, out)
+            && self.copy_stored(pointer, out)
             && show_deadline(out, start, deadline).is_ok()
     }
 
     /// Appends the value at a pointer to `out`, if it can be read synchronously and matches its
     /// checksum.
     #[inline(always)]
-    fn copy_stored(&mut self, place: ValuePointer, out: &mut Vec<u8>) -> bool {
+    fn copy_stored(&mut self, pointer: ValuePointer, out: &mut Vec<u8>) -> bool {
         let start = out.len();
-        let bytes = self.staging.bytes_at(place).or_else(|| self.staging.tail.bytes_at(place));
+        let bytes = self.staging.bytes_at(pointer).or_else(|| self.staging.tail.bytes_at(pointer));
         if let Some(bytes) = bytes {
             out.extend_from_slice(bytes);
         } else {
-            let Some(file) = self.segments.get(place.segment) else { return false };
-            out.resize(start + place.len as usize, 0);
+            let Some(file) = self.segments.get(pointer.segment) else { return false };
+            out.resize(start + pointer.len as usize, 0);
             let bytes = &mut out[start..];
-            if !self.disk.fill_at_once(&file.name, place.offset.into(), bytes).unwrap_or(false) {
+            if !self.disk.fill_at_once(&file.name, pointer.offset.into(), bytes).unwrap_or(false) {
                 return false;
             }
         }
@@ -151,7 +152,7 @@ mod tests {
     use crate::storage::{Body, MemoryDisk, Options};
 
     #[test]
-    fn a_usual_write_leaves_the_same_log_and_the_same_expiries() {
+    fn a_fast_path_write_leaves_the_same_log_and_the_same_expiries() {
         let key = Key::new("default", b"ann").expect("a key");
         let (token, slot) = (Token::of(&key), Token::of(&key).slot());
         let written = |is_fast: bool| {

@@ -106,11 +106,11 @@ impl<D: Disk> Store<D> {
         }
         let open = self.written.0.min(self.staging.first_unwritten());
         let goes = |file: &SegmentFile| self.compaction.empties(file.number);
-        let stretch = self.segments.next_unkeyed(goes, open, self.synced)?;
-        let (from, to) = (file_name(stretch.segment), key_file(stretch.segment));
+        let span = self.segments.next_unkeyed(goes, open, self.synced)?;
+        let (from, to) = (file_name(span.segment), key_file(span.segment));
         self.job_in_flight = true;
-        let handle = self.disk.extract_handle(&from, &to, Arc::new(stretch));
-        Some(SegmentJob { change: JobKind::WriteKeyFile(stretch.segment), handle })
+        let handle = self.disk.extract_handle(&from, &to, Arc::new(span));
+        Some(SegmentJob { change: JobKind::WriteKeyFile(span.segment), handle })
     }
 
     /// The next job that compaction needs: reading its victims ahead, removing them, or creating a

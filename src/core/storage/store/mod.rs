@@ -188,8 +188,8 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a value was first stored after the log was opened. Moving it does not count.
-    pub fn is_new(&self, place: ValuePointer) -> bool {
-        place >= self.end_at_open && !self.moved.contains(place)
+    pub fn is_new(&self, pointer: ValuePointer) -> bool {
+        pointer >= self.end_at_open && !self.moved.contains(pointer)
     }
 
     /// The highest counter that actors with this random part had reached in each slot when the log

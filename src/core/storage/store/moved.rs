@@ -31,16 +31,16 @@ impl MovedRanges {
         &mut self,
         before: LogOffset,
         after: LogOffset,
-        places: &[ValuePointer],
+        pointers: &[ValuePointer],
         all: bool,
     ) {
-        for place in places {
-            let at = (place.segment, place.offset);
-            let end = place.offset + place.len;
+        for pointer in pointers {
+            let at = (pointer.segment, pointer.offset);
+            let end = pointer.offset + pointer.len;
             match self.last.filter(|_| all) {
                 // Nothing else was staged in between, so extend the range, which keeps the map
                 // small.
-                Some((run, ended)) if ended == before && run.0 == place.segment => {
+                Some((run, ended)) if ended == before && run.0 == pointer.segment => {
                     self.runs.insert(run, end);
                 }
                 _ => {
@@ -53,9 +53,9 @@ impl MovedRanges {
     }
 
     /// Whether the value at this pointer is in one of the ranges.
-    pub(in crate::storage) fn contains(&self, place: ValuePointer) -> bool {
-        let run = self.runs.range(..=(place.segment, place.offset)).next_back();
-        run.is_some_and(|((segment, _), end)| *segment == place.segment && place.offset < *end)
+    pub(in crate::storage) fn contains(&self, pointer: ValuePointer) -> bool {
+        let run = self.runs.range(..=(pointer.segment, pointer.offset)).next_back();
+        run.is_some_and(|((segment, _), end)| *segment == pointer.segment && pointer.offset < *end)
     }
 
     /// Forgets the ranges in segments that were removed.

@@ -144,22 +144,22 @@ impl<D: Disk> Store<D> {
 
     /// Reads the value at a pointer. A value can be read as soon as it is staged, even before it is
     /// synced.
-    pub fn read(&mut self, place: ValuePointer) -> Result<ReadResult, StoreError> {
-        if let Some(bytes) = self.staging.bytes_at(place) {
+    pub fn read(&mut self, pointer: ValuePointer) -> Result<ReadResult, StoreError> {
+        if let Some(bytes) = self.staging.bytes_at(pointer) {
             return Ok(ReadResult::Now(self.decode(bytes)?));
         }
-        let Some(file) = self.segments.get(place.segment) else {
-            let (file, offset) = (file_name(place.segment), u64::from(place.offset));
+        let Some(file) = self.segments.get(pointer.segment) else {
+            let (file, offset) = (file_name(pointer.segment), u64::from(pointer.offset));
             let why = "the index names a value there, but the file is missing".to_owned();
             return Err(StoreError::Damaged { file, offset, why });
         };
-        match self.disk.read(&file.name, u64::from(place.offset), place.len)? {
+        match self.disk.read(&file.name, u64::from(pointer.offset), pointer.len)? {
             DiskRead::Later(ticket) => Ok(ReadResult::Later(ticket)),
             DiskRead::Now(bytes) => match self.value(&bytes) {
                 Ok(value) => Ok(ReadResult::Now(value)),
                 Err(why) => Err(StoreError::Damaged {
                     file: file.name.clone(),
-                    offset: u64::from(place.offset),
+                    offset: u64::from(pointer.offset),
                     why: why.to_string(),
                 }),
             },
@@ -167,8 +167,8 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a value is still in the write buffer, because its batch is not appended yet.
-    pub fn is_staged(&self, place: ValuePointer) -> bool {
-        self.staging.bytes_at(place).is_some()
+    pub fn is_staged(&self, pointer: ValuePointer) -> bool {
+        self.staging.bytes_at(pointer).is_some()
     }
 
     /// Verifies and decodes the bytes of a completed read.

@@ -17,14 +17,14 @@ use crate::storage::{Batch, Disk, Store, ValuePointer};
 impl<D: Disk> Store<D> {
     /// Overwrites the corrupt value at this pointer. Returns `false` if `value` is not the original
     /// or the disk refuses the write. The repair is durable once the next appended batch is.
-    pub fn repair_value(&mut self, place: ValuePointer, value: &Value) -> bool {
+    pub fn repair_value(&mut self, pointer: ValuePointer, value: &Value) -> bool {
         if self.poisoned().is_some() {
             return false;
         }
         let mut bytes = Vec::new();
         put_value(&mut bytes, value);
-        let (file, offset) = (file_name(place.segment), u64::from(place.offset));
-        let Ok(there) = self.disk_mut().read_now(&file, offset, place.len) else { return false };
+        let (file, offset) = (file_name(pointer.segment), u64::from(pointer.offset));
+        let Ok(there) = self.disk_mut().read_now(&file, offset, pointer.len) else { return false };
         // Compaction lengthens a corrupt value when it moves it, so such a value is never repaired
         // in place.
         if there.len() != bytes.len() {
@@ -38,7 +38,7 @@ impl<D: Disk> Store<D> {
         }
         let next = Batch(self.end().batch.0 + 1);
         // Include this segment in the next batch's fsync.
-        self.segments.mark_dirty(place.segment, next);
+        self.segments.mark_dirty(pointer.segment, next);
         self.disk_mut().write(&file, offset, &bytes).is_ok()
     }
 }

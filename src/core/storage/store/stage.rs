@@ -37,13 +37,13 @@ impl<D: Disk> Store<D> {
         // Look up the expiries first, because replacing the entry removes them from the index.
         let expiries = self.expiries_of(token, &entry);
         let named = EntryDots { added: dots, deletes, expiries: &expiries };
-        let places = self.staging.add(&self.segments, |scribe| {
-            scribe.entry(slot, (token, key), named, &entry);
+        let pointers = self.staging.add(&self.segments, |writer| {
+            writer.entry(slot, (token, key), named, &entry);
         });
-        let mut new = places.iter().copied();
+        let mut new = pointers.iter().copied();
         let entry = entry.map(|_, body| match body {
             Body::New(_) | Body::Moved(_) => new.next().expect("every new value was given a place"),
-            Body::Kept(place) => place,
+            Body::Kept(pointer) => pointer,
         });
         // Ask for the segment only after staging, which may have moved on to the next one.
         self.index.record_in(self.staging.end().0);
@@ -72,21 +72,21 @@ impl<D: Disk> Store<D> {
 
     /// Joins a clock into the slot's.
     pub fn stage_clock(&mut self, slot: Slot, clock: &DotSet) {
-        self.staging.add(&self.segments, |scribe| scribe.clock(slot, clock));
+        self.staging.add(&self.segments, |writer| writer.clock(slot, clock));
         self.index.record_in(self.staging.end().0);
         self.index.join_clock(slot, clock);
     }
 
     /// Joins a dot set into the slot's low-water mark, which trims those dots from the delete log.
     pub fn stage_mark(&mut self, slot: Slot, mark: &DotSet) {
-        self.staging.add(&self.segments, |scribe| scribe.mark(slot, mark));
+        self.staging.add(&self.segments, |writer| writer.mark(slot, mark));
         self.index.record_in(self.staging.end().0);
         self.index.raise_mark(slot, mark);
     }
 
     /// Records that this log lacks synced data, or that it has caught up with the other replicas.
     pub fn stage_recovering(&mut self, recovering: bool) {
-        self.staging.add(&self.segments, |scribe| scribe.recovering(recovering));
+        self.staging.add(&self.segments, |writer| writer.recovering(recovering));
         self.index.set_recovering(recovering);
     }
 
@@ -99,19 +99,19 @@ impl<D: Disk> Store<D> {
         let before = self.index.retired();
         let longer = before.and(actors.iter().copied()).expect("an actor is listed once");
         let before = before.count();
-        self.staging.add(&self.segments, |scribe| scribe.retired(before, actors));
+        self.staging.add(&self.segments, |writer| writer.retired(before, actors));
         self.index.set_retired(longer);
     }
 
     /// Refuses all dots of this actor from now on.
     pub fn stage_refused(&mut self, actor: Actor) {
-        self.staging.add(&self.segments, |scribe| scribe.refused(actor));
+        self.staging.add(&self.segments, |writer| writer.refused(actor));
         self.index.refuse(actor);
     }
 
     /// Drops all state of a slot: its clock, entries, delete log and low-water mark.
     pub fn stage_slot_reset(&mut self, slot: Slot) {
-        self.staging.add(&self.segments, |scribe| scribe.slot_reset(slot));
+        self.staging.add(&self.segments, |writer| writer.slot_reset(slot));
         self.index.reset_slot(slot);
     }
 
@@ -132,9 +132,9 @@ impl<D: Disk> Store<D> {
     /// Stages a new hint, or one that compaction is moving.
     pub(in crate::storage) fn record_hint(&mut self, id: HintId, head: HintHead<Body>) {
         let HintHead { owed_to, slot, key, delta } = head;
-        let places =
-            self.staging.add(&self.segments, |scribe| scribe.hint(id, owed_to, slot, &key, &delta));
-        let mut new = places.iter().copied();
+        let pointers =
+            self.staging.add(&self.segments, |writer| writer.hint(id, owed_to, slot, &key, &delta));
+        let mut new = pointers.iter().copied();
         let delta = delta.map(|_, _| new.next().expect("every value was given a place"));
         self.index.record_in(self.staging.end().0);
         self.index.put_hint(id, HintHead { owed_to, slot, key, delta });
@@ -142,7 +142,7 @@ impl<D: Disk> Store<D> {
 
     /// Removes a hint that was delivered.
     pub fn stage_hint_done(&mut self, id: HintId) {
-        self.staging.add(&self.segments, |scribe| scribe.hint_done(id));
+        self.staging.add(&self.segments, |writer| writer.hint_done(id));
         self.index.record_in(self.staging.end().0);
         self.index.remove_hint(id);
     }

@@ -64,13 +64,13 @@ impl Engine for Ringdove {
     fn read(&mut self, key: &[u8; KEY]) -> Result<Option<Vec<u8>>, String> {
         let key = name(key);
         let Some(entry) = self.store.entry(Token::of(&key).slot(), &key) else { return Ok(None) };
-        let Some((_, place)) = entry.values().first() else { return Ok(None) };
+        let Some((_, pointer)) = entry.values().first() else { return Ok(None) };
         let read = |read: Result<ReadResult, StoreError>| match read {
             Ok(ReadResult::Now(value)) => Ok(Some(value.bytes.to_vec())),
             Ok(ReadResult::Later(_)) => Err("a real disk answers at once".to_owned()),
             Err(why) => Err(why.to_string()),
         };
-        read(self.store.read(*place))
+        read(self.store.read(*pointer))
     }
 }
 

@@ -16,9 +16,9 @@ pub fn contents<D: Disk>(store: &mut Store<D>) -> Result<(Contents, Vec<At>), St
     let slots: Vec<Slot> = store.occupied().collect();
     let walked: Vec<_> = slots.iter().flat_map(|slot| store.walk(*slot, None)).collect();
     for ((_, key), entry) in walked {
-        for (dot, place) in entry.values() {
+        for (dot, pointer) in entry.values() {
             let at = (key.clone(), dot.counter);
-            match read(store, &key, *place)? {
+            match read(store, &key, *pointer)? {
                 Some(bytes) => drop(found.values.insert(at, bytes)),
                 None => damaged.push(at),
             }
@@ -26,9 +26,9 @@ pub fn contents<D: Disk>(store: &mut Store<D>) -> Result<(Contents, Vec<At>), St
     }
     let hints: Vec<_> = store.hints().map(|(_, head)| head.clone()).collect();
     for head in hints {
-        for (dot, place) in &head.delta.values {
+        for (dot, pointer) in &head.delta.values {
             let at = (head.key.clone(), dot.counter);
-            match read(store, &head.key, *place)? {
+            match read(store, &head.key, *pointer)? {
                 Some(bytes) => drop(found.hints.insert(at, bytes)),
                 None => damaged.push(at),
             }
@@ -45,9 +45,9 @@ pub fn contents<D: Disk>(store: &mut Store<D>) -> Result<(Contents, Vec<At>), St
 fn read<D: Disk>(
     store: &mut Store<D>,
     key: &Key,
-    place: ValuePointer,
+    pointer: ValuePointer,
 ) -> Result<Option<Vec<u8>>, String> {
-    match store.read(place) {
+    match store.read(pointer) {
         Ok(ReadResult::Now(value)) => Ok(Some(value.bytes.to_vec())),
         Ok(ReadResult::Later(_)) => Err("a real disk answered a read with a ticket".to_owned()),
         Err(StoreError::Damaged { .. } | StoreError::Rotten(_)) => Ok(None),
@@ -73,7 +73,7 @@ pub fn same<D: Disk>(store: &mut Store<D>, journal: &Journal, seed: u64) -> Resu
 /// store accepts new writes.
 pub fn after_crash(
     dir: &Path,
-    pages: &Path,
+    guard_dir: &Path,
     seed: u64,
     mut journal: Journal,
 ) -> Result<(), String> {
@@ -82,7 +82,7 @@ pub fn after_crash(
         Store::open(disk, SMALL).map_err(|why| format!("a crash is taken for damage: {why}"))
     };
     let (mut store, first) = opened()?;
-    let file = RestoreFile::open(pages, ID).map_err(|why| format!("{why:?}"))?;
+    let file = RestoreFile::open(guard_dir, ID).map_err(|why| format!("{why:?}"))?;
     let written = file.written(1).map_err(|why| why.to_string())?;
     if written.is_some_and(|written| written.reaches_beyond(&[store.end()])) {
         return Err("the log lacks batches that were written before the process ended".to_owned());
@@ -98,7 +98,7 @@ pub fn after_crash(
     same(&mut store, &journal, seed)?;
     drop(store);
     let disk = RealDisk::open(dir).map_err(|why| why.to_string())?;
-    let mut driver = Driver::open(disk, pages, seed, journal)?;
+    let mut driver = Driver::open(disk, guard_dir, seed, journal)?;
     driver.run(10).and_then(|()| driver.settle()).map_err(|why| format!("later writes: {why}"))?;
     same(&mut driver.store, &driver.journal, seed)?;
     let journal = driver.journal.clone();

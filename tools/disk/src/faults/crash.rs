@@ -25,7 +25,7 @@ const ROUNDS: u32 = 50;
 #[derive(Debug, Clone, Args)]
 pub struct Victim {
     dir: PathBuf,
-    pages: PathBuf,
+    guard_dir: PathBuf,
     seed: u64,
     /// The number of the last change that earlier processes made.
     after: u64,
@@ -44,7 +44,7 @@ impl Victim {
         let faults = Faults::new(fault);
         let mut journal = Journal::after(self.after, true);
         loop {
-            journal = twice(&self.dir, &self.pages, self.seed, &faults, journal)?;
+            journal = twice(&self.dir, &self.guard_dir, self.seed, &faults, journal)?;
             if fault.is_some() {
                 return Ok(());
             }
@@ -56,7 +56,7 @@ impl Victim {
     fn start(&self, journal: &mut Journal, patience: Option<Duration>) -> Result<bool, String> {
         let failed = |why: std::io::Error| format!("the process that will be killed: {why}");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        command.arg("victim").args([&self.dir, &self.pages]);
+        command.arg("victim").args([&self.dir, &self.guard_dir]);
         command.args([self.seed, journal.last()].map(|number| number.to_string()));
         if let (Some(call), Some(at)) = (self.call, self.at) {
             let name = format!("{call:?}").to_lowercase();
@@ -86,14 +86,14 @@ impl Victim {
 /// Opens the store, writes, and closes it without a final fsync, twice over.
 fn twice(
     dir: &Path,
-    pages: &Path,
+    guard_dir: &Path,
     seed: u64,
     faults: &Faults,
     mut journal: Journal,
 ) -> Result<Journal, String> {
     for _ in 0..2 {
         let disk = FaultyDisk::open(dir, faults.clone())?;
-        let mut driver = Driver::open(disk, pages, seed, journal)?;
+        let mut driver = Driver::open(disk, guard_dir, seed, journal)?;
         driver.run(ROUNDS).map_err(|why| why.to_string())?;
         journal = driver.journal.clone();
     }
@@ -101,17 +101,23 @@ fn twice(
 }
 
 /// The number of calls of each kind in a run without faults.
-pub fn calls(dir: &Path, pages: &Path, seed: u64) -> Result<[u64; Call::ALL.len()], String> {
+pub fn calls(dir: &Path, guard_dir: &Path, seed: u64) -> Result<[u64; Call::ALL.len()], String> {
     let faults = Faults::new(None);
-    twice(dir, pages, seed, &faults, Journal::default())?;
+    twice(dir, guard_dir, seed, &faults, Journal::default())?;
     Ok(Call::ALL.map(|call| faults.count(call)))
 }
 
 /// Kills a process in its `at`-th call of a kind. For even `at`, the next process is also killed
 /// soon after its start.
-pub fn kill(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<Outcome, String> {
-    let (dir, pages) = (dir.to_owned(), pages.to_owned());
-    let mut victim = Victim { dir, pages, seed, after: 0, call: Some(call), at: Some(at) };
+pub fn kill(
+    dir: &Path,
+    guard_dir: &Path,
+    seed: u64,
+    call: Call,
+    at: u64,
+) -> Result<Outcome, String> {
+    let (dir, guard_dir) = (dir.to_owned(), guard_dir.to_owned());
+    let mut victim = Victim { dir, guard_dir, seed, after: 0, call: Some(call), at: Some(at) };
     let mut journal = Journal::default();
     if !victim.start(&mut journal, None)? {
         return Ok(Outcome::NotReached);
@@ -121,31 +127,37 @@ pub fn kill(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<
         (victim.call, victim.at) = (Some(next), Some(1 + at / 4 % 4));
         victim.start(&mut journal, None)?;
     }
-    check::after_crash(&victim.dir, &victim.pages, seed, journal)?;
+    check::after_crash(&victim.dir, &victim.guard_dir, seed, journal)?;
     Ok(Outcome::Kept)
 }
 
 /// Kills three processes in a row from outside, at arbitrary moments.
-pub fn kill_any_time(dir: &Path, pages: &Path, seed: u64, at: u64) -> Result<Outcome, String> {
-    let (dir, pages) = (dir.to_owned(), pages.to_owned());
-    let victim = Victim { dir, pages, seed, after: 0, call: None, at: None };
+pub fn kill_any_time(dir: &Path, guard_dir: &Path, seed: u64, at: u64) -> Result<Outcome, String> {
+    let (dir, guard_dir) = (dir.to_owned(), guard_dir.to_owned());
+    let victim = Victim { dir, guard_dir, seed, after: 0, call: None, at: None };
     let mut journal = Journal::default();
     for kill in 0..3 {
         let patience = Duration::from_micros(20_000 + (at * 7919 + kill * 104_729) % 400_000);
         victim.start(&mut journal, Some(patience))?;
     }
-    check::after_crash(&victim.dir, &victim.pages, seed, journal)?;
+    check::after_crash(&victim.dir, &victim.guard_dir, seed, journal)?;
     Ok(Outcome::Kept)
 }
 
 /// Makes a call return an I/O error. The process continues as far as the store lets it.
-pub fn fail(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<Outcome, String> {
+pub fn fail(
+    dir: &Path,
+    guard_dir: &Path,
+    seed: u64,
+    call: Call,
+    at: u64,
+) -> Result<Outcome, String> {
     let faults = Faults::new(Some(Fault { call, at, effect: Effect::Fail }));
     let mut journal = Journal::default();
     for _ in 0..2 {
         let disk = FaultyDisk::open(dir, faults.clone())?;
         let struck = faults.struck();
-        let mut driver = match Driver::open(disk, pages, seed, journal.clone()) {
+        let mut driver = match Driver::open(disk, guard_dir, seed, journal.clone()) {
             Ok(driver) => driver,
             // Recovery may report the injected error. The next attempt must succeed.
             Err(_) if faults.struck() > struck => continue,
@@ -160,21 +172,22 @@ pub fn fail(dir: &Path, pages: &Path, seed: u64, call: Call, at: u64) -> Result<
             .map_err(|why| format!("while the process goes on: {why}"))?;
         journal = driver.journal.clone();
     }
-    check::after_crash(dir, pages, seed, journal)?;
+    check::after_crash(dir, guard_dir, seed, journal)?;
     Ok(if faults.struck() > 0 { Outcome::Kept } else { Outcome::NotReached })
 }
 
 /// Makes the disk full from the `at`-th write on and across a restart, then frees space again.
 pub fn full(
     dir: &Path,
-    pages: &Path,
+    guard_dir: &Path,
     seed: u64,
     overwrites: bool,
     at: u64,
 ) -> Result<Outcome, String> {
     let fault = Fault { call: Call::Write, at, effect: Effect::Full { overwrites } };
     let faults = Faults::new(Some(fault));
-    let open = |journal| Driver::open(FaultyDisk::open(dir, faults.clone())?, pages, seed, journal);
+    let open =
+        |journal| Driver::open(FaultyDisk::open(dir, faults.clone())?, guard_dir, seed, journal);
     let cramped = |driver: &mut Driver<FaultyDisk>| {
         driver.run(ROUNDS).map_err(|why| format!("a full disk ended all writes: {why}"))?;
         check::same(&mut driver.store, &driver.journal, seed)
@@ -195,6 +208,6 @@ pub fn full(
     }
     let journal = driver.journal.clone();
     drop(driver);
-    check::after_crash(dir, pages, seed, journal)?;
+    check::after_crash(dir, guard_dir, seed, journal)?;
     Ok(if struck > 0 { Outcome::Kept } else { Outcome::NotReached })
 }

@@ -36,11 +36,11 @@ pub struct Whole {
 }
 
 impl Whole {
-    pub fn make(dir: &Path, pages: &Path, seed: u64) -> Result<Self, String> {
+    pub fn make(dir: &Path, guard_dir: &Path, seed: u64) -> Result<Self, String> {
         let disk = RealDisk::open(dir).map_err(|why| why.to_string())?;
         let note = NOTE.strip_suffix(".note").expect("it is a note");
         disk.notes().save(note, b"who this is").map_err(|why| why.to_string())?;
-        let mut driver = Driver::open(disk, pages, seed, Journal::default())?;
+        let mut driver = Driver::open(disk, guard_dir, seed, Journal::default())?;
         driver.run(60).and_then(|()| driver.settle()).map_err(|why| why.to_string())?;
         let (store, journal) = (&driver.store, driver.journal.clone());
         let entries = store.occupied().flat_map(|slot| store.walk(slot, None).collect::<Vec<_>>());
@@ -64,7 +64,7 @@ impl Whole {
         damage: Damage,
         at: u64,
         dir: &Path,
-        pages: &Path,
+        guard_dir: &Path,
     ) -> Result<Outcome, String> {
         let mut damaged = self.files.clone();
         let what = self.harm(&mut damaged, damage, at)?;
@@ -78,7 +78,7 @@ impl Whole {
         let judged = if damage == Damage::Flip(Region::Note) {
             note_is_refused(dir)
         } else {
-            self.judge(dir, pages, vouched(&self.files, &damaged))
+            self.judge(dir, guard_dir, vouched(&self.files, &damaged))
         };
         let outcome = judged.map_err(|why| format!("{what}: {why}"))?;
         if damage == Damage::Flip(Region::Keys) && outcome != Outcome::Kept {
@@ -127,7 +127,7 @@ impl Whole {
     }
 
     /// Opens a damaged log. It must either be refused, or make every loss detectable.
-    fn judge(&self, dir: &Path, pages: &Path, vouched: u64) -> Result<Outcome, String> {
+    fn judge(&self, dir: &Path, guard_dir: &Path, vouched: u64) -> Result<Outcome, String> {
         let disk = RealDisk::open(dir).map_err(|why| why.to_string())?;
         let (mut store, opened) = match Store::open(disk, SMALL) {
             Ok(opened) => opened,
@@ -163,7 +163,7 @@ impl Whole {
         if !unreadable.is_empty() {
             return Ok(Outcome::Unreadable);
         }
-        check::after_crash(dir, pages, self.seed, self.journal.clone())?;
+        check::after_crash(dir, guard_dir, self.seed, self.journal.clone())?;
         Ok(Outcome::Kept)
     }
 }

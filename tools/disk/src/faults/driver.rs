@@ -38,10 +38,15 @@ pub struct Driver<D: Disk> {
 impl<D: Disk> Driver<D> {
     /// Opens the store on a disk. The second argument is the directory of the restore-detection
     /// file.
-    pub fn open(disk: D, pages: &Path, seed: u64, mut journal: Journal) -> Result<Self, String> {
+    pub fn open(
+        disk: D,
+        guard_dir: &Path,
+        seed: u64,
+        mut journal: Journal,
+    ) -> Result<Self, String> {
         let (store, opened) = Store::open(disk, SMALL).map_err(|why| why.to_string())?;
         journal.opened(opened.batches)?;
-        let mut file = RestoreFile::open(pages, ID).map_err(|why| format!("{why:?}"))?;
+        let mut file = RestoreFile::open(guard_dir, ID).map_err(|why| format!("{why:?}"))?;
         file.begin(1, &[store.end()]).map_err(|why| why.to_string())?;
         let rng = ChaCha8Rng::seed_from_u64(seed ^ journal.last());
         let (syncs, making) = (VecDeque::new(), None);
@@ -94,7 +99,7 @@ impl<D: Disk> Driver<D> {
             Kind::Delete => put(Vec::new(), &[dot]),
             Kind::Add(bytes) => {
                 let entry = self.store.entry(slot, key).unwrap_or_default();
-                let kept = entry.values().iter().map(|(dot, place)| (*dot, Body::Kept(*place)));
+                let kept = entry.values().iter().map(|(dot, pointer)| (*dot, Body::Kept(*pointer)));
                 let values = kept.chain([(dot, Body::New(new(bytes)))]).collect();
                 let entry = Entry::from_parts(values, DotSet::EMPTY);
                 self.store.stage_entry(slot, key, &[dot], &[], entry);

@@ -95,14 +95,14 @@ impl Bench {
 
     /// Runs one repetition in a new directory.
     pub fn run(&self, scenario: Scenario, at: u64) -> Result<Outcome, String> {
-        let pages = temporary(&self.place)?;
-        let (dir, pages, seed) = (&pages.path().join("log"), pages.path(), self.seed);
+        let guard_dir = temporary(&self.place)?;
+        let (dir, guard_dir, seed) = (&guard_dir.path().join("log"), guard_dir.path(), self.seed);
         match scenario {
-            Scenario::Kill(call) => crash::kill(dir, pages, seed, call, at),
-            Scenario::KillAnyTime => crash::kill_any_time(dir, pages, seed, at),
-            Scenario::Fail(call) => crash::fail(dir, pages, seed, call, at),
-            Scenario::Full { overwrites } => crash::full(dir, pages, seed, overwrites, at),
-            Scenario::Damaged(damage) => self.whole.suffers(damage, at, dir, pages),
+            Scenario::Kill(call) => crash::kill(dir, guard_dir, seed, call, at),
+            Scenario::KillAnyTime => crash::kill_any_time(dir, guard_dir, seed, at),
+            Scenario::Fail(call) => crash::fail(dir, guard_dir, seed, call, at),
+            Scenario::Full { overwrites } => crash::full(dir, guard_dir, seed, overwrites, at),
+            Scenario::Damaged(damage) => self.whole.suffers(damage, at, dir, guard_dir),
         }
     }
 }

@@ -38,8 +38,8 @@ pub fn draw(samples: &[Sample]) -> String {
     let space: [Line<'_>; 2] =
         [("disk use", "#c0392b", &|it| mib(it.disk)), ("live data", "#2471a3", &|it| mib(it.live))];
     let latency: [Line<'_>; 2] = [
-        ("99 of 100 reads", "#b9770e", &|it| it.latency.map(|[_, p99]| ms(p99))),
-        ("half of the reads", "#1e8449", &|it| it.latency.map(|[p50, _]| ms(p50))),
+        ("p99", "#b9770e", &|it| it.latency.map(|[_, p99]| ms(p99))),
+        ("p50", "#1e8449", &|it| it.latency.map(|[p50, _]| ms(p50))),
     ];
     chart(
         &mut out,

@@ -68,7 +68,7 @@ use crate::ring::{Slot, Token};
 use crate::storage::{HintId, ValuePointer};
 
 pub(in crate::storage) use read::{Records, decode_value, is_intact};
-pub(in crate::storage) use short::SimpleRecord;
+pub(in crate::storage) use short::ShortRecord;
 pub(in crate::storage) use write::{EntryDots, RecordWriter, ValueSpan, put_value};
 
 const ENTRY: u8 = 1;
@@ -107,9 +107,9 @@ pub(in crate::storage) enum Stored {
 }
 
 impl Stored {
-    pub(in crate::storage) fn place(self) -> ValuePointer {
+    pub(in crate::storage) fn pointer(self) -> ValuePointer {
         match self {
-            Stored::Here(place) | Stored::There(place) => place,
+            Stored::Here(pointer) | Stored::There(pointer) => pointer,
         }
     }
 }
@@ -165,12 +165,12 @@ impl Record {
 }
 
 impl Resolve for Record {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
         match self {
-            Record::Entry { entry, .. } => entry.resolve(dead),
-            Record::Clock { clock, .. } => clock.resolve(dead),
-            Record::Hint { delta, .. } => delta.resolve(dead),
-            Record::Mark { mark, .. } => mark.resolve(dead),
+            Record::Entry { entry, .. } => entry.resolve(retired),
+            Record::Clock { clock, .. } => clock.resolve(retired),
+            Record::Hint { delta, .. } => delta.resolve(retired),
+            Record::Mark { mark, .. } => mark.resolve(retired),
             Record::HintDone { .. }
             | Record::Recovering { .. }
             | Record::Retired { .. }
@@ -231,9 +231,9 @@ mod tests {
         let other = Dot::new(dot.actor, 301);
         let values = vec![(dot, Body::New(Value::default())), (other, Body::Kept(kept))];
         let entry = Entry::from_parts(values, DotSet::of(dot));
-        let scribe = RecordWriter::new(&mut out, &mut spots);
+        let writer = RecordWriter::new(&mut out, &mut spots);
         let named = EntryDots { added: &[dot], deletes: &[dot], expiries: &[(dot, 1 << 40)] };
-        scribe.entry(slot, (Token::of(&key), &key), named, &entry);
+        writer.entry(slot, (Token::of(&key), &key), named, &entry);
         let delta = Delta::put(dot, Body::New(Value::default()), DotSet::of(dot));
         RecordWriter::new(&mut out, &mut spots).hint(HintId(900), 3, slot, &key, &delta);
         RecordWriter::new(&mut out, &mut spots).clock(slot, &DotSet::of(dot));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_lies_where_its_place_says() {
+    fn a_value_is_where_its_pointer_says() {
         let body = sample();
         let records = records(&body);
         assert_eq!(records.len(), 10);
@@ -258,12 +258,12 @@ mod tests {
             panic!("{:?}", records[0])
         };
         assert_eq!(*expiries, [(entry.values()[0].0, 1 << 40)]);
-        let [(_, Stored::Here(place)), (_, Stored::There(_))] = entry.values() else {
+        let [(_, Stored::Here(pointer)), (_, Stored::There(_))] = entry.values() else {
             panic!("{entry:?}")
         };
-        let at = place.offset as usize - 100;
-        let value = decode_value(&body[at..at + place.len as usize]).unwrap();
-        assert_eq!((place.segment, value), (2, Value::default()));
+        let at = pointer.offset as usize - 100;
+        let value = decode_value(&body[at..at + pointer.len as usize]).unwrap();
+        assert_eq!((pointer.segment, value), (2, Value::default()));
     }
 
     #[test]
@@ -276,8 +276,9 @@ mod tests {
             let entry = Entry::from_parts(vec![(dot, Body::Moved(vec![7; len]))], DotSet::EMPTY);
             RecordWriter::new(&mut out, &mut Vec::new()).entry(slot, (token, &key), named, &entry);
             assert_eq!(out.len() - len, besides);
-            let place = ValuePointer { segment: 2, offset: 100 + besides as u32, len: len as u32 };
-            let entry = entry.map(|_, _| Stored::Here(place));
+            let pointer =
+                ValuePointer { segment: 2, offset: 100 + besides as u32, len: len as u32 };
+            let entry = entry.map(|_, _| Stored::Here(pointer));
             let (dots, deletes, expiries) = (vec![dot], Vec::new(), Vec::new());
             let record = Record::Entry { slot, token, key, dots, deletes, expiries, entry };
             assert_eq!(records(&out), [Ok(record)]);
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_record_is_none() {
+    fn a_truncated_record_is_refused() {
         let body = sample();
         for len in 0..body.len() {
             let cut = records(&body[..len]);
@@ -295,28 +296,28 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_nothing_was_written_to_yet_is_refused() {
+    fn a_pointer_beyond_the_end_of_the_log_is_refused() {
         for (segment, offset) in [(0, 1), (3, 1), (2, 5000), (2, u32::MAX)] {
             let (mut out, mut spots) = (Vec::new(), Vec::new());
             let key = Key::new("b", b"k").unwrap();
             let dot = Dot::new(Actor::new(1, 2), 3);
             let values = vec![(dot, Body::Kept(ValuePointer { segment, offset, len: 70 }))];
             let entry = Entry::from_parts(values, DotSet::EMPTY);
-            let scribe = RecordWriter::new(&mut out, &mut spots);
+            let writer = RecordWriter::new(&mut out, &mut spots);
             let named = EntryDots::default();
-            scribe.entry(Slot::new(1).unwrap(), (Token::of(&key), &key), named, &entry);
+            writer.entry(Slot::new(1).unwrap(), (Token::of(&key), &key), named, &entry);
             assert!(records(&out)[0].is_err(), "{segment}:{offset}");
         }
     }
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_reader_fall(body in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn random_bytes_do_not_panic_the_reader(body in prop::collection::vec(any::<u8>(), 0..200)) {
             records(&body);
         }
 
         #[test]
-        fn nor_do_records_with_a_byte_changed(at in 0..500usize, byte: u8) {
+        fn a_changed_byte_does_not_panic_the_reader(at in 0..500usize, byte: u8) {
             let mut body = sample();
             let at = at % body.len();
             body[at] = byte;

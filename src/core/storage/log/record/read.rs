@@ -3,7 +3,7 @@
 //! Invariant: no input makes the decoder panic, or allocate out of proportion to the input's size.
 //! Not here: the format, which is described at the top of `record`.
 
-use super::short::{ShortKey, SimpleRecord, Source, is_short};
+use super::short::{ShortKey, ShortRecord, Source, is_short};
 use super::{
     BadRecord, CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK,
     RECOVERING, REFUSED, RENEWALS, REPLACED, RETIRED, Record, SLOT_RESET, Stored, THERE,
@@ -76,8 +76,8 @@ impl<'a> Records<'a> {
     /// it names one.
     pub(in crate::storage) fn skip_record(&mut self) -> Result<Option<Slot>, Malformed> {
         if self.is_short() {
-            return SimpleRecord::read(&mut self.reader, self.source)
-                .map(|(simple, _)| Some(simple.slot));
+            return ShortRecord::read(&mut self.reader, self.source)
+                .map(|(short, _)| Some(short.slot));
         }
         let (kind, mut fields) = self.fields()?;
         if kind == HINT {
@@ -90,18 +90,18 @@ impl<'a> Records<'a> {
     /// Reads the next record without allocating, if it has a single value in this segment and
     /// nothing else. Otherwise nothing is consumed, and the iterator yields the record or its
     /// error.
-    pub(in crate::storage) fn next_short(&mut self) -> Option<(SimpleRecord<'a>, ValuePointer)> {
+    pub(in crate::storage) fn next_short(&mut self) -> Option<(ShortRecord<'a>, ValuePointer)> {
         let before = self.reader.clone();
-        let simple = if self.is_short() {
-            SimpleRecord::read(&mut self.reader, self.source).ok()
+        let short = if self.is_short() {
+            ShortRecord::read(&mut self.reader, self.source).ok()
         } else {
             self.fields().ok().and_then(|(kind, fields)| fields.as_short(kind))
         };
-        let simple = simple.filter(|(_, place)| place.segment == self.source.segment);
-        if simple.is_none() {
+        let short = short.filter(|(_, pointer)| pointer.segment == self.source.segment);
+        if short.is_none() {
             self.reader = before;
         }
-        simple
+        short
     }
 
     fn is_short(&self) -> bool {
@@ -110,13 +110,13 @@ impl<'a> Records<'a> {
 
     /// Reads a short-form record and expands it into the equivalent entry record.
     fn short(&mut self) -> Result<Record, Malformed> {
-        let (simple, place) = SimpleRecord::read(&mut self.reader, self.source)?;
-        let SimpleRecord { slot, dot, .. } = simple;
-        let key = to_key(simple.key.whole(&mut Vec::new()))?;
+        let (short, pointer) = ShortRecord::read(&mut self.reader, self.source)?;
+        let ShortRecord { slot, dot, .. } = short;
+        let key = to_key(short.key.whole(&mut Vec::new()))?;
         let stored = if self.source.actors.is_some() { Stored::There } else { Stored::Here };
-        let entry = Entry::from_parts(vec![(dot, stored(place))], DotSet::EMPTY);
-        let expiries = Vec::from_iter(simple.expires.map(|at| (dot, at)));
-        let (token, dots) = (Token::of(&key), simple.new_dots().to_vec());
+        let entry = Entry::from_parts(vec![(dot, stored(pointer))], DotSet::EMPTY);
+        let expiries = Vec::from_iter(short.expires.map(|at| (dot, at)));
+        let (token, dots) = (Token::of(&key), short.new_dots().to_vec());
         Ok(Record::Entry { slot, token, key, dots, deletes: Vec::new(), expiries, entry })
     }
 
@@ -191,7 +191,7 @@ struct Fields<'a> {
 impl<'a> Fields<'a> {
     /// Reads a long-form record that a short form could express. Large values and the logs of
     /// earlier releases have such records.
-    fn as_short(mut self, kind: u8) -> Option<(SimpleRecord<'a>, ValuePointer)> {
+    fn as_short(mut self, kind: u8) -> Option<(ShortRecord<'a>, ValuePointer)> {
         if kind != ENTRY {
             return None;
         }
@@ -205,12 +205,12 @@ impl<'a> Fields<'a> {
         let values = self.reader.varint().ok()?;
         let (dot, stored) = (self.dot().ok()?, self.stored().ok()?);
         let is_new = added == Some(dot);
-        let simple = (extras, values) == (0, 1)
+        let short = (extras, values) == (0, 1)
             && (dots == 0 || is_new)
             && residual.is_empty()
             && self.reader.rest().is_empty();
         let key = ShortKey::of(key);
-        simple.then_some((SimpleRecord { slot, key, is_new, dot, expires: None }, stored.place()))
+        short.then_some((ShortRecord { slot, key, is_new, dot, expires: None }, stored.pointer()))
     }
 
     fn entry(&mut self, kind: u8) -> Result<Record, BadRecord> {
@@ -320,7 +320,7 @@ impl<'a> Fields<'a> {
             }
             THERE => {
                 let segment = self.reader.u32_le()?;
-                let place = ValuePointer {
+                let pointer = ValuePointer {
                     segment,
                     offset: self.reader.u32_le()?,
                     len: self.reader.u32_le()?,
@@ -328,11 +328,14 @@ impl<'a> Fields<'a> {
                 // A pointer can only lead backwards in the log.
                 let earlier = segment < self.segment
                     || segment == self.segment
-                        && place.offset.checked_add(place.len).is_some_and(|end| end < self.end);
+                        && pointer
+                            .offset
+                            .checked_add(pointer.len)
+                            .is_some_and(|end| end < self.end);
                 if segment == 0 || !earlier {
                     return Err(Malformed("a value beyond the end of the log").into());
                 }
-                Ok(Stored::There(place))
+                Ok(Stored::There(pointer))
             }
             other => Err(BadRecord::Unknown(format!("a value stored in way {other}"))),
         }

@@ -68,7 +68,7 @@ impl<'a> ShortKey<'a> {
 
 /// A short-form record without its value.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::storage) struct SimpleRecord<'a> {
+pub(in crate::storage) struct ShortRecord<'a> {
     pub(in crate::storage) slot: Slot,
     pub(in crate::storage) key: ShortKey<'a>,
     /// Whether the value's dot is new in the slot.
@@ -88,7 +88,7 @@ pub(super) struct Source<'a> {
     pub(super) actors: Option<&'a [[u8; 8]]>,
 }
 
-impl<'a> SimpleRecord<'a> {
+impl<'a> ShortRecord<'a> {
     /// The dots that the record adds to the slot's clock.
     pub(in crate::storage) fn new_dots(&self) -> &[Dot] {
         if self.is_new { std::slice::from_ref(&self.dot) } else { &[] }
@@ -116,12 +116,12 @@ impl<'a> SimpleRecord<'a> {
         &self,
         out: &mut Vec<u8>,
         actor: usize,
-        place: ValuePointer,
+        pointer: ValuePointer,
     ) {
         self.write_front(out, KEY_FILE_RECORD);
         out.put_varint(actor as u64);
-        out.put_varint(place.offset.into());
-        out.put_varint(place.len.into());
+        out.put_varint(pointer.offset.into());
+        out.put_varint(pointer.len.into());
     }
 
     fn write_front(&self, out: &mut Vec<u8>, kind: u8) {
@@ -163,10 +163,7 @@ impl<'a> SimpleRecord<'a> {
             _ => return Err(Malformed("a record that belongs in another kind of file")),
         };
         let (dot, is_new) = (Dot::new(Actor::from_bits(actor), counter), kind & IS_NEW != 0);
-        Ok((
-            SimpleRecord { slot, key, is_new, dot, expires },
-            ValuePointer { segment, offset, len },
-        ))
+        Ok((ShortRecord { slot, key, is_new, dot, expires }, ValuePointer { segment, offset, len }))
     }
 }
 

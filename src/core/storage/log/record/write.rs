@@ -6,7 +6,7 @@
 use super::short::ShortKey;
 use super::{
     CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK, RECOVERING,
-    REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, SimpleRecord, THERE, VALUE_CRC_BYTES,
+    REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, ShortRecord, THERE, VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
 use crate::fields::WriteFields;
@@ -71,25 +71,25 @@ impl<'a> RecordWriter<'a> {
         let [(dot, body)] = entry.values() else { return false };
         let is_new = added == [*dot];
         let is_plain = entry.residual().is_empty() && entry.renewals().is_empty();
-        let is_simple = (is_new || added.is_empty()) && deletes.is_empty() && is_plain;
+        let is_short_form = (is_new || added.is_empty()) && deletes.is_empty() && is_plain;
         let expires = expiries.first().map(|(_, at)| *at);
-        let simple =
-            SimpleRecord { slot, key: ShortKey::of(key.as_bytes()), is_new, dot: *dot, expires };
-        let may_fit = |bytes: &[u8]| is_simple && bytes.len() <= u16::MAX.into();
+        let short =
+            ShortRecord { slot, key: ShortKey::of(key.as_bytes()), is_new, dot: *dot, expires };
+        let may_fit = |bytes: &[u8]| is_short_form && bytes.len() <= u16::MAX.into();
         match body {
             Body::New(value) => {
-                may_fit(&value.bytes) && self.short(&simple, |out| put_value(out, value))
+                may_fit(&value.bytes) && self.short(&short, |out| put_value(out, value))
             }
             Body::Moved(stored) => {
-                may_fit(stored) && self.short(&simple, |out| out.extend_from_slice(stored))
+                may_fit(stored) && self.short(&short, |out| out.extend_from_slice(stored))
             }
             // The short form in a segment has no way to point to an earlier value.
             Body::Kept(_) => false,
         }
     }
 
-    fn short(&mut self, simple: &SimpleRecord<'_>, value: impl FnOnce(&mut Vec<u8>)) -> bool {
-        let Some(len) = simple.write(self.out, value).map(u32::from) else { return false };
+    fn short(&mut self, short: &ShortRecord<'_>, value: impl FnOnce(&mut Vec<u8>)) -> bool {
+        let Some(len) = short.write(self.out, value).map(u32::from) else { return false };
         self.spots.push(ValueSpan { offset: (self.out.len() - self.start) as u32 - len, len });
         true
     }
@@ -143,10 +143,9 @@ impl<'a> RecordWriter<'a> {
             out.extend_from_slice(value.as_bytes());
         };
         let expires = value.expires_at();
-        if self.short(
-            &SimpleRecord { slot, key: ShortKey::of(key), is_new: true, dot, expires },
-            store,
-        ) {
+        if self
+            .short(&ShortRecord { slot, key: ShortKey::of(key), is_new: true, dot, expires }, store)
+        {
             return;
         }
         // The value is too large for the short form's length field.
@@ -251,7 +250,7 @@ impl<'a> RecordWriter<'a> {
             match body {
                 Body::New(value) => self.here(|out| put_value(out, value)),
                 Body::Moved(stored) => self.here(|out| out.extend_from_slice(stored)),
-                Body::Kept(place) => put_place(self.out, *place),
+                Body::Kept(pointer) => put_place(self.out, *pointer),
             }
         }
     }
@@ -297,9 +296,9 @@ fn put_dots(out: &mut Vec<u8>, dots: &[Dot]) {
     dots.iter().for_each(|dot| put_dot(out, *dot));
 }
 
-fn put_place(out: &mut Vec<u8>, place: ValuePointer) {
+fn put_place(out: &mut Vec<u8>, pointer: ValuePointer) {
     out.put_byte(THERE);
-    out.put_u32_le(place.segment);
-    out.put_u32_le(place.offset);
-    out.put_u32_le(place.len);
+    out.put_u32_le(pointer.segment);
+    out.put_u32_le(pointer.offset);
+    out.put_u32_le(pointer.len);
 }

@@ -54,9 +54,9 @@ impl Compaction {
     pub(super) fn empties(&self, segment: u32) -> bool {
         match self {
             Compaction::Idle => false,
-            Compaction::Reading(going, _)
-            | Compaction::Moving(going, _)
-            | Compaction::Moved { victims: going, .. } => going.has(segment),
+            Compaction::Reading(victims, _)
+            | Compaction::Moving(victims, _)
+            | Compaction::Moved { victims, .. } => victims.has(segment),
         }
     }
 }
@@ -122,7 +122,7 @@ impl<D: Disk> Store<D> {
     /// The victims, if they have no live data left and wait for [`Store::release`].
     pub fn emptied(&self) -> Option<&VictimSegments> {
         match &self.compaction {
-            Compaction::Moved { victims: going, released: false, .. } => Some(going),
+            Compaction::Moved { victims, released: false, .. } => Some(victims),
             Compaction::Idle
             | Compaction::Reading(..)
             | Compaction::Moving(..)
@@ -154,17 +154,17 @@ impl<D: Disk> Store<D> {
             Compaction::Idle if self.needs_compaction() => {
                 (self.begin_pass(), Ok(CompactionProgress::More))
             }
-            Compaction::Moving(going, mut cursor) => {
+            Compaction::Moving(victims, mut cursor) => {
                 let added = self.staging.added;
-                let moved = self.move_some(&going, &mut cursor);
+                let moved = self.move_some(&victims, &mut cursor);
                 self.moved_bytes += self.staging.added - added;
                 if matches!(moved, Ok(CompactionProgress::Emptied)) {
                     // The checkpoint is taken after the last move, so waiting until it is durable
                     // also covers all moved data.
-                    let checkpoint = Box::new(self.checkpoint(&going, counters()));
-                    (Compaction::Moved { victims: going, checkpoint, released: false }, moved)
+                    let checkpoint = Box::new(self.checkpoint(&victims, counters()));
+                    (Compaction::Moved { victims, checkpoint, released: false }, moved)
                 } else {
-                    (Compaction::Moving(going, cursor), moved)
+                    (Compaction::Moving(victims, cursor), moved)
                 }
             }
             same @ Compaction::Moved { .. } => (same, Ok(CompactionProgress::Emptied)),
@@ -177,42 +177,43 @@ impl<D: Disk> Store<D> {
     }
 
     fn begin_pass(&self) -> Compaction {
-        let going = self.choose_victims();
+        let victims = self.choose_victims();
         // Victims at the front of the log leave no older segment behind, so their tombstones can be
         // dropped without a search.
-        let front = self.sealed().iter().take_while(|file| going.has(file.number)).count();
-        let searched = going.0[front..].iter().map(|one| self.segments.span(*one)).collect();
-        Compaction::Reading(going, Arc::new(TombstoneSearch::of(searched)))
+        let front = self.sealed().iter().take_while(|file| victims.has(file.number)).count();
+        let searched = victims.0[front..].iter().map(|one| self.segments.span(*one)).collect();
+        Compaction::Reading(victims, Arc::new(TombstoneSearch::of(searched)))
     }
 
     /// Builds the checkpoint, as of now, for the log without these victims.
-    fn checkpoint(&self, going: &VictimSegments, counters: Counters) -> Checkpoint {
+    fn checkpoint(&self, victims: &VictimSegments, counters: Counters) -> Checkpoint {
         let (mut records, mut spots) = (Vec::new(), Vec::new());
         let mut put =
             |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(&mut records, &mut spots));
         let index = &self.index;
         // The retired actors come first, because the dot sets below refer to that list.
         if !index.retired().is_empty() {
-            put(&|scribe| scribe.retired(0, index.retired().actors()));
+            put(&|writer| writer.retired(0, index.retired().actors()));
         }
-        index.refused().for_each(|actor| put(&|scribe| scribe.refused(actor)));
-        put(&|scribe| scribe.recovering(index.recovering()));
+        index.refused().for_each(|actor| put(&|writer| writer.refused(actor)));
+        put(&|writer| writer.recovering(index.recovering()));
         for slot in index.touched_from(Slot::FIRST) {
             let (clock, mark) = (index.clock(slot), index.mark(slot));
             if !clock.is_empty() {
-                put(&|scribe| scribe.clock(slot, clock));
+                put(&|writer| writer.clock(slot, clock));
             }
             if !mark.is_empty() {
-                put(&|scribe| scribe.mark(slot, mark));
+                put(&|writer| writer.mark(slot, mark));
             }
         }
         // Preserve the highest hint ID, so that no ID is used twice. If that hint is undelivered,
         // its own record does so, and a "hint done" record would delete it.
         let last = HintId(index.next_hint().0 - 1);
         if index.hint(last).is_none() {
-            put(&|scribe| scribe.hint_done(last));
+            put(&|writer| writer.hint_done(last));
         }
-        let (removed, made_after) = (self.segments.removed_with(going), self.staging.last_staged());
+        let (removed, made_after) =
+            (self.segments.removed_with(victims), self.staging.last_staged());
         Checkpoint { removed, made_after, counters, records }
     }
 
@@ -221,11 +222,11 @@ impl<D: Disk> Store<D> {
         match &self.compaction {
             // Wait for the fsync: until then the victims hold the only durable copy of the moved
             // data.
-            Compaction::Moved { victims: going, checkpoint, released: true }
+            Compaction::Moved { victims, checkpoint, released: true }
                 if checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably) =>
             {
                 let gone =
-                    going.0.iter().flat_map(|one| [key_file(*one), file_name(*one)]).collect();
+                    victims.0.iter().flat_map(|one| [key_file(*one), file_name(*one)]).collect();
                 Some(Removal { saved: checkpoint.files(), gone })
             }
             Compaction::Idle
@@ -237,34 +238,33 @@ impl<D: Disk> Store<D> {
 
     /// The victims that must be read ahead, and the search for their tombstones.
     pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<TombstoneSearch>)> {
-        let Compaction::Reading(going, search) = &self.compaction else { return None };
-        Some((going.0.iter().copied().map(file_name).collect(), Arc::clone(search)))
+        let Compaction::Reading(victims, search) = &self.compaction else { return None };
+        Some((victims.0.iter().copied().map(file_name).collect(), Arc::clone(search)))
     }
 
     /// Continues the pass after the victims were read ahead, successfully or not.
     pub(in crate::storage) fn on_victims_read(&mut self) {
-        let Compaction::Reading(mut going, search) = std::mem::take(&mut self.compaction) else {
+        let Compaction::Reading(mut victims, search) = std::mem::take(&mut self.compaction) else {
             unreachable!("a pass waits for its job")
         };
-        let (staying, cancels) = search.finish();
-        going.0.retain(|segment| !staying.contains(segment));
+        let (staying, tombstones) = search.finish();
+        victims.0.retain(|segment| !staying.contains(segment));
         // Pin the victims whose tombstones are not all known, or the next pass would choose them
         // again.
         staying.into_iter().for_each(|segment| self.segments.pin(segment));
-        if !going.0.is_empty() {
-            self.compaction = Compaction::Moving(going, Cursor::Tombstones(cancels));
+        if !victims.0.is_empty() {
+            self.compaction = Compaction::Moving(victims, Cursor::Tombstones(tombstones));
         }
     }
 
     /// Ends the pass after the victims' files were removed.
     pub(in crate::storage) fn on_victims_removed(&mut self) {
-        let Compaction::Moved { victims: going, checkpoint, .. } =
-            std::mem::take(&mut self.compaction)
+        let Compaction::Moved { victims, checkpoint, .. } = std::mem::take(&mut self.compaction)
         else {
             unreachable!("a pass waits for its job")
         };
         self.index.on_segments_removed(&checkpoint.removed);
-        self.moved.removed(&going);
+        self.moved.removed(&victims);
         self.segments.remove(checkpoint.removed);
     }
 }

@@ -50,10 +50,9 @@ impl TombstoneSearch {
 
     /// Returns the segments that must stay, and the tombstones of all others.
     pub(super) fn finish(&self) -> (Vec<u32>, BTreeMap<Tombstone, u32>) {
-        let SearchResult { removable: whole, tombstones: cancels } =
-            std::mem::take(&mut *self.found());
+        let SearchResult { removable: whole, tombstones } = std::mem::take(&mut *self.found());
         let wanted = self.wanted.iter().map(|one| one.segment);
-        (wanted.filter(|segment| !whole.contains(segment)).collect(), cancels)
+        (wanted.filter(|segment| !whole.contains(segment)).collect(), tombstones)
     }
 
     fn found(&self) -> MutexGuard<'_, SearchResult> {
@@ -63,19 +62,19 @@ impl TombstoneSearch {
 
 impl Examine for TombstoneSearch {
     fn examine(&self, name: &str, bytes: &[u8]) {
-        let is_it = |stretch: &&SegmentSpan| Some(stretch.segment) == segment_number(name);
-        let Some(stretch) = self.wanted.iter().find(is_it) else { return };
-        let (segment, mut cancels, mut starts_over) = (stretch.segment, Vec::new(), false);
-        let read = stretch.read(bytes, |met| match met {
+        let is_it = |span: &&SegmentSpan| Some(span.segment) == segment_number(name);
+        let Some(span) = self.wanted.iter().find(is_it) else { return };
+        let (segment, mut tombstones, mut has_slot_reset) = (span.segment, Vec::new(), false);
+        let read = span.read(bytes, |met| match met {
             ScannedRecord::Other(Record::Entry { slot, key, entry, .. }) => {
                 // A record with a value in this segment needs no extra care: either a later record
                 // has replaced it, or the entry is rewritten when the value is moved.
-                if entry.values().iter().all(|(_, stored)| stored.place().segment < segment) {
-                    cancels.push(Tombstone::Key(slot, key));
+                if entry.values().iter().all(|(_, stored)| stored.pointer().segment < segment) {
+                    tombstones.push(Tombstone::Key(slot, key));
                 }
             }
-            ScannedRecord::Other(Record::HintDone { id }) => cancels.push(Tombstone::Hint(id)),
-            ScannedRecord::Other(Record::SlotReset { .. }) => starts_over = true,
+            ScannedRecord::Other(Record::HintDone { id }) => tombstones.push(Tombstone::Hint(id)),
+            ScannedRecord::Other(Record::SlotReset { .. }) => has_slot_reset = true,
             // The index points to these records, or the checkpoint replaces them.
             ScannedRecord::Short(..)
             | ScannedRecord::Other(
@@ -90,11 +89,13 @@ impl Examine for TombstoneSearch {
         match read {
             // Rewritten at the end of the log, a slot reset would also wipe out all newer records
             // of the slot.
-            Ok(_) if starts_over => {}
+            Ok(_) if has_slot_reset => {}
             Ok(_) => {
                 let mut found = self.found();
                 found.removable.insert(segment);
-                found.tombstones.extend(cancels.into_iter().map(|cancel| (cancel, segment)));
+                found
+                    .tombstones
+                    .extend(tombstones.into_iter().map(|tombstone| (tombstone, segment)));
             }
             Err(why) => log::warn!(
                 "{name} is damaged: {why}; it stays until all older segments are gone; `ringdove verify DATA-DIRECTORY` names its keys"

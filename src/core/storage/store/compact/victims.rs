@@ -34,15 +34,16 @@ impl<D: Disk> Store<D> {
 
     /// The victims of the next pass. At least one segment must be sealed.
     pub(super) fn choose_victims(&self) -> VictimSegments {
-        let (sealed, worth) = (self.sealed(), self.index.space());
-        let dead = |file: &SegmentFile| worth.of_segment(file.number).garbage;
+        let (sealed, space) = (self.sealed(), self.index.space());
+        let garbage = |file: &SegmentFile| space.of_segment(file.number).garbage;
         // Tombstones and pinned segments can be dropped only once all older segments are gone. If
         // they are much of the garbage, a greedy pass would just keep rewriting them, so go in log
         // order.
-        let held: u64 = sealed.iter().map(|file| dead(file) - self.reclaimable_bytes(file)).sum();
-        if held * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(dead).sum() {
+        let blocked: u64 =
+            sealed.iter().map(|file| garbage(file) - self.reclaimable_bytes(file)).sum();
+        if blocked * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(garbage).sum() {
             return VictimSegments(
-                self.one_pass(sealed.iter().map(|file| (file, per_mille(dead(file), file)))),
+                self.one_pass(sealed.iter().map(|file| (file, per_mille(garbage(file), file)))),
             );
         }
         let oldest = &sealed[0];
@@ -63,16 +64,17 @@ impl<D: Disk> Store<D> {
         // Skip segments that free less than half the share of the best one: they would add much
         // write amplification for little space.
         let best = ranked[0].1;
-        let mut going = self.one_pass(ranked.into_iter().take_while(|(_, part)| part * 2 >= best));
+        let mut victims =
+            self.one_pass(ranked.into_iter().take_while(|(_, part)| part * 2 >= best));
         // A segment of cold data never ranks high, but it keeps deleted values on disk and later
         // tombstones alive.
         let followed = u64::from(self.segments.last() - oldest.number);
         if followed > OVERDUE_FACTOR * self.segments.all().len() as u64 && !self.lacks_space() {
-            going.push(oldest.number);
+            victims.push(oldest.number);
         }
-        going.sort_unstable();
-        going.dedup();
-        VictimSegments(going)
+        victims.sort_unstable();
+        victims.dedup();
+        VictimSegments(victims)
     }
 
     /// The bytes by which the log shrinks if only this segment is compacted.
@@ -99,18 +101,18 @@ impl<D: Disk> Store<D> {
         };
         let least = u64::from(longest) / MIN_PASS_SEGMENT_DIVISOR;
         let at_once = (log / PASS_LOG_DIVISOR).max(least).min(log / 4).min(most);
-        let (mut going, mut bytes) = (Vec::new(), 0);
+        let (mut victims, mut bytes) = (Vec::new(), 0);
         for (file, part) in ranked {
             bytes += u64::from(file.len);
             // Segments that are mostly garbage need little copying, so a pass may take more of
             // them.
             let limit = if part >= CHEAP_PER_MILLE { most } else { at_once };
-            if bytes > limit && !going.is_empty() {
+            if bytes > limit && !victims.is_empty() {
                 break;
             }
-            going.push(file.number);
+            victims.push(file.number);
         }
-        going
+        victims
     }
 }
 

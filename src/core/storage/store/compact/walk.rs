@@ -31,15 +31,15 @@ const MAX_READ_ATTEMPTS: u32 = 10;
 /// The value whose read failed last, and the number of consecutive failures.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Unreadable {
-    place: Option<ValuePointer>,
+    pointer: Option<ValuePointer>,
     tries: u32,
 }
 
 impl Unreadable {
     /// Counts a failed read. Returns whether the value should be given up.
-    fn failed(&mut self, place: ValuePointer) -> bool {
-        let before = if self.place == Some(place) { self.tries } else { 0 };
-        *self = Unreadable { place: Some(place), tries: before + 1 };
+    fn failed(&mut self, pointer: ValuePointer) -> bool {
+        let before = if self.pointer == Some(pointer) { self.tries } else { 0 };
+        *self = Unreadable { pointer: Some(pointer), tries: before + 1 };
         self.tries >= MAX_READ_ATTEMPTS
     }
 }
@@ -48,12 +48,12 @@ impl<D: Disk> Store<D> {
     /// Continues the walk until the step's budget is used up.
     pub(super) fn move_some(
         &mut self,
-        going: &VictimSegments,
+        victims: &VictimSegments,
         cursor: &mut Cursor,
     ) -> Result<CompactionProgress, Box<UnmovableValue>> {
         let mut left = self.step_budget();
         while left > 0 {
-            match self.move_next(going, cursor) {
+            match self.move_next(victims, cursor) {
                 Ok(Some(done)) => left = left.saturating_sub(done),
                 Ok(None) => return Ok(CompactionProgress::Emptied),
                 Err(Stop::NoRoom) => return Ok(CompactionProgress::NoRoom),
@@ -67,16 +67,17 @@ impl<D: Disk> Store<D> {
     /// of the walk.
     fn move_next(
         &mut self,
-        going: &VictimSegments,
+        victims: &VictimSegments,
         cursor: &mut Cursor,
     ) -> Result<Option<u64>, Stop> {
         match cursor {
-            Cursor::Tombstones(cancels) => {
-                let Some(next) = cancels.first_entry().filter(|_| holds(Rule::MoveCancels)) else {
+            Cursor::Tombstones(tombstones) => {
+                let Some(next) = tombstones.first_entry().filter(|_| holds(Rule::MoveCancels))
+                else {
                     *cursor = Cursor::Keys(Slot::FIRST, None);
                     return Ok(Some(0));
                 };
-                let work = self.move_tombstone(next.key(), *next.get(), going)?;
+                let work = self.move_tombstone(next.key(), *next.get(), victims)?;
                 // Advance only after success, so that a step that finds no room resumes here.
                 next.remove();
                 Ok(Some(work))
@@ -92,11 +93,11 @@ impl<D: Disk> Store<D> {
                 // Clients write only to the active segment, so keys behind the cursor cannot get
                 // new data in a victim.
                 let (found, looked) =
-                    self.index.next_victim_key(touched, after.as_ref(), going, MAX_KEYS_PER_SCAN);
+                    self.index.next_victim_key(touched, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
                 let work = LOOKUP_COST * (1 + looked as u64);
                 match found {
                     VictimSearch::Key(at, entry) => {
-                        let bytes = self.move_entry(touched, &at.1, entry, &[], going)?;
+                        let bytes = self.move_entry(touched, &at.1, entry, &[], victims)?;
                         *after = Some(at);
                         Ok(Some(work + bytes))
                     }
@@ -107,7 +108,7 @@ impl<D: Disk> Store<D> {
                     VictimSearch::None => {
                         // The slot's keys are done. Its delete log may also name records in the
                         // victims, even for keys that no longer exist.
-                        let bytes = self.move_deletes(touched, going)?;
+                        let bytes = self.move_deletes(touched, victims)?;
                         *cursor = match Slot::new(touched.number() + 1) {
                             Some(next) => Cursor::Keys(next, None),
                             None => Cursor::Hints(HintId(0)),
@@ -117,7 +118,7 @@ impl<D: Disk> Store<D> {
                 }
             }
             Cursor::Hints(from) => {
-                let Some((id, head)) = self.index.next_victim_hint(*from, going) else {
+                let Some((id, head)) = self.index.next_victim_hint(*from, victims) else {
                     return Ok(None);
                 };
                 let head = head.clone();
@@ -131,21 +132,21 @@ impl<D: Disk> Store<D> {
     /// Rewrites a tombstone from this segment, unless another record makes that unnecessary.
     fn move_tombstone(
         &mut self,
-        cancel: &Tombstone,
+        tombstone: &Tombstone,
         segment: u32,
-        going: &VictimSegments,
+        victims: &VictimSegments,
     ) -> Result<u64, Stop> {
-        match cancel {
+        match tombstone {
             Tombstone::Key(slot, key) => {
                 // Write the key's current entry and not the old record, which would undo later
                 // writes.
                 let entry = self.entry(*slot, key).unwrap_or_default();
                 // The key has a value in this segment or a later one, so a record that is at least
                 // as new survives or is about to be rewritten.
-                if entry.values().iter().any(|(_, place)| place.segment >= segment) {
+                if entry.values().iter().any(|(_, pointer)| pointer.segment >= segment) {
                     return Ok(LOOKUP_COST);
                 }
-                self.move_entry(*slot, key, entry, &[], going)
+                self.move_entry(*slot, key, entry, &[], victims)
             }
             Tombstone::Hint(_) if self.no_room_for(LOOKUP_COST).is_some() => Err(Stop::NoRoom),
             Tombstone::Hint(id) => {
@@ -163,28 +164,33 @@ impl<D: Disk> Store<D> {
         key: &Key,
         entry: Entry<ValuePointer>,
         deletes: &[Dot],
-        going: &VictimSegments,
+        victims: &VictimSegments,
     ) -> Result<u64, Stop> {
-        let old: Vec<(Dot, ValuePointer)> =
-            entry.values().iter().filter(|(_, place)| going.has(place.segment)).copied().collect();
-        let bytes = REWRITE_COST + old.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
+        let old: Vec<(Dot, ValuePointer)> = entry
+            .values()
+            .iter()
+            .filter(|(_, pointer)| victims.has(pointer.segment))
+            .copied()
+            .collect();
+        let bytes =
+            REWRITE_COST + old.iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();
         // Check for room first, because staging cannot be undone.
         if self.no_room_for(bytes + (LOOKUP_COST * deletes.len() as u64)).is_some() {
             return Err(Stop::NoRoom);
         }
         let mut values = Vec::with_capacity(entry.values().len());
-        for (dot, place) in entry.values() {
-            let body = if going.has(place.segment) {
-                Body::Moved(self.read_stored(slot, key, *place, None)?)
+        for (dot, pointer) in entry.values() {
+            let body = if victims.has(pointer.segment) {
+                Body::Moved(self.read_stored(slot, key, *pointer, None)?)
             } else {
                 // Values outside the victims stay where they are, which limits write amplification.
-                Body::Kept(*place)
+                Body::Kept(*pointer)
             };
             values.push((*dot, body));
         }
         // A slot reset replays the values that were written since this process started, and
         // recognises them by their position. Moving an older value must not make it look new.
-        let older = old.iter().filter(|(_, place)| !self.is_new(*place)).map(|(dot, _)| *dot);
+        let older = old.iter().filter(|(_, pointer)| !self.is_new(*pointer)).map(|(dot, _)| *dot);
         let older: Vec<Dot> = older.collect();
         let before = self.staging.end();
         let moved = Entry::from_parts(values, entry.residual().clone());
@@ -197,36 +203,36 @@ impl<D: Disk> Store<D> {
         );
         if !older.is_empty() {
             let entry = self.entry(slot, key).expect("it was written just now");
-            let places: Vec<ValuePointer> =
+            let pointers: Vec<ValuePointer> =
                 older.iter().filter_map(|dot| entry.value(*dot)).copied().collect();
-            self.moved.note(before, self.staging.end(), &places, older.len() == old.len());
+            self.moved.note(before, self.staging.end(), &pointers, older.len() == old.len());
         }
         Ok(bytes)
     }
 
-    fn move_deletes(&mut self, slot: Slot, going: &VictimSegments) -> Result<u64, Stop> {
+    fn move_deletes(&mut self, slot: Slot, victims: &VictimSegments) -> Result<u64, Stop> {
         let mut work = 0;
         if !holds(Rule::MoveDeletes) {
             return Ok(work);
         }
         // Anti-entropy needs these deletes for replicas that have not seen them, so they must
         // survive a restart.
-        for (key, dots) in self.index.victim_deletes(slot, going) {
+        for (key, dots) in self.index.victim_deletes(slot, victims) {
             let entry = self.entry(slot, &key).unwrap_or_default();
-            work += self.move_entry(slot, &key, entry, &dots, going)?;
+            work += self.move_entry(slot, &key, entry, &dots, victims)?;
         }
         Ok(work)
     }
 
     fn move_hint(&mut self, id: HintId, head: HintHead) -> Result<u64, Stop> {
         let HintHead { owed_to, slot, key, delta } = head;
-        let bytes =
-            REWRITE_COST + delta.values.iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
+        let bytes = REWRITE_COST
+            + delta.values.iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();
         if self.no_room_for(bytes).is_some() {
             return Err(Stop::NoRoom);
         }
         let stored =
-            |(_, place): &(Dot, ValuePointer)| self.read_stored(slot, &key, *place, Some(id));
+            |(_, pointer): &(Dot, ValuePointer)| self.read_stored(slot, &key, *pointer, Some(id));
         let stored: Vec<Vec<u8>> = delta.values.iter().map(stored).collect::<Result<_, Stop>>()?;
         let mut stored = stored.into_iter();
         let delta = delta.map(|_, _| Body::Moved(stored.next().expect("one for each value")));
@@ -241,16 +247,16 @@ impl<D: Disk> Store<D> {
         &mut self,
         slot: Slot,
         key: &Key,
-        place: ValuePointer,
+        pointer: ValuePointer,
         hint: Option<HintId>,
     ) -> Result<Vec<u8>, Stop> {
-        let file = file_name(place.segment);
-        let read = self.disk_mut().read_now(&file, place.offset.into(), place.len);
+        let file = file_name(pointer.segment);
+        let read = self.disk_mut().read_now(&file, pointer.offset.into(), pointer.len);
         let mut bytes = match read {
             Ok(bytes) => bytes,
             // Give up and move zeros, which fail their checksum. The value then reads as corrupt,
             // and not as absent.
-            Err(_) if self.unreadable.failed(place) => vec![0; place.len as usize],
+            Err(_) if self.unreadable.failed(pointer) => vec![0; pointer.len as usize],
             Err(why) => {
                 let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: None, why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
@@ -259,7 +265,7 @@ impl<D: Disk> Store<D> {
         if !record::is_intact(&bytes) {
             // No other node can repair a hint, so the shard must discard it.
             if let Some(id) = hint {
-                let why = std::io::Error::new(ErrorKind::InvalidData, "it has rotted");
+                let why = std::io::Error::new(ErrorKind::InvalidData, "it is corrupt");
                 let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: Some(id), why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
             }

@@ -127,16 +127,16 @@ impl MetaFiles {
 
     /// Replaces a meta file by these bytes, durably.
     pub(in crate::storage) fn put(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
-        let place = || self.directory.write_atomically(file, |file| file.write_all(bytes));
-        let mut placed = place();
-        if placed.as_ref().is_err_and(lacks_room) {
+        let write = || self.directory.write_atomically(file, |file| file.write_all(bytes));
+        let mut written = write();
+        if written.as_ref().is_err_and(lacks_room) {
             // First try to overwrite the spare file's blocks. On a copy-on-write file system that
             // fails, but the failure removes the spare, which frees space for a second attempt.
             let moved = fs::rename(self.spare(), self.directory.unfinished(file));
-            placed = moved.and_then(|()| place()).or_else(|_| place());
+            written = moved.and_then(|()| write()).or_else(|_| write());
         }
         self.keep_spare(bytes.len());
-        placed
+        written
     }
 
     /// Whether the spare file exists, so that the next save can succeed on a full disk.
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_is_whole_or_refused() {
+    fn a_meta_file_is_intact_or_refused() {
         let dir = tempfile::tempdir().unwrap();
         let notes = MetaFiles::open(dir.path()).unwrap();
         assert_eq!(notes.load("identity").unwrap(), None);

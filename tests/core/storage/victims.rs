@@ -10,7 +10,7 @@ use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::storage::{Body, Counters, MemoryDisk, Options, Store, salvage};
 
-use crate::compaction::{compact_as, place, put, put_for, segments};
+use crate::compaction::{compact_as, pointer, put, put_for, segments};
 use crate::golden::{fixture, golden};
 use crate::oracle::state;
 use crate::{SMALL, histories, make_ahead, open, settle};
@@ -61,7 +61,7 @@ fn cancelled() -> (MemoryDisk, Store<MemoryDisk>) {
     let hint = store.stage_hint(2, slot, &told, Delta::delete(dot(4), DotSet::EMPTY));
     fill(&mut store);
     set(&mut store, &gone, Vec::new());
-    let first = place(&store, "twins");
+    let first = pointer(&store, "twins");
     set(&mut store, &twins, vec![(dot(2), Body::Kept(first))]);
     store.stage_mark(slot, &DotSet::of(dot(4)));
     store.stage_hint_done(hint);
@@ -107,7 +107,7 @@ fn a_deleted_key_among_live_ones_leaves_the_disk_in_the_end() {
 }
 
 #[test]
-fn a_segment_waits_for_older_ones_if_it_is_damaged_or_a_slot_starts_over_in_it() {
+fn a_segment_waits_for_older_ones_if_it_is_damaged_or_has_a_slot_reset() {
     for is_damaged in [false, true] {
         let disk = MemoryDisk::new(0);
         let (mut store, _) = open(&disk);
@@ -115,7 +115,7 @@ fn a_segment_waits_for_older_ones_if_it_is_damaged_or_a_slot_starts_over_in_it()
         set(&mut store, &(slot, key.clone()), vec![new(1, 5)]);
         (100..200).for_each(|counter| put(&mut store, &counter.to_string(), counter));
         churn(&mut store, 1..3);
-        let busy = place(&store, "busy");
+        let busy = pointer(&store, "busy");
         if is_damaged {
             set(&mut store, &(slot, key), Vec::new());
         } else {
@@ -148,7 +148,7 @@ fn a_salvaged_key_does_not_cover_a_value_that_was_moved_and_lost() {
     store.stage_clock(slot, &DotSet::of(dot(2)));
     (50..58).for_each(|counter| put(&mut store, &counter.to_string(), counter));
     compact_as(&mut store, &Counters::default());
-    let moved = place(&store, "k");
+    let moved = pointer(&store, "k");
     assert!(moved.segment > 5 && segments(&disk)[0] == 1);
     put(&mut store, "later", 60);
     let salvaged = || {
@@ -194,7 +194,7 @@ fn costs(size: usize, mut next: impl FnMut(u64, u64) -> (u64, Option<u64>)) -> (
 }
 
 #[test]
-fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
+fn space_and_write_amplification_stay_low_whichever_keys_are_overwritten() {
     // `writes` per cent of the writes go to `busy` per cent of the keys.
     for (writes, busy, limit) in [(100, 100, 2.5), (90, 10, 2.5), (100, 10, 1.3)] {
         for size in [100, 500] {
@@ -209,7 +209,7 @@ fn overwrites_cost_little_disk_and_few_writes_whichever_keys_change() {
 }
 
 #[test]
-fn records_of_deletes_do_not_pile_up_behind_keys_that_never_change() {
+fn tombstones_do_not_pile_up_behind_keys_that_never_change() {
     let (space, written) = costs(100, |at, _| (at, Some(at - 100)));
     // The bound is twice the live data plus three segments. Keys that never change are moved now
     // and then, so that the tombstones can be dropped.
