@@ -1,164 +1,191 @@
-//! The rules that keep causality true, one line each, and the switch that breaks one on purpose.
+//! The rules of causality and durability by name, and a switch that breaks one on purpose.
 //!
-//! Invariant: in an ordinary build every rule holds and `holds` is the constant `true`. In tests
-//! and in the simulator's canary build one rule may be switched off for the current thread; every
-//! one of them must then be caught, which is how the checkers are checked.
-//! Not here: the rules themselves. Each stands where it is kept, as `if holds(Rule::…)`; where the simulator plays
-//! that part, it stands there.
+//! In an ordinary build every rule holds, and `holds` is the constant `true`. Tests and the
+//! simulator's canary build can switch off one rule for the current thread. A test or a checker
+//! must then fail, which shows that it can detect that bug.
+//!
+//! This module only names the rules. Each is implemented where it applies, behind `if
+//! holds(Rule::…)`. If the simulator stands in for that part of the node, the check is in the
+//! simulator.
 
-/// What must hold. Switching one off must lose, revive or diverge something.
+/// A rule that must hold. Switching one off must lose a write, revive a value or make replicas
+/// diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(any(test, feature = "canaries"), derive(PartialOrd, Ord))]
 pub enum Rule {
-    /// A node that may have lost its unsynced tail draws a new actor before it mints again.
+    /// A node that may have lost the unsynced tail of its log draws a new actor ID before it mints
+    /// another dot.
     NewActor,
-    /// A new actor is drawn at random, never counted up from what the disk says.
+    /// A new actor ID is drawn at random. It is never counted up from a number on the disk.
     FreshActor,
     /// A residual context is stripped only below the clock's contiguous base.
     Contiguous,
-    /// A client's context is closed: contiguous base, residual context, dots shown.
+    /// A client's context is causally closed. It consists of the clock's contiguous base, the
+    /// residual context and the dots that the client was shown.
     ClosedContext,
-    /// The context that a put returns covers its own dot and what it was sent, nothing more.
+    /// The context that a put returns covers the put's own dot and the context that it was sent,
+    /// and nothing more.
     PutContext,
     /// A delta's context stays in the entry until the clock covers it.
     KeepResidual,
     /// A value whose dot is covered already is not added again.
     CoveredStaysGone,
-    /// Two dots of one operation are two writes: replicas keep both.
+    /// Two dots of one operation are two writes, and replicas keep both.
     Attempts,
-    /// Equal values of two operations are two writes, too.
+    /// Equal values of two operations are two writes, and replicas keep both.
     EqualIsTwo,
-    /// A peer's clock is adopted only after all its entries are applied.
+    /// Anti-entropy adopts a peer's clock only after all of the peer's entries are applied.
     AdoptLast,
-    /// An answer counts only for the copy, in the life, that asked.
+    /// A page counts only for the exchange that requested it, and so only in the same process.
     AnswerNonce,
-    /// A write is acknowledged only when it is synced.
+    /// A write is acknowledged only after its fsync.
     AckAfterSync,
-    /// A sync that failed is not tried again: the next one may succeed and have written nothing.
+    /// A failed fsync is not retried, because the next one may succeed without writing anything.
     SyncOnce,
-    /// Who waits for what the disk refused is told so, not that it is done.
+    /// A request that waits for a failed fsync is answered with the failure, never with success.
     FailureIsSaid,
-    /// A hint is removed only after the member that it is owed to has synced it.
+    /// A hint is removed only after its target replica has fsynced the write.
     HintAfterAck,
-    /// A hint is owed to a seat, and follows it to whoever has it next.
+    /// A hint follows the replica set: if its target replica is replaced, it goes to the current
+    /// replicas.
     SeatHints,
-    /// A fallback applies nothing to its own copy: it keeps a hint.
+    /// A fallback keeps a hint, and applies nothing to its own copy.
     HintIsNoCopy,
-    /// A strict quorum counts owners only.
+    /// A strict quorum counts only replicas, not fallbacks.
     StrictOwners,
-    /// One node counts once, whatever it resends.
+    /// Each node counts once towards a level, however often it answers.
     CountOnce,
-    /// Repair is never refused on account of the sibling limit.
+    /// Repair is never refused because of the sibling limit.
     RepairPasses,
-    /// A delete leaves its dot and key in the log until the mark passes it.
+    /// A delete's dot and key stay in the delete log until the low-water mark passes the dot.
     DeleteLog,
-    /// Who lacks a dot below the mark is sent the full list, for its delete may not be told.
+    /// A replica that lacks a dot below the low-water mark gets the slot's full key list, because
+    /// that delete may have been trimmed from the log.
     Mark,
-    /// Who was sent a full list takes over the sender's mark.
+    /// A replica that was sent a full key list adopts the sender's low-water mark.
     InheritMark,
-    /// What a full list does not name is gone.
+    /// A value that the sender's clock covers and its full key list omits has been deleted.
     NotListedIsGone,
-    /// After the last page the clock is adopted that the peer had when the exchange began, not its last.
+    /// After the last page, the requester adopts the clock that the peer had when the exchange
+    /// began, not its latest clock.
     AdoptBegan,
     /// A value survives a join unless another answer covers its dot without holding it.
     JoinCovers,
-    /// A write that may have happened is told as unknown, never as failed.
+    /// A write that may have happened is reported as unknown, never as failed.
     UnknownIsSaid,
-    /// Owners name, with their acknowledgement, the live values that an overwrite did not cover.
+    /// A replica's acknowledgement of an overwrite names the live values that it did not cover.
     NameUncovered,
-    /// With such a value an owner names what its writer had seen: contexts are causally closed.
+    /// A replica that names an uncovered value also names what that value's writer had seen, so
+    /// that contexts stay causally closed.
     NameClosed,
-    /// A value whose writer had seen the overwrite came later, and is not named.
+    /// A value whose writer had seen the overwrite is newer, and is not named as uncovered.
     SeenIsLater,
-    /// The client is answered when enough owners have the second write, not when it is sent.
+    /// An overwrite is answered when enough replicas have its second write, not when that is sent.
     AwaitSecond,
-    /// Answers to the first write do not count for the second.
+    /// Answers to the first write of an overwrite do not count for the second.
     CountSecond,
-    /// The second write brings the value again. If it only removed what was named, two overwrites would remove each other.
+    /// The second write of an overwrite carries the value again. If it only removed the named
+    /// values, two concurrent overwrites would remove each other.
     SecondBrings,
-    /// The second write has a dot of its own: slot sync tells owners nothing of a dot that they know.
+    /// The second write of an overwrite has a dot of its own, because anti-entropy sends nothing
+    /// for a dot that a replica knows already.
     SecondHasDot,
-    /// The second write covers the first.
+    /// The second write of an overwrite covers the first.
     SecondCovers,
-    /// A retry that finds the second write sends it as it is: what stands beside it now may be newer.
+    /// A retry that finds the second write of an overwrite resends it unchanged, because its
+    /// current siblings may be newer.
     SecondIsLast,
-    /// The client is given the context of the last write.
+    /// An overwrite returns the context of its last write.
     LastContext,
-    /// What is named after the client was answered stays: it may be newer.
+    /// A value that a replica names after the overwrite was answered stays, because it may be
+    /// newer.
     LateIsLeft,
-    /// So does what is named after the client's time is over: it may have gone on to its next write.
+    /// A value that a replica names after the overwrite's timeout stays, because the client may
+    /// have gone on to its next write.
     TimeIsOver,
     /// When its replica set changes, an overwrite forgets its acknowledgements and asks again.
     AskAgain,
     /// A hint is dropped for a newer one only when the newer one's writer had seen it.
     SupersedeSeen,
-    /// A hint that stands for older ones brings their dots, too: no owner lacks them for ever.
+    /// A hint that supersedes older ones also carries their dots, so that no replica lacks them for
+    /// ever.
     TellReplaced,
-    /// A repair brings what its receiver missed with the dots that tell of it, and replaces nothing else.
+    /// Read repair sends the missing writes with their own dots, and replaces nothing else.
     RepairHasDot,
-    /// A copy that lost synced data counts for no read before it has caught up with other owners.
+    /// A replica that lost fsynced data counts for no read until it has caught up with other
+    /// replicas.
     RecoverFirst,
-    /// All records of a batch are read back, the last one too.
+    /// Recovery replays all records of a batch, including the last one.
     WholeBatch,
-    /// Nothing is appended to a segment that has a key file, because the next opening reads that file alone.
+    /// Nothing is appended to a segment that has a key file, because the next recovery reads only
+    /// that file.
     KeyedIsFull,
-    /// Segments are removed only once all that they held is durable elsewhere.
+    /// A segment is removed only once all its live data is durable elsewhere.
     RemoveDurably,
-    /// Deletes that a replica may not know are moved out of them, too.
+    /// Compaction moves the deletes that a replica may still lack out of a segment.
     MoveDeletes,
-    /// So are records that cancel those of older segments, as long as one of these stays.
+    /// Compaction moves records that cancel those of an older segment, as long as such a segment
+    /// stays.
     MoveCancels,
-    /// They stay while a read may need a value from them.
+    /// A compacted segment stays while a read may need a value from it.
     ReadsFirst,
-    /// A value that cannot be read is not taken for none.
+    /// An unreadable value is never reported as absent.
     DamageIsSaid,
-    /// A slot with unreadable records must not keep its clock: it would claim what it lost.
+    /// A slot with unreadable records discards its clock, which would claim the lost writes.
     DamagedClock,
-    /// Nor may it just forget the clock: what each key had seen joins its residual context.
+    /// When a salvaged slot discards its clock, what each key had seen joins that key's residual
+    /// context.
     SalvageSeen,
-    /// What only a damaged log could tell that keys had seen is told once more, under a new dot.
+    /// Dots that only the residual contexts of a salvaged log name are announced again, by means of
+    /// a new dot.
     TellAgain,
-    /// An actor that is in use says so when it is to be refused, and goes on.
+    /// A shard objects when the actor ID that it is using is proposed for retirement, and keeps it.
     OwnLifeSpared,
-    /// A delta with a dot of an actor that is about to be listed as dead, or is, is not taken in.
+    /// A delta is refused if it has a dot of an actor that is listed as retired, or about to be.
     LifeFence,
-    /// An actor is listed as dead only when no member holds a hint with a dot of it.
+    /// An actor is listed as retired only when no member holds a hint with one of its dots.
     NoHintsListed,
-    /// Nor while a copy that nobody waits for has one.
+    /// An actor is listed as retired only when no stray copy has one of its dots. A stray copy is
+    /// one that the ring does not know of.
     NoStraysListed,
-    /// A copy folds a dead actor only when it durably has all that every owner reported of it, and no owner lacks any of that.
+    /// A replica folds a retired actor only when it durably has every dot of the actor that any
+    /// replica reported, and no replica lacks one of these dots.
     CloseCovered,
-    /// A copy that holds dots of a listed actor which it never refused is an old one, and starts over, empty.
+    /// A slot with dots of a listed actor that the shard never refused is stale, and is reset to
+    /// empty.
     StartOver,
     /// A node stops writing under an actor ID if some of its dots may be lost for good.
     Retire,
-    /// The other shards of the node give it up, too: as long as it is in use it cannot be listed.
+    /// When one shard retires its actor ID, the node's other shards do too, because an actor ID
+    /// cannot be listed while it is in use.
     RetireTogether,
-    /// What a copy says whose ring went back is not used before it has the newer one.
+    /// The data of a replica whose ring was rolled back is ignored until it has the newer ring.
     RingWentBack,
-    /// Who has been given a seat counts, for writes and for reads, only when it has settled.
+    /// A new replica counts for writes and reads only when it has settled.
     SettledCounts,
-    /// Who is to have a seat counts for nothing before it has it.
+    /// A node that is preparing to become a replica counts for nothing before the switch.
     SeatFirst,
-    /// An owner refuses writes and reads by an older row than it knows.
+    /// A replica refuses writes and reads that name an older replica set than it knows.
     Fence,
-    /// What was pulled from an owner that did not know of the step yet does not count.
+    /// A new replica does not count a pull from a replica that did not know of the step yet.
     AfterFence,
-    /// Who comes into a seat pulls from enough owners of a set: one more than a majority leaves out.
+    /// A new replica pulls from enough replicas of the old set: one more than a majority leaves
+    /// out.
     Enough,
-    /// It does so of every set since the last row that was settled, not only of the first.
+    /// A new replica pulls from enough replicas of every set since the last settled one, not only
+    /// of the first.
     EverySet,
-    /// An old copy is dropped only when all owners have durably what is in it.
+    /// An old copy is dropped only when all replicas have its data durably.
     DropCovered,
-    /// A read with a floor is answered only by who has seen all that the floor covers.
+    /// A read with a floor is answered only by a replica that has seen all that the floor covers.
     Floor,
-    /// A read has the expired values that it hides deleted before it answers.
+    /// A read deletes the expired values that it hides before it answers.
     HiddenIsGone,
     /// The delete of an expired value covers no other live value.
     OthersStay,
     /// An expired value is deleted only by a node that has asked a majority for its renewals.
     QuorumLook,
-    /// It is judged by the time before they were asked.
+    /// Expiry is judged by the time before the majority was asked.
     TimeFirst,
     /// A read at quorum that hides a value is answered only when a majority has its delete.
     DeleteFirst,
@@ -168,70 +195,78 @@ pub enum Rule {
     ReplaceRenewals,
     /// A renewal is dropped when its value is gone.
     RenewalFollows,
-    /// It is kept while its value has not arrived yet.
+    /// A renewal is kept while its value has not arrived yet.
     RenewalWaits,
     /// The context of a put or delete removes no renewal.
     ContextsApart,
-    /// Nor does it supersede the hint of one.
+    /// The context of a put or delete does not supersede the hint of a renewal.
     RenewalHintStays,
     /// A renewal's context includes those of the renewals that it has seen.
     RenewalClosed,
-    /// It includes the bases of the clocks, but no residual context.
+    /// A renewal's context includes the contiguous bases of the clocks, but no residual context.
     RenewalBases,
     /// The coordinator joins its own copy again in the step in which it mints a renewal.
     OwnCopyAgain,
-    /// Anti-entropy sends an entry for the dot of a renewal as for that of a value.
+    /// Anti-entropy sends an entry for the missing dot of a renewal, as it does for that of a
+    /// value.
     AntiEntropyRenewals,
-    /// A list does not take a value for deleted that a replica merely hides.
+    /// A key list does not treat a value as deleted because one replica considers it expired.
     ListHidden,
-    /// Nor does the context of a read cover such a value.
+    /// The context of a read does not cover a value that was hidden without being deleted.
     HiddenIsUnseen,
-    /// Where fingerprints are equal nothing more is said.
+    /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
     EqualIsQuiet,
-    /// A residual context goes once the clock has come to cover it.
+    /// A residual context is removed once the clock covers it.
     StripResidual,
-    /// A delete leaves the log once all owners have it.
+    /// A delete is trimmed from the delete log once all replicas have it.
     TrimDeletes,
-    /// A promise or an acceptance of the ring's register is synced before it is told.
+    /// A Paxos promise or acceptance is fsynced before it is sent.
     SyncVotes,
-    /// A ring is on the synced disk before it is used, and before anybody is told that this node has it.
+    /// A ring is fsynced before it is used, and before the node announces that it has it.
     SyncRing,
-    /// A proposer takes over the value of the highest ballot among the promises that it counts.
+    /// A proposer adopts the value with the highest ballot among the promises that it counts.
     Adopt,
-    /// Ring e+1 is decided by a quorum of ring e, whatever ring e+1 says.
+    /// Ring e+1 is decided by a quorum of ring e, whatever members ring e+1 has.
     OldRing,
-    /// Half of an even ring decides only with the oldest member among it.
+    /// Exactly half of a ring's members are a quorum only if they include the oldest member.
     OldestHalf,
-    /// A ballot holds a random number of its process: no life repeats another one's.
+    /// A Paxos ballot contains a random number of its process, so that a restarted node never
+    /// repeats a ballot.
     BallotNonce,
-    /// A directory that lost synced data is not the member that it was: it takes a new id.
+    /// A data directory that lost fsynced data takes a new node ID, and is no longer the same
+    /// member.
     CopyIsNew,
-    /// A machine that was wiped is not the member that it was: an id is drawn with its directory.
+    /// A wiped machine is no longer the same member, because the node ID is drawn with the data
+    /// directory.
     WipeIsNew,
-    /// A cluster is founded by the votes of all whom the seed list names.
+    /// Founding a cluster takes the votes of all nodes in the seed list.
     Unanimous,
-    /// A node id votes for one founding, ever.
+    /// A node ID votes for only one founding, ever.
     VoteOnce,
-    /// Whoever knows ring e+1 votes for it no more, for the votes are gone, but answers with it.
+    /// A node that knows ring e+1 no longer votes on it, because it has discarded those votes. It
+    /// answers with the ring instead.
     Closed,
-    /// Who was left out of the ring may go only when a quorum of the new ring has it on disk.
+    /// A removed member may stop only when a quorum of the new ring has that ring on disk.
     LastOut,
-    /// A ring names a new member only after that one answered under that id, and only if its quorum answers.
+    /// A ring names a new member only after that member has answered under that node ID, and only
+    /// if a quorum of the new ring answers.
     Ready,
-    /// Restored nodes found the ring after the newest that any node present remembers.
+    /// Restored nodes found the successor of the newest ring that any of them remembers.
     NewestRing,
-    /// They found it by themselves only when every member of that ring has a successor present.
+    /// Restored nodes found a ring without an operator only when every member of the remembered
+    /// ring has a successor present.
     AllFound,
-    /// They wait for an operator when one of them was restored without its restore-detection file.
+    /// Restored nodes wait for an operator when one of them was restored without its
+    /// restore-detection file.
     UnsureWaits,
-    /// A ring that a node voted to found counts as remembered, also under its next ID.
+    /// A ring that a node voted to found counts as remembered, also under the node's next ID.
     FoundingKept,
     /// The ring in the restore-detection file counts as remembered.
     FileRemembers,
 }
 
 impl Rule {
-    /// Every rule, in the order of the list above.
+    /// Every rule, in the order of declaration.
     pub const ALL: [Rule; 109] = [
         Rule::NewActor,
         Rule::FreshActor,
@@ -345,7 +380,7 @@ impl Rule {
     ];
 }
 
-/// Whether every rule is kept. Always, but for a canary.
+/// Whether no rule is switched off. Always true, except in a canary run.
 pub fn all_hold() -> bool {
     #[cfg(any(test, feature = "canaries"))]
     return breakable::BROKEN.get().is_none();
@@ -353,14 +388,14 @@ pub fn all_hold() -> bool {
     true
 }
 
-/// Whether this rule is kept. Always, but for a canary.
+/// Whether this rule is in force. Always true in this build.
 #[cfg(not(any(test, feature = "canaries")))]
 #[inline(always)]
 pub fn holds(_rule: Rule) -> bool {
     true
 }
 
-/// Whether this rule is kept. Always, but for a canary.
+/// Whether this rule is in force. False only for the rule that [`without`] has switched off.
 #[cfg(any(test, feature = "canaries"))]
 pub fn holds(rule: Rule) -> bool {
     breakable::BROKEN.get() != Some(rule)

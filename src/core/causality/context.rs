@@ -1,14 +1,16 @@
-//! Contexts as clients hold them: opaque, bound to one key, and proof against forgery.
+//! Sealed causal contexts, as clients hold them: opaque, bound to one key, and unforgeable.
 //!
-//! A client sends back the context that a read or a write returned. Any other token could silently cover values that
-//! the client was never shown. So a token carries a MAC over its bucket and key, under a secret that the cluster's
-//! members share.
+//! A client sends back the context that a read or a write returned. Any other context could
+//! silently cover values that the client was never shown. So a sealed context carries a MAC over
+//! its bucket and key, under a secret that the cluster's members share.
 //!
 //! | field | form | what |
 //! |---|---|---|
 //! | version | u8 | 1 |
 //! | context | [`DotSet::encode`] | the dots covered |
-//! | mac | 16 bytes | SipHash-2-4-128 of the key's length (u32), the key with its bucket, and all of the above |
+//! | mac | 16 bytes | SipHash-2-4-128 |
+//!
+//! The MAC covers the key's length (u32), the key with its bucket, the version and the context.
 //!
 //! Invariant: [`open_context`] returns a context only if [`seal_context`] made it for this bucket
 //! and key under this secret. Not here: base64, which the CLI adds.
@@ -27,7 +29,7 @@ use crate::key::Key;
 const VERSION: u8 = 1;
 const MAC_BYTES: usize = 16;
 
-/// The key under which a cluster authenticates its context tokens. Made when the cluster is founded.
+/// The key with which a cluster authenticates contexts. It is drawn when the cluster is founded.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Secret(pub [u8; 16]);
 
@@ -37,19 +39,19 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Why a context token was refused. The request it came with had no effect.
+/// Why a context was refused. The request that it came with had no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ContextError {
-    /// Not a token of this cluster for this key.
+    /// The context was not sealed by this cluster for this key.
     #[error(
         "this context belongs to another key or another cluster, or was changed on the way; \
          read the key again and use the context that comes with it"
     )]
     NotOurs,
-    /// A token of a later release.
+    /// The context has the format of a later release.
     #[error("this context has format {0}, which this release does not know; read the key again")]
     Version(u8),
-    /// A token of a node whose ring has more retired actors.
+    /// The context comes from a node whose ring lists more retired actors.
     #[error(
         "this context comes from a node whose ring is newer than this node's; nothing is wrong with it; \
          try again in a moment, or through the node that gave it"
@@ -59,13 +61,14 @@ pub enum ContextError {
 
 fn mac(secret: &Secret, key: &[u8], sealed: &[u8]) -> [u8; MAC_BYTES] {
     let mut hasher = SipHasher24::new_with_key(&secret.0);
+    // The length keeps bytes from being shifted between the key and the context.
     hasher.write(&(key.len() as u32).to_le_bytes());
     hasher.write(key);
     hasher.write(sealed);
     hasher.finish128().as_bytes()
 }
 
-/// Makes the token that a client may hand back with its next write to this key.
+/// Seals a context, so that a client can hand it back with its next write to this key.
 pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
     let mut token = Vec::with_capacity(64);
     put_sealed_context(secret, key.as_bytes(), &mut token, |out| {
@@ -75,7 +78,8 @@ pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
     token
 }
 
-/// Appends the same for a context that `put_context` appends. Returns whether that could.
+/// Appends a sealed context like that of [`seal_context`], whose encoded dots `put_context`
+/// appends. Returns whether `put_context` succeeded.
 pub fn put_sealed_context(
     secret: &Secret,
     key: &[u8],
@@ -90,7 +94,7 @@ pub fn put_sealed_context(
     whole
 }
 
-/// The bytes of the context in a token for this key, if it is one.
+/// Verifies the MAC of a sealed context for this key, and returns the bytes before the MAC.
 fn unsealed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<&'a [u8]> {
     let (sealed, given) = token.split_last_chunk::<MAC_BYTES>()?;
     // Every byte is compared whatever the outcome, so that timing tells a forger nothing.
@@ -99,7 +103,7 @@ fn unsealed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<&'a [u8]
     (difference == 0).then_some(sealed)
 }
 
-/// The context in a token for this key, if it has no gaps.
+/// Opens a sealed context without allocation. Returns `None` if it is invalid or has gaps.
 pub fn open_borrowed<'a>(
     secret: &Secret,
     key: &[u8],
@@ -110,7 +114,8 @@ pub fn open_borrowed<'a>(
     VersionVectorRef::read(&mut reader).filter(|_| known && reader.rest().is_empty())
 }
 
-/// Reads a token that came back with a write to this key. `dead` is the ring's list of retired actors.
+/// Opens a sealed context that came back with a request for this key. `retired` is the ring's list
+/// of retired actors.
 pub fn open_context(
     secret: &Secret,
     dead: &RetiredActors,

@@ -1,8 +1,8 @@
 //! A set of dots: a replica's clock of one slot, or a context.
 //!
-//! Invariant: actors ascend; each has at least one counter, and `closed` covers none of them.
-//! One set has one encoding, so two equal clocks have equal bytes and equal fingerprints.
-//! Not here: which dots may be forgotten. A clock only ever grows.
+//! Invariant: the actors ascend, each has at least one counter, and `closed` covers none of them.
+//! So a set has exactly one encoding, and equal clocks have equal fingerprints. Not here: which
+//! dots may be forgotten. A clock only ever grows.
 
 use std::hash::Hasher;
 
@@ -12,15 +12,18 @@ use super::{Actor, Dot, Resolve, RetiredActors, Runs, Unresolved};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::rules::{Rule, holds};
 
-/// A set of dots: each actor's counters, and every dot of the first `closed` actors in the ring's list of retired ones.
+/// A set of dots: a version vector that may have gaps.
 ///
-/// The counters of one actor are a contiguous *base* and a *cloud* above it, see [`Runs`].
+/// For each actor it holds a contiguous *base* of counters and a *cloud* of counters above a gap
+/// (see [`Runs`]). It also covers every dot of the first `closed` actors in the ring's list of
+/// retired actors, without naming those dots.
 #[derive(Debug, Clone, Default)]
 pub struct DotSet {
     by_actor: Vec<(Actor, Runs)>,
     closed: u32,
-    /// The ring's list, or a prefix that is long enough for `closed`. It serves look-ups and is not part of the
-    /// contents. Empty while `closed` is 0, and until a set that was read from bytes is resolved.
+    /// The ring's list of retired actors, or a prefix of at least `closed` actors. It serves
+    /// look-ups, and takes no part in equality. Empty while `closed` is 0, and until a decoded set
+    /// is resolved.
     retired: RetiredActors,
 }
 
@@ -33,7 +36,7 @@ impl PartialEq for DotSet {
 impl Eq for DotSet {}
 
 impl DotSet {
-    /// The set with nothing in it.
+    /// The empty set.
     pub const EMPTY: DotSet =
         DotSet { by_actor: Vec::new(), closed: 0, retired: RetiredActors::NONE };
 
@@ -44,17 +47,17 @@ impl DotSet {
         set
     }
 
-    /// Every dot of a list's first `closed` actors.
+    /// The set of every dot of the first `closed` retired actors.
     ///
     /// # Panics
-    /// If the list is shorter.
+    /// If fewer than `closed` actors are retired.
     pub fn of_retired(closed: u32, dead: &RetiredActors) -> Self {
         assert!(closed <= dead.count(), "only listed actors are closed");
         let dead = if closed == 0 { RetiredActors::NONE } else { dead.clone() };
         DotSet { by_actor: Vec::new(), closed, retired: dead }
     }
 
-    /// Whether nothing is in it.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.by_actor.is_empty() && self.closed == 0
     }
@@ -69,13 +72,13 @@ impl DotSet {
         self.closed
     }
 
-    /// The retired actors that it covers completely.
+    /// The retired actors that this set covers completely.
     #[cfg(test)]
     pub fn closed_actors(&self) -> &[Actor] {
         &self.retired.actors()[..self.closed as usize]
     }
 
-    /// Whether it covers an actor completely, up to any counter.
+    /// Whether `closed` covers the actor, and with it every counter.
     pub fn covers_all_of(&self, actor: Actor) -> bool {
         if self.closed == 0 {
             return false;
@@ -84,7 +87,7 @@ impl DotSet {
         self.retired.place(actor).is_some_and(|place| place <= self.closed)
     }
 
-    /// The counters of the wanted actors, with `closed` as it is.
+    /// The subset with the counters of the wanted actors. `closed` is kept.
     pub fn about(&self, wanted: impl Fn(Actor) -> bool) -> DotSet {
         let by_actor = self.by_actor.iter().filter(|(actor, _)| wanted(*actor)).cloned().collect();
         DotSet { by_actor, closed: self.closed, retired: self.retired.clone() }
@@ -106,22 +109,23 @@ impl DotSet {
         &mut self.by_actor[at].1
     }
 
-    /// Whether `dot` is in it.
+    /// Whether the set names `dot`, or covers it through `closed`.
     pub fn contains(&self, dot: Dot) -> bool {
         self.names(dot) || self.covers_all_of(dot.actor)
     }
 
-    /// Whether it names this dot. (It may cover more: every dot of the retired actors that it closes.)
+    /// Whether the set names `dot` explicitly. Unlike [`DotSet::contains`], this ignores `closed`.
     pub fn names(&self, dot: Dot) -> bool {
         self.runs(dot.actor).is_some_and(|runs| runs.contains(dot.counter))
     }
 
-    /// The counter of `actor` up to which all are in it. 0 when the first is missing.
+    /// The contiguous base of `actor`: the set names all counters up to it. 0 if it lacks the
+    /// first.
     pub fn base(&self, actor: Actor) -> u64 {
         self.runs(actor).map_or(0, Runs::base)
     }
 
-    /// The highest counter of `actor` in it, or 0.
+    /// The highest counter of `actor` that the set names, or 0.
     pub fn highest(&self, actor: Actor) -> u64 {
         self.runs(actor).map_or(0, Runs::highest)
     }
@@ -137,6 +141,7 @@ impl DotSet {
     pub fn union(&mut self, other: &DotSet) {
         if other.closed > self.closed {
             (self.closed, self.retired) = (other.closed, other.retired.clone());
+            // An actor is either covered or named, never both, so that the encoding stays unique.
             let mut by_actor = std::mem::take(&mut self.by_actor);
             by_actor.retain(|(actor, _)| !self.covers_all_of(*actor));
             self.by_actor = by_actor;
@@ -148,12 +153,12 @@ impl DotSet {
         }
     }
 
-    /// The intersection: the low-water mark of two sets.
+    /// The intersection of two sets. Of two clocks, it is their low-water mark.
     pub fn meet(&self, other: &DotSet) -> DotSet {
         let (less, more) = if self.closed < other.closed { (self, other) } else { (other, self) };
         let mut both = DotSet::EMPTY;
         (both.closed, both.retired) = (less.closed, less.retired.clone());
-        // An actor that `more` covers has some dots in `less`, or is covered there too.
+        // The actors that `less` does not name are either absent from it, or closed in both sets.
         both.by_actor.extend(less.by_actor().filter_map(|(actor, runs)| {
             let theirs = match more.runs(actor) {
                 Some(theirs) => runs.meet(theirs),
@@ -165,7 +170,7 @@ impl DotSet {
         both
     }
 
-    /// The dots that it names and `other` does not.
+    /// The dots that this set names and `other` does not name. `closed` is ignored in both.
     pub fn minus(&self, other: &DotSet) -> DotSet {
         let left = self.by_actor().map(|(actor, runs)| {
             let named = other.runs(actor).into_iter().flat_map(Runs::iter);
@@ -179,7 +184,8 @@ impl DotSet {
         DotSet { by_actor: left.filter(|(_, runs)| !runs.is_empty()).collect(), ..DotSet::EMPTY }
     }
 
-    /// The contiguous bases: the part of a clock that a causally closed context may take.
+    /// The contiguous bases without the clouds: the part of a clock that a causally closed context
+    /// may include.
     pub fn bases(&self) -> DotSet {
         let bases = self.by_actor().filter(|(_, runs)| runs.base() > 0);
         DotSet {
@@ -189,8 +195,9 @@ impl DotSet {
         }
     }
 
-    /// This residual context without the dots up to `clock`'s contiguous base. A dot in the clock's *cloud* must stay:
-    /// dots below it are still missing, and they may name the very values that this context covers.
+    /// This residual context without the dots up to `clock`'s contiguous base. A dot in the clock's
+    /// *cloud* must stay: dots below it are still missing, and they may name the very values that
+    /// this context covers.
     pub fn stripped_by(&self, clock: &DotSet) -> DotSet {
         let open = self.by_actor().filter(|(actor, _)| !clock.covers_all_of(*actor));
         let left = open.map(|(actor, runs)| {
@@ -202,6 +209,7 @@ impl DotSet {
             (actor, left)
         });
         let by_actor = left.filter(|(_, runs)| !runs.is_empty()).collect();
+        // The clock has folded fewer actors, so the context must go on covering the others.
         if self.closed > clock.closed {
             DotSet { by_actor, closed: self.closed, retired: self.retired.clone() }
         } else {
@@ -209,7 +217,7 @@ impl DotSet {
         }
     }
 
-    /// Whether everything in it is in `other` too.
+    /// Whether this set is a subset of `other`.
     pub fn is_within(&self, other: &DotSet) -> bool {
         let within = |(actor, runs): (Actor, &Runs)| match other.runs(actor) {
             Some(theirs) => runs.is_within(theirs),
@@ -218,8 +226,8 @@ impl DotSet {
         self.closed <= other.closed && self.by_actor().all(within)
     }
 
-    /// Whether the other set has a dot that this one lacks although it has a later one of the same actor. An actor's writes
-    /// travel in their order, so that one is not under way: it was missed.
+    /// Whether `other` has the dot at the start of a gap in this set. An actor's writes are sent in
+    /// order, so a dot that a later one has overtaken is not in flight: it was missed.
     pub fn has_gap_in(&self, other: &DotSet) -> bool {
         self.by_actor().any(|(actor, runs)| {
             runs.base() < runs.highest() && other.contains(Dot::new(actor, runs.base() + 1))
@@ -240,9 +248,9 @@ impl DotSet {
     /// | field | form | what |
     /// |---|---|---|
     /// | closed | varint | how many of the ring's retired actors are covered |
-    /// | rows | varint | how many actors follow |
-    /// | per row: actor | u64 | ascending |
-    /// | per row: counters | [`Runs::encode`] | at least one run |
+    /// | count | varint | how many actors follow |
+    /// | per actor: ID | u64 | ascending |
+    /// | per actor: counters | [`Runs::encode`] | at least one run |
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_varint(u64::from(self.closed));
         out.put_varint(self.by_actor.len() as u64);
@@ -252,11 +260,12 @@ impl DotSet {
         }
     }
 
-    /// Reads the output of [`DotSet::encode`], and refuses all other bytes. A set that covers retired actors must be
-    /// resolved before it is used: see [`Resolve`].
+    /// Reads the output of [`DotSet::encode`], and refuses all other bytes. A set that covers
+    /// retired actors must be resolved before it is used: see [`Resolve`].
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let closed = u32::try_from(reader.varint()?)
             .map_err(|_| Malformed("more closed actors than there can be"))?;
+        // An actor takes at least 11 bytes: its ID, the number of runs, and one run.
         let count = reader.count(11)?;
         let mut by_actor: Vec<(Actor, Runs)> = Vec::with_capacity(count);
         for _ in 0..count {
@@ -273,7 +282,7 @@ impl DotSet {
         Ok(DotSet::unresolved(by_actor, closed))
     }
 
-    /// A set that was read. It must be resolved before it is asked for dots that it does not name.
+    /// A decoded set. It must be resolved before it is asked about dots that it does not name.
     pub(super) fn unresolved(by_actor: Vec<(Actor, Runs)>, closed: u32) -> Self {
         DotSet { by_actor, closed, retired: RetiredActors::NONE }
     }

@@ -1,14 +1,16 @@
-//! One key at one replica, and the only way in which it changes.
+//! The state of one key at one replica, and the deltas that change it.
 //!
-//! Invariant: once applied, every value's dot is in the clock beside it. A value is dropped only when a context covers
-//! its dot, and never comes back, because the clock or the residual context covers every dot that is not live. An entry
-//! without values, renewals and residual is empty and need not exist: the clock is its tombstone.
-//! Not here: storing entries and clocks (`storage`), minting dots (`shard`).
+//! Invariant: the dot of every applied value is in the slot's clock. A value is dropped only when a
+//! context covers its dot. It never comes back, because the clock or the residual context goes on
+//! covering that dot. An entry without values, renewals and residual context need not be stored:
+//! the clock serves as its tombstone. Not here: storing entries and clocks (`storage`), and minting
+//! dots (`shard`).
 
 use super::{Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved};
 use crate::rules::{Rule, holds};
 
-/// A key's live values by dot, their renewals, and the context its slot's clock does not cover yet.
+/// A key's live values by dot, their renewals, and its *residual context*: the dots that writers of
+/// the key had seen, and that the contiguous base of the slot's clock does not cover yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<V> {
     values: Vec<(Dot, V)>,
@@ -16,19 +18,20 @@ pub struct Entry<V> {
     residual: DotSet,
 }
 
-/// A change as it is sent: a put, a delete, renewals, or a whole joined entry. Applying it twice, late or out of order gives the
-/// same result.
+/// A change as it is sent between nodes: a put, a delete, renewals, or a whole joined entry.
+/// Applying it twice, late or out of order gives the same result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delta<V> {
-    /// The values it brings. One for a put, none for a delete, any number for a joined entry.
+    /// The new values: one for a put, none for a delete, any number for a joined entry.
     pub values: Vec<(Dot, V)>,
-    /// The delete's dot, if it is one.
+    /// The dot of the delete, if the delta is one.
     pub deleted: Option<Dot>,
-    /// Dots of older writes of the key that it replaced before its receiver had them: no other delta brings them.
+    /// The dots of older writes of the key that this delta superseded before its receiver had them.
+    /// No other delta carries these dots.
     pub replaced: Vec<Dot>,
-    /// The renewals it brings. Each has a context of its own.
+    /// The new renewals. Each has a context of its own.
     pub renewals: Renewals,
-    /// The dots the writer had seen, or for a joined entry, all its sender covers.
+    /// The dots that the writer had seen. For a joined entry, all dots that its sender covers.
     pub context: DotSet,
 }
 
@@ -54,12 +57,12 @@ impl<V> Delta<V> {
         self.values.iter().map(|(dot, _)| *dot).chain(self.deleted).chain(self.renewals.dots())
     }
 
-    /// The dots that applying it adds to the clock without a value.
+    /// The dots that the delta adds to the clock without a value.
     pub fn emptied(&self) -> impl Iterator<Item = Dot> + '_ {
         self.deleted.into_iter().chain(self.replaced.iter().copied())
     }
 
-    /// The same delta with every value converted by `turn`.
+    /// Converts every value of the delta with `turn`.
     pub fn map<W>(self, mut turn: impl FnMut(Dot, V) -> W) -> Delta<W> {
         let Delta { values, deleted, replaced, renewals, context } = self;
         let values = values.into_iter().map(|(dot, value)| (dot, turn(dot, value))).collect();
@@ -122,18 +125,18 @@ impl<V> Entry<V> {
         Entry { values, renewals: Renewals::NONE, residual }
     }
 
-    /// The same entry with these renewals, as they were stored with it.
+    /// Returns the entry with the renewals that were stored with it.
     #[must_use]
     pub fn with_renewals(self, renewals: Renewals) -> Self {
         Entry { renewals, ..self }
     }
 
-    /// The renewals of its values, and of values that have not arrived yet.
+    /// The renewals of the entry's values, and of values that have not arrived yet.
     pub fn renewals(&self) -> &Renewals {
         &self.renewals
     }
 
-    /// Whether it has a renewal whose value has not arrived yet.
+    /// Whether the entry has a renewal whose value has not arrived yet.
     pub fn awaits_value(&self) -> bool {
         self.awaited().next().is_some()
     }
@@ -159,7 +162,8 @@ impl<V> Entry<V> {
         self.values.binary_search_by_key(&dot, |(dot, _)| *dot).ok().map(|at| &self.values[at].1)
     }
 
-    /// Contexts applied to this key that the clock's contiguous base does not reach yet.
+    /// The residual context: dots from the contexts applied to this key that the clock's contiguous
+    /// base does not reach yet.
     pub fn residual(&self) -> &DotSet {
         &self.residual
     }
@@ -169,7 +173,7 @@ impl<V> Entry<V> {
         self.values.is_empty() && self.residual.is_empty() && self.renewals.is_empty()
     }
 
-    /// The same entry with every value converted by `turn`.
+    /// Converts every value of the entry with `turn`.
     pub fn map<W>(self, mut turn: impl FnMut(Dot, V) -> W) -> Entry<W> {
         let values = self.values.into_iter().map(|(dot, value)| (dot, turn(dot, value)));
         Entry { values: values.collect(), renewals: self.renewals, residual: self.residual }
@@ -177,10 +181,11 @@ impl<V> Entry<V> {
 
     /// Joins a delta into this entry and its slot's clock.
     ///
-    /// Both must be made durable together: a clock that covers more than its entries hold would make peers drop values
-    /// never held here.
+    /// The entry and the clock must be made durable together. A clock with the dot of a value that
+    /// was never stored here would make peers drop that value as deleted.
     pub fn apply(&mut self, clock: &mut DotSet, delta: Delta<V>) -> Applied {
         let mut applied = Applied::default();
+        // The context of a joined entry covers the entry's own values, and these stay.
         let brought = |dot: Dot| delta.values.iter().any(|(other, _)| *other == dot);
         self.values.retain(|(dot, _)| {
             let drop = delta.context.contains(*dot) && !brought(*dot);
@@ -195,17 +200,22 @@ impl<V> Entry<V> {
             .dots
             .extend(brings.chain(delta.renewals.dots()).filter(|dot| !clock.contains(*dot)));
         for (dot, value) in delta.values {
+            // A covered value is either here already, or was replaced. In the second case this
+            // delta is late, and must not revive it.
             let covered = clock.contains(dot) || self.residual.contains(dot);
             if !covered || (!holds(Rule::CoveredStaysGone) && self.value(dot).is_none()) {
                 applied.added.push(dot);
                 let at = self.values.partition_point(|(other, _)| *other < dot);
                 self.values.insert(at, (dot, value));
             }
+            // The dot is recorded either way, or the clock would keep a gap.
             clock.insert(dot);
         }
         emptied.into_iter().chain(delta.renewals.dots()).for_each(|dot| clock.insert(dot));
         let before = std::mem::take(&mut self.residual);
         let mut residual = before.clone();
+        // The context may cover values that have not arrived yet. It is kept until the clock has
+        // their dots, so that they are dropped on arrival.
         if holds(Rule::KeepResidual) {
             residual.union(&delta.context);
         }
@@ -217,6 +227,7 @@ impl<V> Entry<V> {
                 self.renewals = self.renewals.only(|dot| !delta.context.contains(dot));
             }
             self.renewals.join(&delta.renewals);
+            // Pruning comes last, because it depends on which values are live after this delta.
             self.prune_renewals(clock);
             applied.renewals_changed = !self.renewals.dots().eq(before);
         }
@@ -230,8 +241,8 @@ impl<V> Entry<V> {
         renewals.prune(is_live, |dot| clock.contains(dot) || residual.contains(dot))
     }
 
-    /// Drops what the clock now covers: a part of the residual context, and renewals that wait for a value which will
-    /// never come. Returns whether that changed anything.
+    /// Drops what the clock now covers: a part of the residual context, and renewals that wait for
+    /// a value which will never come. Returns whether that changed anything.
     pub fn strip(&mut self, clock: &DotSet) -> bool {
         let pruned = self.prune_renewals(clock);
         if self.residual.is_empty() {
@@ -243,9 +254,11 @@ impl<V> Entry<V> {
         changed || pruned
     }
 
-    /// The context for a client that is shown all this. It is causally closed: with each dot it covers all that lies
-    /// before that dot.
+    /// The context for a client that is shown all values of this entry. It is causally closed: with
+    /// each dot it covers everything that the dot's writer had seen.
     pub fn context(&self, clock: &DotSet) -> DotSet {
+        // The clock's cloud is left out: a dot above a gap may have seen writes that never arrived
+        // here, so the context would not be closed.
         let mut context = clock.bases();
         if holds(Rule::ClosedContext) {
             context.union(&self.residual);
@@ -256,8 +269,8 @@ impl<V> Entry<V> {
         context
     }
 
-    /// The context that a put returns: the one it was sent, and its own dot. Never more, because a token must not cover
-    /// a value that its holder was not shown.
+    /// The context that a put returns: the one that it was sent, and its own dot. It never has
+    /// more, because a context must not cover a value that its holder was not shown.
     pub fn context_after_put(&self, clock: &DotSet, sent: &DotSet, dot: Dot) -> DotSet {
         let mut context = if holds(Rule::PutContext) { sent.clone() } else { self.context(clock) };
         context.insert(dot);

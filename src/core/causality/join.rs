@@ -1,7 +1,7 @@
 //! Joins several replicas' answers for one key.
 //!
 //! Invariant: a value survives unless another answer covers its dot without holding it. The joined
-//! context covers exactly what the answers' contexts do, so it is causally closed as they are.
+//! context is the union of the answers' contexts, so it is causally closed as they are.
 
 use super::{Delta, Dot, DotSet, Entry, Renewals};
 use crate::rules::{Rule, holds};
@@ -15,9 +15,10 @@ pub struct Seen<V> {
     pub covered: DotSet,
     /// The context for a client that is shown the values.
     pub context: DotSet,
-    /// The renewals that live.
+    /// The renewals that are in effect, or that wait for their values.
     pub renewals: Renewals,
-    /// The contiguous parts of the clocks. Unlike `context`, they cover no renewal that the replica never had.
+    /// The contiguous bases of the clocks. Unlike `context`, they cover no renewal that the replica
+    /// never had.
     pub bases: DotSet,
 }
 
@@ -54,6 +55,7 @@ impl<V: Clone> Seen<V> {
     /// Joins another answer into this one.
     pub fn join(&mut self, other: &Seen<V>) {
         let theirs = |dot: Dot| other.values.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
+        // A replica that knows a dot and lacks its value has seen the value replaced or deleted.
         let mut values: Vec<(Dot, V)> = self
             .values
             .iter()
@@ -76,10 +78,12 @@ impl<V: Clone> Seen<V> {
         self.renewals.join(&other.renewals);
         let Seen { values, covered, renewals, .. } = self;
         let is_live = |dot: Dot| values.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
+        // A renewal from one answer may belong to a value that the other has seen deleted.
         renewals.prune(is_live, |dot| covered.contains(dot));
     }
 
-    /// The delta that brings a replica up to this answer: all values, and all they replaced.
+    /// The delta that brings a replica up to this answer: all values, with a context that covers
+    /// everything they replaced.
     pub fn into_delta(self) -> Delta<V> {
         Delta { values: self.values, context: self.covered, ..Delta::renew(self.renewals) }
     }

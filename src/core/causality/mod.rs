@@ -1,15 +1,16 @@
-//! Causality: dots, clocks, contexts, entries and how they join.
+//! Dotted version vectors: dots, clocks, causal contexts, entries, and how they are joined.
 //!
-//! Every write is an *event* with a name of its own, its [`Dot`]. A replica's [`DotSet`] of one slot, its *clock*, says
-//! which events it has applied; a client's says which it had *seen*. A write replaces exactly the values whose dots its
-//! context covers. Any other value is concurrent with it and stays, as a sibling. Wall clocks play no part.
+//! Every write has a unique name, its [`Dot`]. For each slot a replica keeps a [`DotSet`] of the
+//! writes that it has applied, the *clock*. A client holds a set of the writes that it has seen,
+//! its *causal context*. A write replaces exactly the values whose dots its context covers. Any
+//! other value is concurrent with the write, and stays as a sibling. Wall clocks play no part.
 //!
-//! A worked example, one key, replicas A and B cut from each other:
+//! An example with one key, and two replicas A and B that cannot reach each other at first:
 //!
 //! ```text
 //! put "tea"   at A, context {}        A: tea·a1            clock {a1}
 //! put "milk"  at B, context {}        B: milk·b1           clock {b1}
-//! they sync                           both: tea·a1 milk·b1 clock {a1,b1}   siblings
+//! anti-entropy                        both: tea·a1 milk·b1 clock {a1,b1}   siblings
 //! get                                 shows both, context {a1,b1}
 //! put "chai"  at A, context {a1,b1}   A: chai·a2           clock {a1..a2,b1}
 //! B receives a2                       B: chai·a2           the context covers a1 and b1
@@ -19,8 +20,8 @@
 //! et al., *Dotted Version Vectors*, 2010; Gonçalves, Almeida, Baquero, Fonte, *DottedDB*, SRDS
 //! 2017): the clock is shared by all keys of a slot, so a deleted key needs no tombstone.
 //!
-//! Invariant: joins are commutative, associative, idempotent and monotone; a value leaves an entry only when a delta
-//! that had seen it is applied. Not here: bytes on disk or wire, slots, time.
+//! Invariant: joins are commutative, associative, idempotent and monotone. A value leaves an entry
+//! only when a delta that had seen it is applied. Not here: log records, frames, slots and time.
 
 mod context;
 mod dot;

@@ -1,12 +1,14 @@
 //! Renewals: records that change the TTL of a value without writing the value again.
 //!
-//! Writing it again would be a new write. That write would be concurrent with a delete or an overwrite that it had not
-//! seen, so it would revive or hide a value. A renewal instead names one value by its dot, and has no effect without it.
+//! Writing the value again would be concurrent with a delete or an overwrite that the writer had
+//! not seen, so it could revive or hide a value. A renewal instead names one value by its dot, and
+//! has no effect without that value.
 //!
-//! 1. A renewal lives until its value is gone, or until another renewal of that value has seen it. Each replica decides
-//!    this alone, so replicas join renewals by union and then apply this rule. A renewal that arrives before its value
-//!    waits.
-//! 2. Contexts stay apart: the context of a put or delete removes no renewal, and that of a renewal removes no value.
+//! 1. A renewal lives until its value is gone, or until another renewal of that value has seen it.
+//!    Each replica decides this alone, so replicas join renewals by union and then apply this rule.
+//!    A renewal that arrives before its value waits.
+//! 2. Contexts stay apart: the context of a put or delete removes no renewal, and that of a renewal
+//!    removes no value.
 //! 3. A value expires at the latest deadline of its renewals, or at its own if it has none.
 //!
 //! A list of renewals is encoded as a varint count of at least 1, then for each, by ascending dot:
@@ -28,7 +30,7 @@ use crate::rules::{Rule, holds};
 
 const NAMES_VALUE: u8 = 1;
 const HAS_DEADLINE: u8 = 2;
-/// The flags, two dots, the beginning and an empty context.
+/// The size of the smallest renewal: the flags, two dots, `began` and an empty context.
 const MIN_ENCODED_BYTES: usize = 1 + 9 + 9 + 1 + 2;
 
 /// A new deadline for one value.
@@ -38,9 +40,9 @@ pub struct Renewal {
     pub value: Dot,
     /// When the first of an unbroken series of renewals was written, in milliseconds since 1970.
     pub began: u64,
-    /// When the value expires, in milliseconds since 1970. `None` if it does not.
+    /// When the value expires, in milliseconds since 1970. `None` if it never expires.
     pub deadline: Option<u64>,
-    /// Covers the renewals that this one replaces.
+    /// A context that covers the renewals which this one replaces.
     pub context: DotSet,
 }
 
@@ -48,7 +50,7 @@ pub struct Renewal {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Renewals(Vec<(Dot, Renewal)>);
 
-/// The later of two deadlines. `None` is the latest.
+/// The later of two deadlines. `None` means never, and is later than any time.
 pub fn later(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     one.zip(other).map(|(one, other)| one.max(other))
 }
@@ -57,7 +59,7 @@ impl Renewals {
     /// No renewals.
     pub const NONE: Renewals = Renewals(Vec::new());
 
-    /// Whether there are none.
+    /// Whether there are no renewals.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -68,7 +70,7 @@ impl Renewals {
         &self.0
     }
 
-    /// Their own dots.
+    /// The dots of the renewals themselves.
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.0.iter().map(|(dot, _)| *dot)
     }
@@ -83,7 +85,8 @@ impl Renewals {
         self.of(value).next().is_some()
     }
 
-    /// When a value expires whose own deadline is `own`. `None` if it does not.
+    /// When a value expires, given its renewals and the deadline `own` that it was written with.
+    /// `None` if it never expires.
     pub fn deadline(&self, value: Dot, own: Option<u64>) -> Option<u64> {
         let deadlines = self.of(value).map(|(_, renewal)| renewal.deadline);
         if holds(Rule::LongestRenewal) {
@@ -93,7 +96,7 @@ impl Renewals {
         }
     }
 
-    /// Those whose dots are wanted.
+    /// The renewals whose dots are wanted.
     #[must_use]
     pub fn only(&self, wanted: impl Fn(Dot) -> bool) -> Renewals {
         Renewals(self.0.iter().filter(|(dot, _)| wanted(*dot)).cloned().collect())
@@ -114,8 +117,8 @@ impl Renewals {
         self.of(renewal.value).any(has_seen) && holds(Rule::ReplaceRenewals)
     }
 
-    /// Drops the renewals whose value is gone, and those that another one replaces. A value is gone if it is covered
-    /// and not live. Returns whether any was dropped.
+    /// Drops the renewals whose value is gone, and those that another one replaces. A value is gone
+    /// if it is covered and not live. Returns whether any was dropped.
     pub fn prune(
         &mut self,
         is_live: impl Fn(Dot) -> bool,
@@ -133,10 +136,11 @@ impl Renewals {
         !ended.is_empty()
     }
 
-    /// The renewal that replaces all of these that belong to `value`. `bases` are the contiguous parts of the clocks of
-    /// the replicas that were asked.
+    /// Makes a renewal that replaces all current renewals of `value`. `bases` are the contiguous
+    /// bases of the clocks of the replicas that were asked.
     pub fn next(&self, value: Dot, deadline: Option<u64>, bases: &DotSet, now_ms: u64) -> Renewal {
-        // The bases keep the context small: without them it would name every earlier renewal by its dot.
+        // The bases keep the context small: without them it would name every earlier renewal by its
+        // dot.
         let (mut context, mut began) = (bases.clone(), now_ms);
         for (dot, seen) in self.of(value) {
             context.insert(*dot);
@@ -144,6 +148,7 @@ impl Renewals {
             if holds(Rule::RenewalClosed) {
                 context.union(&seen.context);
             }
+            // An expired renewal has ended its series, so only the others pass on their start.
             if seen.deadline.is_none_or(|at| at > now_ms) {
                 began = began.min(seen.began);
             }
@@ -159,7 +164,7 @@ impl Renewals {
         self.0.iter().map(|(_, renewal)| 36 + context_bytes(&renewal.context) as u64).sum()
     }
 
-    /// About how much memory they take.
+    /// About how many bytes of memory the renewals take.
     pub fn memory(&self) -> u64 {
         let actor_count = |(_, renewal): &(Dot, Renewal)| renewal.context.by_actor().len();
         let actors: usize = self.0.iter().map(actor_count).sum();
@@ -230,7 +235,8 @@ mod tests {
     use crate::causality::{Delta, Entry, Seen, join};
     use proptest::prelude::*;
 
-    /// What a writer does: put, delete or renew; which earlier writes its replica had applied; and a deadline.
+    /// A write: its kind (put, delete or renewal), a bit mask of the earlier writes that its
+    /// replica had applied, and a deadline.
     type Write = (u8, u16, Option<u64>);
 
     fn writes() -> impl Strategy<Value = Vec<Write>> {

@@ -1,14 +1,15 @@
 //! The ring's list of retired actors, and the sets of dots that cover a prefix of it.
 //!
-//! Otherwise every actor ID that a node ever used would stay in every clock and token for ever. So the ring lists the
-//! retired ones, in order, and a [`DotSet`] says `closed = n` instead of naming the dots of the first n one by one. The
-//! list only grows at its end, so the first n are the same in every ring that lists as many.
+//! Without the list, every actor ID that a node ever used would stay in every clock and context for
+//! ever. The ring lists the retired actors in order, and a [`DotSet`] says `closed = n` instead of
+//! naming the dots of the first n one by one. The list only grows at its end, so the first n are
+//! the same in every ring that lists as many.
 //!
-//! A set that was read from bytes knows n but not the list. The code that receives it must *resolve* it: give it the
-//! list, once. After that it is a value like any other.
+//! A decoded set knows n, but not the list. The code that receives it must *resolve* it once, which
+//! gives it the list. After that it can be used like any other set.
 //!
-//! Invariant: no actor is listed twice. Not here: adding actors to the list, and when a copy may forget the single dots
-//! of one (`shard::closing`).
+//! Invariant: no actor is listed twice. Not here: adding actors to the list, and when a replica may
+//! forget the single dots of one (`shard::actor_gc`).
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ use thiserror::Error;
 
 use super::Actor;
 
-/// Retired actors, which never write again, in the order in which the ring listed them. Cheap to clone.
+/// Retired actors, which never write again, in the order in which the ring listed them. Cheap to
+/// clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Actor>", into = "Vec<Actor>")]
 pub struct RetiredActors(Option<Arc<List>>);
@@ -25,7 +27,7 @@ pub struct RetiredActors(Option<Arc<List>>);
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct List {
     order: Vec<Actor>,
-    /// Places, sorted by actor.
+    /// The position of each actor in `order`, from 1. Sorted by actor, for binary search.
     positions: Vec<(Actor, u32)>,
 }
 
@@ -34,24 +36,25 @@ struct List {
 #[error("actor {0} is listed as dead twice")]
 pub struct ListedTwice(pub Actor);
 
-/// Why a set of dots that was read from bytes cannot be used here.
+/// Why a decoded set of dots cannot be resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Unresolved {
-    /// It covers more retired actors than this node's ring lists.
+    /// The set covers more retired actors than this node's ring lists.
     #[error("it speaks of {0} dead actors, and this node's ring does not list so many yet")]
     Ahead(u32),
-    /// It names dots of an actor that it covers wholly.
+    /// The set names dots of an actor that its `closed` covers already.
     #[error("it names dots of {0}, of which it covers all")]
     Twice(Actor),
 }
 
-/// A type whose sets of dots may have been read from bytes.
+/// A type that contains sets of dots, which may have been decoded.
 pub trait Resolve {
-    /// Gives every set in it the list that `closed` refers to. After an error it must not be used.
+    /// Gives each of its sets the list that `closed` refers to. The value must not be used after an
+    /// error.
     fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved>;
 }
 
-/// For entries without their values.
+/// For entries that carry only the dots of their values.
 impl Resolve for () {
     fn resolve(&mut self, _: &RetiredActors) -> Result<(), Unresolved> {
         Ok(())
@@ -81,12 +84,12 @@ impl RetiredActors {
         }
     }
 
-    /// The list with these added.
+    /// A copy of the list with `more` appended.
     pub fn and(&self, more: impl IntoIterator<Item = Actor>) -> Result<Self, ListedTwice> {
         RetiredActors::new(self.actors().iter().copied().chain(more).collect())
     }
 
-    /// Whether these actors follow the first `before` ones in this list.
+    /// Whether `actors` is not empty, and follows the first `before` actors in this list.
     pub fn continues(&self, before: u32, actors: &[Actor]) -> bool {
         let rest = self.actors().get(before as usize..);
         !actors.is_empty() && rest.is_some_and(|rest| rest.starts_with(actors))
@@ -97,17 +100,17 @@ impl RetiredActors {
         self.0.as_ref().map_or(&[], |list| &list.order)
     }
 
-    /// How many there are.
+    /// The number of retired actors.
     pub fn count(&self) -> u32 {
         self.actors().len() as u32
     }
 
-    /// Whether it is empty.
+    /// Whether no actor is retired.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    /// An actor's place in the list, from 1.
+    /// An actor's position in the list, from 1.
     pub fn place(&self, actor: Actor) -> Option<u32> {
         let list = self.0.as_ref()?;
         let at = list.positions.binary_search_by_key(&actor, |(actor, _)| *actor).ok()?;

@@ -1,7 +1,8 @@
 //! A set of counters, kept as runs: `1..=7, 9..=9, 12..=40`.
 //!
-//! A replica that got every write has one run from 1: its *contiguous base*. Counters above a gap are the *cloud*.
-//! Stored as runs, both cost memory by gaps, not by counters.
+//! A replica that got every write has one run that starts at 1, its *contiguous base*. Counters
+//! above a gap are the *cloud*. Stored as runs, a set takes memory in proportion to its gaps, not
+//! to its counters.
 //!
 //! Invariant: runs are non-empty, ascending, and neither overlap nor touch; no run holds 0.
 
@@ -12,7 +13,7 @@ use crate::fields::{Malformed, Reader, WriteFields};
 pub struct Runs {
     /// The contiguous base: all counters from 1 to this one. 0 when 1 is missing.
     base: u64,
-    /// The runs above it. Empty for nearly every replica, and then no memory of its own.
+    /// The runs above the base. Nearly always empty, and then it allocates nothing.
     cloud: Box<[(u64, u64)]>,
 }
 
@@ -34,7 +35,7 @@ impl Runs {
         Runs { base, cloud: runs.into() }
     }
 
-    /// Whether nothing is in it.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.base == 0 && self.cloud.is_empty()
     }
@@ -65,7 +66,7 @@ impl Runs {
         self.cloud.last().map_or(self.base, |&(_, last)| last)
     }
 
-    /// Whether `counter` is in it.
+    /// Whether the set contains `counter`.
     pub fn contains(&self, counter: u64) -> bool {
         if counter <= self.base {
             return counter > 0;
@@ -85,6 +86,7 @@ impl Runs {
             1 <= first && first <= last,
             "a run of counters starts at 1 or later, and has an end"
         );
+        // Writes nearly always arrive in order and extend the base, which needs no allocation.
         if first - 1 <= self.base && self.cloud.is_empty() {
             self.base = self.base.max(last);
             return;
@@ -115,7 +117,7 @@ impl Runs {
         Runs::of(above.map(|(first, last)| (first.max(base + 1), last)).collect())
     }
 
-    /// Their overlap.
+    /// The intersection with `other`.
     pub fn meet(&self, other: &Runs) -> Runs {
         let (mut mine, mut theirs) = (self.iter().peekable(), other.iter().peekable());
         let mut both = Vec::new();
@@ -124,6 +126,7 @@ impl Runs {
             if first <= last {
                 both.push((first, last));
             }
+            // The run that ends first cannot overlap any later run of the other set.
             if a_end < b_end {
                 mine.next()
             } else {
@@ -133,7 +136,7 @@ impl Runs {
         Runs::of(both)
     }
 
-    /// Whether everything in it is in `other` too.
+    /// Whether this set is a subset of `other`.
     pub fn is_within(&self, other: &Runs) -> bool {
         self.base <= other.base
             && self.cloud.iter().all(|&(first, last)| {
@@ -163,6 +166,7 @@ impl Runs {
         for index in 0..count {
             let gap = reader.varint()?;
             let extent = reader.varint()?;
+            // A gap of 1 means that two runs touch, which would give the set a second encoding.
             if gap < if index == 0 { 1 } else { 2 } {
                 return Err(Malformed("runs overlap or touch"));
             }

@@ -1,7 +1,8 @@
-//! The laws of joins on random histories, and one readable script per rule.
+//! Property tests of the laws of joins, and one readable script for each rule.
 //!
-//! Scripts are in `scripts/causality`. The first line of each names the rule that it guards. Every script runs a
-//! second time with that rule broken. It must then give another result, or it guards nothing.
+//! The scripts are in `scripts/causality`. A script that guards a rule names it in its first line,
+//! and runs a second time with that rule broken. It must then give another result, or it guards
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -48,7 +49,8 @@ impl Copy {
         )
     }
 
-    /// Slot sync: everything the peer has, everything it covers, and then its clock.
+    /// Anti-entropy: applies every entry of the peer with all that it covers, and then adopts the
+    /// peer's clock.
     fn pull(&mut self, peer: &Copy) {
         let keys: Vec<String> = self.entries.keys().chain(peer.entries.keys()).cloned().collect();
         for key in keys {
@@ -82,11 +84,12 @@ impl Copy {
 
 /// Runs a script's commands on replicas named by letters. Commands:
 ///
-/// - `put A x v1 [seen=r] [to=BC] [as=p]`: a write at A, delivered to `to`; its result is kept as `p`
+/// - `put A x v1 [seen=r] [to=BC] [as=p]`: a write at A, delivered to `to`; its result is kept as
+///   `p`
 /// - `delete A x seen=r [to=BC]`
 /// - `deliver p to=B`: the delta of the put kept as `p` arrives (again)
 /// - `read AB x [as=r]`: joined answers; the context is kept as `r`
-/// - `sync A from=B` · `save A as=old` · `restart A from=old` · `show AB x`
+/// - `pull A from=B` · `save A as=old` · `restart A from=old` · `show AB x`
 #[derive(Default)]
 struct Story {
     copies: BTreeMap<char, Copy>,
@@ -263,7 +266,8 @@ fn every_rule_is_needed_by_its_script() {
     }
 }
 
-// ---- laws on random histories --------------------------------------------------------------------
+// ---- laws on random
+// histories --------------------------------------------------------------------
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -288,7 +292,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 const KEYS: [&str; 2] = ["x", "y"];
 
-/// Plays a history on three replicas; client `i` talks to replica `i`. Returns them, and all deltas.
+/// Plays a history on three replicas, in which client `i` talks to replica `i`. Returns the
+/// replicas and all deltas.
 fn play(steps: &[Step]) -> (Vec<Copy>, Vec<(usize, Delta<String>)>) {
     let mut copies: Vec<Copy> = (1..=3).map(Copy::new).collect();
     let mut known = vec![[DotSet::EMPTY, DotSet::EMPTY]; 3];
@@ -327,9 +332,9 @@ fn state(copy: &Copy) -> (DotSet, BTreeMap<String, Entry<String>>) {
     (copy.clock.clone(), copy.entries.clone())
 }
 
-/// The retired ones of six actors, in the order of the list.
+/// The member numbers of the retired actors among six, in the order of the list.
 const DEAD: [u16; 4] = [4, 1, 6, 2];
-/// The highest counter minted. Higher ones are only in sets that cover an actor.
+/// The highest counter that is minted. Only a set that closes an actor has higher ones.
 const MINTED: u64 = 8;
 
 fn dead() -> RetiredActors {
@@ -358,7 +363,8 @@ fn changes() -> impl Strategy<Value = Vec<Change>> {
     prop::collection::vec(change, 0..25)
 }
 
-/// The set that these changes make, and the dots it should have. It closes only actors in `list`.
+/// The set that these changes make, and the dots that it should have. It closes only actors in
+/// `list`.
 fn made(changes: &[Change], list: &RetiredActors) -> (DotSet, BTreeSet<Dot>) {
     let (mut set, mut all) = (DotSet::EMPTY, BTreeSet::new());
     let dot = |member: u16, counter: u64| Dot::new(Actor::new(member, 7), counter);
@@ -475,7 +481,7 @@ proptest! {
     #[test]
     fn sets_with_dead_actors_are_sets(a in changes(), b in changes(), short in 0..=DEAD.len()) {
         let list = RetiredActors::new(dead().actors()[..short].to_vec()).expect("each once");
-        // The second set is of a node that lists fewer actors.
+        // The second set belongs to a node whose ring lists fewer actors.
         let ((x, in_x), (y, in_y)) = (made(&a, &dead()), made(&b, &list));
         let all = || universe().collect::<Vec<Dot>>();
         let dots = |set: &DotSet| all().into_iter().filter(|dot| set.contains(*dot)).collect::<BTreeSet<_>>();

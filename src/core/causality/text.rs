@@ -1,8 +1,10 @@
 //! Dots and sets of dots as text: `1~00a1b2:9`, and `{1~00a1b2:1-7,9 2~00c3d4:1 closed=3}`.
 //!
-//! People read it, and answers between nodes carry it. Invariant: it is written and read only here. It has the last 24 of
-//! an actor's 48 random bits, enough to tell two apart at a glance, so a dot is turned with [`Dot::as_in_text`] before it
-//! is looked up in a set that was read.
+//! People read this text, and answers between nodes carry it. It shows only the last 24 of an
+//! actor's 48 random bits, which is enough to tell two actors apart at a glance. So a dot must be
+//! truncated with [`Dot::as_in_text`] before it is looked up in a parsed set.
+//!
+//! Invariant: only this module writes and parses the text.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -12,7 +14,7 @@ use super::{Actor, Dot, DotSet, Runs};
 const NONCE_BITS_SHOWN: u64 = 0xff_ffff;
 
 impl Actor {
-    /// Its text with this name for the member.
+    /// The actor as text, with `member` in place of the member number.
     pub fn called(self, member: impl Display) -> String {
         format!("{member}~{:06x}", self.nonce() & NONCE_BITS_SHOWN)
     }
@@ -30,7 +32,7 @@ impl Display for Actor {
 }
 
 impl Dot {
-    /// The dot that is read from its text.
+    /// The dot with its nonce truncated as in the text form.
     pub fn as_in_text(self) -> Self {
         Dot::new(
             Actor::new(self.actor.member(), self.actor.nonce() & NONCE_BITS_SHOWN),
@@ -46,8 +48,8 @@ impl Display for Dot {
 }
 
 impl DotSet {
-    /// The set that a text shows; a dot is a set of one. Words that this release does not know are left out, so that later
-    /// ones can add some.
+    /// Parses the text of a set, or of a single dot. Words that this release does not know are
+    /// skipped, so that later releases can add some.
     pub fn of_text(text: &str) -> Self {
         let (mut by_actor, mut closed) = (BTreeMap::<Actor, Runs>::new(), 0);
         for word in text.trim_matches(['{', '}']).split(' ') {
@@ -68,7 +70,7 @@ impl DotSet {
         DotSet::unresolved(by_actor.into_iter().collect(), closed)
     }
 
-    /// Its text without braces, and with these names for actors.
+    /// The set as text without braces, with each actor shown as `name` gives it.
     pub fn words(&self, name: impl Fn(Actor) -> String) -> String {
         let run = |(first, last)| match first == last {
             true => format!("{first}"),

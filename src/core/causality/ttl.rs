@@ -1,22 +1,23 @@
-//! The lifetime of a value, inside the text of its writer's name.
+//! The stored encoding of a value's TTL, which is appended to its writer's name.
 //!
 //! ```text
-//! ann           no lifetime
-//! ann\0+90000   90,000 milliseconds, from the value's stamp on
+//! ann           no TTL
+//! ann\0+90000   90,000 milliseconds, counted from the value's timestamp
 //! ```
 //!
-//! Every release stores, copies and forwards that text unchanged. So a value keeps its lifetime on nodes that know
-//! nothing of lifetimes, while a cluster is upgraded.
+//! Every release stores, copies and forwards that text unchanged. So during a rolling upgrade a
+//! value keeps its TTL on nodes that know nothing of TTLs.
 //!
-//! Invariant: [`split`] undoes [`join`], and a text that [`join`] did not make is a name as a whole. Not here: when a
-//! value has expired ([`Meta::expires_at`](super::Meta::expires_at)), and who removes it (`shard`).
+//! Invariant: [`split`] undoes [`join`], and any text that [`join`] did not make is only a name.
+//! Not here: when a value has expired ([`Meta::expires_at`](super::Meta::expires_at)), and its
+//! removal (`shard`).
 
 use std::borrow::Cow;
 
 /// The characters between the name and the milliseconds.
 const SEPARATOR: &str = "\0+";
 
-/// The text for a writer's name and a lifetime in milliseconds.
+/// Encodes a writer's name and a TTL in milliseconds as one text.
 pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
     match ttl_ms {
         None => Cow::Borrowed(name),
@@ -24,10 +25,10 @@ pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
     }
 }
 
-/// The writer's name in a text, and the lifetime in milliseconds if there is one.
+/// Splits a text into the writer's name and the TTL in milliseconds, if it has one.
 #[inline]
 pub fn split(text: &str) -> (&str, Option<u64>) {
-    // Each replica asks this of each value, and most have none.
+    // Every replica calls this for every value, and most values have no TTL.
     if !matches!(text.as_bytes(), [.., b'0'..=b'9']) {
         return (text, None);
     }
@@ -37,7 +38,7 @@ pub fn split(text: &str) -> (&str, Option<u64>) {
     ttl.map_or((text, None), |(name, ms)| (name, Some(ms)))
 }
 
-/// The number in these digits, if [`join`] would write it so: without leading zeros.
+/// Parses digits as [`join`] writes them, without leading zeros.
 fn milliseconds(digits: &str) -> Option<u64> {
     let leads = digits.len() > 1 && digits.starts_with('0');
     digits.parse().ok().filter(|_| !leads)

@@ -5,11 +5,11 @@
 //! | format | u8 | 1 |
 //! | operation | u128 | the client's ID for the request, the same for every attempt |
 //! | stamp | u64 | milliseconds since 1970 at the coordinator; orders nothing |
-//! | writer | varint length, UTF-8 | the client's name for itself, and the value's lifetime if it has one: see [`lifetime`] |
+//! | writer | varint length, UTF-8 | the client's name, and the TTL if there is one: see [`ttl`] |
 //! | context | [`DotSet::encode`] | the dots the writer had seen |
 //! | bytes | varint length, bytes | the value |
 //!
-//! Invariant: nothing here takes part in causality; the dot beside the value does.
+//! Invariant: joins never look inside a value. They use only the dot that is stored beside it.
 
 use std::collections::BTreeSet;
 
@@ -20,18 +20,19 @@ use crate::fields::{Malformed, Reader, WriteFields};
 
 const FORMAT: u8 = 1;
 
-/// The metadata of a write: all but its dot and its bytes.
+/// The metadata of a write: everything except its dot and its bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Meta {
     /// The client's ID for the request, the same for every attempt at it.
     pub operation: u128,
-    /// Milliseconds since 1970 on the coordinator's clock. It orders nothing; a lifetime begins with it.
+    /// Milliseconds since 1970 on the coordinator's wall clock. The TTL is counted from it.
+    /// Causality does not use it.
     pub stamp: u64,
     /// The client's name for itself.
     pub writer: String,
-    /// For how many milliseconds the value lives. `None`: until a write replaces it.
+    /// The TTL in milliseconds. With `None` the value stays until a write replaces it.
     pub ttl_ms: Option<u64>,
-    /// The dots the writer saw.
+    /// The causal context: the dots that the writer had seen.
     pub context: DotSet,
 }
 
@@ -62,7 +63,8 @@ impl Value {
         Ok(Value { meta, bytes })
     }
 
-    /// The same without a copy: the value's bytes stay a part of `whole`, which `reader` reads.
+    /// Decodes like [`Value::decode`], but the value's bytes stay a slice of `whole`, which is the
+    /// buffer that `reader` reads.
     pub fn decode_shared(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Self, Malformed> {
         let meta = Meta::decode(reader)?;
         let bytes = whole.slice_ref(reader.run()?);
@@ -89,8 +91,8 @@ impl Meta {
     }
 }
 
-/// Values as a client is shown them: with the deadlines of their renewals, and one for each operation. Two dots of one
-/// operation are two attempts at one write.
+/// Prepares values for a client. Each gets the deadline of its renewals, and only one value of each
+/// operation is kept, because two dots of one operation are two attempts at one write.
 pub fn as_shown(mut values: Vec<(Dot, Value)>, renewals: &Renewals) -> Vec<(Dot, Value)> {
     let mut shown = BTreeSet::new();
     values.retain(|(_, value)| value.meta.operation == 0 || shown.insert(value.meta.operation));

@@ -1,26 +1,26 @@
-//! Sets of dots without gaps, and the usual value, as the bytes that are sent and stored.
+//! Borrowed views of encoded version vectors and values, for the fast path.
 //!
-//! Nearly every clock and context has, for each actor, all counters up to some number. Such a set is compared and copied
-//! as it is, without memory of its own.
+//! Nearly every clock and context is a plain version vector: for each actor it has all counters up
+//! to some number. Such a set can be compared and copied in its encoded form, without allocation.
 //!
-//! Invariant: bytes that are read here are a whole [`DotSet`] or [`Value`](super::Value), in its one encoding. Not here:
-//! sets with gaps, which are read as [`DotSet`]s.
+//! Invariant: bytes that are accepted here are the canonical encoding of a whole [`DotSet`] or
+//! [`Value`](super::Value). Not here: sets with gaps, which are decoded as [`DotSet`]s.
 
 use super::{Actor, Dot, DotSet, Resolve, RetiredActors, ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
 
-/// The bytes of a set of dots without gaps.
+/// An encoded set of dots without gaps: a plain version vector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VersionVectorRef<'a> {
     bytes: &'a [u8],
     closed: u32,
-    /// The rows, without their count.
+    /// The encoded actors with their counters, without the count before them.
     by_actor: &'a [u8],
 }
 
-/// The next actor of a set, and up to which counter all its dots are in it.
+/// Reads the next actor of a set and its last counter. `None` if its counters have a gap.
 #[inline(always)]
 fn read_actor(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
     let actor = Actor::from_bits(reader.u64_le().ok()?);
@@ -32,7 +32,8 @@ fn read_actor(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
 }
 
 impl<'a> VersionVectorRef<'a> {
-    /// Takes a set off the front of a reader. `None` if it has gaps or is malformed; the reader is then of no use.
+    /// Reads a set from the front of `reader`. Returns `None` if it has gaps or is malformed, and
+    /// the reader must not be used after that.
     #[inline(always)]
     pub fn read(reader: &mut Reader<'a>) -> Option<Self> {
         let whole = reader.rest();
@@ -56,26 +57,27 @@ impl<'a> VersionVectorRef<'a> {
         self.bytes
     }
 
-    /// Each actor, ascending, and up to which counter its dots are in the set.
+    /// The actors, ascending, each with its last counter.
     pub fn by_actor(&self) -> impl Iterator<Item = (Actor, u64)> + use<'a> {
         let mut reader = Reader::new(self.by_actor);
         std::iter::from_fn(move || read_actor(&mut reader))
     }
 
-    /// Whether it names this dot. (It may cover more: every dot of the retired actors that it closes.)
+    /// Whether the set names `dot` explicitly. Dots that only `closed` covers do not count.
     #[inline]
     pub fn names(&self, dot: Dot) -> bool {
         self.by_actor().any(|(actor, last)| actor == dot.actor && dot.counter <= last)
     }
 
-    /// Whether a clock has all of it, without a gap.
+    /// Whether the contiguous bases of `clock` cover this set.
     #[inline]
     pub fn is_below(&self, clock: &DotSet) -> bool {
         self.closed <= clock.closed()
             && self.by_actor().all(|(actor, last)| last <= clock.base(actor))
     }
 
-    /// Appends the set that has all of this one and a dot.
+    /// Appends the encoding of this set with `dot` added. Returns `false`, and appends nothing, if
+    /// the set cannot be resolved with `retired`.
     pub fn put_with(&self, dot: Dot, dead: &RetiredActors, out: &mut Vec<u8>) -> bool {
         let Ok(mut set) = DotSet::decode(&mut Reader::new(self.bytes)) else { return false };
         let resolved = set.resolve(dead).is_ok();
@@ -86,13 +88,15 @@ impl<'a> VersionVectorRef<'a> {
         resolved
     }
 
-    /// Appends the set that has all of this one and of another.
+    /// Appends the encoding of the union with `other`. Returns `None` if the sets differ in
+    /// `closed` or the union has more than 127 actors. The caller must then discard what was
+    /// appended.
     pub fn put_union(&self, other: &VersionVectorRef<'_>, out: &mut Vec<u8>) -> Option<()> {
         if self.bytes == other.bytes {
             out.extend_from_slice(self.bytes);
             return Some(());
         }
-        // Of an actor that only one of them closes, the union must not name dots.
+        // The union must not name dots of an actor that only one set has closed.
         if self.closed != other.closed {
             return None;
         }
@@ -114,7 +118,7 @@ impl<'a> VersionVectorRef<'a> {
             put_actor(out, next);
             count += 1;
         }
-        // With more actors their count takes more bytes.
+        // One byte was reserved for the count, and a varint of 128 or more needs two.
         out[count_at] = count;
         (count < 0x80).then_some(())
     }
@@ -122,6 +126,7 @@ impl<'a> VersionVectorRef<'a> {
 
 #[inline]
 fn put_actor(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
+    // The two ones after the ID say that there is one run, and that it begins at 1.
     let mut front = [1; 10];
     front[..8].copy_from_slice(&actor.bits().to_le_bytes());
     out.extend_from_slice(&front);
@@ -129,7 +134,8 @@ fn put_actor(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
 }
 
 impl DotSet {
-    /// Appends the encoding of this set if it has no gaps. Otherwise it appends nothing, and returns `false`.
+    /// Appends the encoding of this set if it has no gaps. Otherwise it appends nothing, and
+    /// returns `false`.
     #[inline]
     pub fn put_without_gaps(&self, out: &mut Vec<u8>) -> bool {
         if self.by_actor().any(|(_, runs)| runs.has_gap() || runs.base() == 0) {
@@ -142,7 +148,7 @@ impl DotSet {
     }
 }
 
-/// The bytes of a value whose writer had seen a set without gaps.
+/// An encoded value whose context has no gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValueRef<'a> {
     bytes: &'a [u8],
@@ -150,7 +156,7 @@ pub struct ValueRef<'a> {
 }
 
 impl<'a> ValueRef<'a> {
-    /// All of `bytes`, if they are such a value, whose writer had seen this.
+    /// Returns `Some` if `bytes` are exactly one encoded value, and its context is `seen`.
     #[inline]
     pub fn read(bytes: &'a [u8], seen: VersionVectorRef<'_>) -> Option<Self> {
         let mut reader = Reader::new(bytes);
@@ -161,14 +167,14 @@ impl<'a> ValueRef<'a> {
             .then_some(ValueRef { bytes, expires_at })
     }
 
-    /// The bytes that [`UsualValue::put`] appended.
+    /// Wraps the bytes that [`ValueRef::put`] appended.
     #[inline]
     pub fn written(bytes: &'a [u8]) -> Self {
         let expires_at = expiry(&mut Reader::new(bytes)).expect("it was written as a value");
         ValueRef { bytes, expires_at }
     }
 
-    /// The same as [`Meta::expires_at`](super::Meta::expires_at).
+    /// When the value expires, like [`Meta::expires_at`](super::Meta::expires_at).
     pub fn expires_at(&self) -> Option<u64> {
         self.expires_at
     }
@@ -178,7 +184,7 @@ impl<'a> ValueRef<'a> {
         self.bytes
     }
 
-    /// Appends a value of these parts.
+    /// Appends the encoding of a value with these parts. `seen` is its encoded context.
     #[inline]
     pub fn put(
         out: &mut Vec<u8>,
@@ -203,7 +209,7 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
     }
     let (_operation, stamp) = (reader.u128_le()?, reader.u64_le()?);
     let writer = reader.run()?;
-    // Most names are ASCII and have no lifetime, and that is quicker to see than that they are UTF-8.
+    // Most writer names are ASCII and carry no TTL, which is quicker to check than UTF-8.
     if writer.iter().all(|byte| (1..0x80).contains(byte)) {
         return Ok(None);
     }
@@ -218,7 +224,8 @@ pub fn is_live(bytes: &[u8], now_ms: u64) -> bool {
     expiry(&mut Reader::new(bytes)).is_ok_and(|at| at.is_none_or(|at| at > now_ms))
 }
 
-/// Makes the encoded value that begins at `start` tell the deadline of its renewals, as [`as_shown`](super::as_shown) does.
+/// Rewrites the TTL of the encoded value at `start` so that it ends at `deadline`, the deadline of
+/// its renewals. [`as_shown`](super::as_shown) does that for decoded values.
 pub fn show_deadline(
     out: &mut Vec<u8>,
     start: usize,
