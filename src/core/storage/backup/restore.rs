@@ -42,6 +42,7 @@ pub fn restore_with(
     // Hold the lock, so that no node starts on the directory while it is incomplete.
     let held = Directory::open(data)?;
     let restored = copy(backup, manifest, data, notes);
+    // Clean up, because another attempt would refuse a directory that is not empty.
     if restored.is_err() {
         let removed = remove(manifest, data, existed);
         removed.unwrap_or_else(|why| {
@@ -73,6 +74,8 @@ fn copy(
     files.sort_by_key(|(file, _)| !file.contains('/'));
     for (file, sum) in files {
         let bytes = fs::read(backup.join(file)).map_err(failed(&backup.join(file)))?;
+        // Verify the very bytes that are written, since an earlier check of the backup says nothing
+        // about this read.
         if FileChecksum::of(&bytes) != *sum {
             let why = "it changed while it was restored, or the disk is failing";
             let why = io::Error::new(ErrorKind::InvalidData, why);
@@ -109,6 +112,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
 
 /// Removes the files of a failed restore.
 fn remove(manifest: &Manifest, data: &Path, existed: bool) -> io::Result<()> {
+    // A directory that the operator created may be a mount point, so it is only emptied.
     if !existed {
         return fs::remove_dir_all(data);
     }

@@ -117,6 +117,7 @@ impl BackupWriter {
     pub fn begin(dir: &Path, origin: Origin) -> Result<Self, BackupError> {
         let dir = std::path::absolute(dir).map_err(failed(dir))?;
         require_empty_except(&dir, INSIDE)?;
+        // The backup is renamed to `dir` in the end, which is impossible for a mount point.
         let Some(name) = dir.file_name().filter(|_| !is_mounted(&dir)) else {
             return Err(BackupError::Mounted(dir));
         };
@@ -129,6 +130,7 @@ impl BackupWriter {
             lock_unfinished(&inside)?
         } else {
             match lock_unfinished(&dir.with_file_name(name)) {
+                // The user may be allowed to write to the target but not to its parent.
                 Err(why) if is_forbidden(&why) && dir.is_dir() => lock_unfinished(&inside)?,
                 held => held?,
             }
@@ -147,6 +149,7 @@ impl BackupWriter {
             let entry = entry?;
             match entry.file_type()?.is_dir() {
                 true => fs::remove_dir_all(entry.path())?,
+                // This process holds the lock, which keeps a second backup out of the directory.
                 false if entry.file_name() == LOCK => {}
                 false => fs::remove_file(entry.path())?,
             }
@@ -194,6 +197,7 @@ impl BackupWriter {
     pub fn finish(mut self) -> Result<BackupSummary, BackupError> {
         let path = self.unfinished.join(MANIFEST);
         write(&path, self.manifest.encode().as_bytes()).map_err(failed(&path))?;
+        // The lock file is not part of the backup.
         let lock = self.unfinished.join(LOCK);
         fs::remove_file(&lock).map_err(failed(&lock))?;
         if let Some(source) = &self.source {
@@ -284,6 +288,7 @@ fn require_empty_except(dir: &Path, allowed: &str) -> Result<(), BackupError> {
 pub(in crate::storage) fn copy_ownership(source: &Path, path: &Path) -> io::Result<()> {
     let (wanted, found) = (fs::metadata(source)?, fs::symlink_metadata(path)?);
     if (wanted.uid(), wanted.gid()) != (found.uid(), found.gid()) {
+        // Only root may give files away. Any other user keeps the copy under their own name.
         match lchown(path, Some(wanted.uid()), Some(wanted.gid())) {
             Err(error) if error.kind() != ErrorKind::PermissionDenied => return Err(error),
             Err(_) | Ok(()) => {}

@@ -23,6 +23,7 @@ pub(super) fn read<'a, D: Disk>(
 ) -> Vec<Option<KeyFile<'a>>> {
     let (mut lens, mut all) = (Vec::new(), 0);
     for file in segments {
+        // An I/O error is not fatal: the length 0 makes recovery read the segment instead.
         let len = file.keyed.then(|| disk.len(&key_file(file.number)).ok()).flatten();
         let len = len.and_then(|len| u32::try_from(len).ok()).unwrap_or(0) as usize;
         lens.push(len);

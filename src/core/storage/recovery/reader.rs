@@ -143,6 +143,8 @@ impl LogReader {
                     self.batch(header, body, at, file)?;
                     offset += header.stride();
                 }
+                // An intact batch that does not continue the chain is either from an abandoned tail
+                // or lies beyond a hole. `scan_tail` looks for evidence of damage.
                 Ok((header, _)) => break BatchError::Stray(header),
                 // Do not take a newer format for a torn write: the repair would erase it.
                 Err(BatchError::Format(format)) => return Err(foreign(file, offset, format)),
@@ -160,6 +162,8 @@ impl LogReader {
         if offset > 0 || segment == self.first {
             self.ends_at(End { segment, offset: offset as u32, why: stop.clone() });
         }
+        // Keep what is readable of the bad batch, for the error message if it turns out to be
+        // damage.
         if let BatchError::Body(header) = stop
             && self.is_next(header)
         {
@@ -205,6 +209,7 @@ impl LogReader {
         let most = if holds(Rule::WholeBatch) { u32::MAX } else { header.records - 1 };
         let applied = self.replay.apply(Records::new(body, header.segment, first), most);
         let records = applied.map_err(|refused| refused.in_batch(header.batch, file, offset))?;
+        // The checksum matched, so a wrong count cannot be a torn write.
         if records != header.records {
             let why = format!(
                 "batch {} has {records} records and should have {}",
@@ -272,6 +277,7 @@ fn is_torn_magic(head: &[u8]) -> bool {
 /// may belong to another program.
 fn without_magic(segment: u32, file: &str, bytes: &[u8]) -> StoreError {
     let after_magic = bytes.get(batch::MAGIC.len()..batch::HEADER_BYTES).unwrap_or_default();
+    // Put the magic bytes back, so that the header's checksum shows whether only they are corrupt.
     let first = [&batch::MAGIC, after_magic].concat();
     let (mut offset, mut is_ours) = (0, false);
     while offset < bytes.len() {
