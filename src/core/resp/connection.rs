@@ -7,10 +7,11 @@ use super::step::{
 };
 use crate::wire::{Answer, Message, Question, Status};
 
-/// The release of Redis whose commands programs may expect. Some clients choose their commands by it.
+/// The Redis version that the node reports. Some clients choose their commands by it.
 pub(super) const COMPATIBLE: &str = "7.2.0";
 
-/// The longest name of a client. It shares the writer's name with a lifetime.
+/// The maximum length of a client's name. It becomes the writer's name, whose encoding must also
+/// have room for a TTL.
 const CLIENT_NAME_BYTES: usize = 128;
 
 /// `PING [message]`
@@ -112,7 +113,8 @@ pub fn auth(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn client_name(name: &[u8]) -> Result<String, Reply> {
-    // As in Redis. A zero byte would even begin a TTL.
+    // Redis has the same rule. It also keeps out a zero byte, which starts the TTL in the encoding
+    // of a writer's name.
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(Reply::error(
             "Client names cannot contain spaces, newlines or special characters.",
@@ -135,7 +137,8 @@ pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             settings.name = client_name(name)?;
             Reply::OK
         }
-        // Told by every client after it has connected; the name above is kept with values instead.
+        // Client libraries send this after connecting. It is ignored, because only the name from
+        // `SETNAME` is stored with values.
         ("SETINFO", [_, _]) => Reply::OK,
         ("NO-EVICT" | "NO-TOUCH", [switch]) => match switch.to_ascii_uppercase().as_slice() {
             b"ON" | b"OFF" => Reply::OK,
@@ -150,7 +153,7 @@ pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Done(reply))
 }
 
-/// The settings of Redis that programs ask for, with the values that describe this store.
+/// The Redis settings that programs ask for, with values that describe Ringdove.
 const CONFIG: [(&str, &str); 9] = [
     ("save", ""),
     ("appendonly", "yes"),
@@ -195,7 +198,7 @@ pub fn time(settings: &mut Settings, _: &Arguments) -> StepResult {
     ])))
 }
 
-/// `DBSIZE`: the keys of all buckets of the cluster.
+/// `DBSIZE`: counts the keys in all buckets of the cluster.
 pub fn dbsize(_: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Ask(
         Message::Question(Question::Status),
@@ -203,7 +206,7 @@ pub fn dbsize(_: &mut Settings, _: &Arguments) -> StepResult {
     ))
 }
 
-/// The answer to a question for the status.
+/// Extracts the status from the answer to a status request.
 pub(super) fn status(answer: Message) -> Result<Status, Reply> {
     match answer {
         Message::Answer(Answer::Status(status)) => Ok(status),

@@ -1,7 +1,8 @@
-//! Commands about the time at which a value expires.
+//! The commands that read and change a key's TTL.
 //!
-//! `EXPIRE` and its relatives ask for a renewal, which names the values and does not write them. Until the ring is
-//! switched to renewals they write the values again instead, which can undo a concurrent `DEL` or `SET`.
+//! `EXPIRE` and its relatives request a renewal, which changes the TTL of existing values without
+//! writing them. Until the cluster has switched on renewals, they write the values again instead,
+//! which can undo a concurrent `DEL` or `SET`.
 //!
 //! Not here: the syntax of times and conditions (`times`).
 
@@ -19,7 +20,8 @@ use crate::wire::{
     Basis, Conditions, GetReply, Message, Put, PutReply, Renew, check_writer, with_ttl,
 };
 
-/// The write with its TTL. `old` describes the value before it. With a deadline in the past it deletes.
+/// Gives a write its TTL. `old` is the metadata of the previous value, for `KEEPTTL`. A deadline in
+/// the past turns the write into a delete.
 pub fn with_expiry(
     put: Put,
     expiry: Expiry,
@@ -79,7 +81,8 @@ pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     change(settings, settings.key(&arguments[1])?, Expiry::Never, conditions)
 }
 
-/// The deadline of a renewal. One that is past here is past for every node, whatever its clock says.
+/// The deadline for a renewal. A deadline that has passed on this node becomes 0, so that it has
+/// passed on every node, whatever its clock says.
 fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
     match expiry {
         Expiry::At(_) if expiry.is_past(now_ms) => Some(0),
@@ -95,8 +98,9 @@ fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditi
     if settings.renews_here(&key) {
         return ask_for(renew, settings, key, |put| Reply::Number(put.dot.is_some().into()));
     }
-    // A forwarded renewal may wait in a stalled replica until the client has gone on. So it names the values that
-    // are there now, and cannot change the TTL of one that is written later.
+    // A forwarded renewal may wait on a stalled replica until after the client has moved on. So
+    // read first and renew only the values that exist now, which cannot change the TTL of a later
+    // write.
     Ok(Step::Ask(
         settings.get(key.key())?,
         Box::new(move |answer, settings| {
@@ -107,7 +111,8 @@ fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditi
             if settings.switched_ring.is_none() {
                 return rewrite(settings, key, got, expiry, Reply::Number(1));
             }
-            // If the values are gone by now, this command counts as done before the write that removed them.
+            // If the values are gone by now, this command counts as ordered before the write that
+            // removed them.
             let reply =
                 |put: PutReply| Reply::Number((put.dot.is_some() || put.siblings == 0).into());
             ask_for(Renew { only: got.context, ..renew }, settings, key, reply)
@@ -115,7 +120,7 @@ fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditi
     ))
 }
 
-/// Asks for a renewal, and makes the reply of its answer.
+/// Requests a renewal, and builds the reply from its answer with `reply`.
 fn ask_for(
     renew: Renew,
     settings: &mut Settings,
@@ -133,9 +138,11 @@ fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply>
     Ok(got.values.iter().map(|(_, value)| value.meta.expires_at()))
 }
 
-/// Writes all values of a key once more, with another TTL, and then replies. A deadline in the past deletes them.
+/// Writes all values of a key again with another TTL, and then replies. A deadline in the past
+/// deletes them.
 ///
-/// The newest value comes last and replaces those that were read. So it stays the newest, and none is lost in between.
+/// The newest value is written last, and replaces all that were read. So it stays the newest, and
+/// no sibling is lost if the command fails halfway.
 fn rewrite(
     settings: &mut Settings,
     key: Key,
@@ -145,7 +152,8 @@ fn rewrite(
 ) -> StepResult {
     let is_over = expiry.is_past(settings.now_ms);
     let newest = newest(&got)?.map(|(_, value)| value.bytes.clone());
-    // Two clients that rewrite a value at once leave two copies. Writing both again would double them each time.
+    // Two clients that rewrite a value concurrently leave two copies of it. Skip duplicates, or
+    // their number would double each time.
     let mut distinct: BTreeSet<&Bytes> = newest.iter().collect();
     let others = got.values.iter().filter(|(_, value)| !is_over && distinct.insert(&value.bytes));
     let mut beside = Vec::new();
@@ -177,7 +185,7 @@ pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         }
     }
     let Some(chosen) = chosen else { return get(settings, arguments) };
-    // Redis reports a wrong time only if the key exists.
+    // Redis reports an invalid time only if the key exists, so hold the error back.
     let expiry = chosen.expiry(&arguments[0], settings.now_ms);
     let (key, get) = (settings.key(&arguments[1])?, settings.get(&arguments[1])?);
     Ok(Step::Ask(

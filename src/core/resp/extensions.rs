@@ -1,4 +1,5 @@
-//! Commands with the full model: conflicts, contexts and levels. Redis has none of them.
+//! The `RD.` commands, which expose what Redis lacks: siblings, causal contexts, consistency levels
+//! and buckets.
 
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
@@ -13,7 +14,8 @@ use super::times::{Expiry, ExpiryOption, signed};
 use crate::causality::{Dot, Value};
 use crate::wire::{Answer, Basis, GetReply, Level, Message, PutReply, Question};
 
-/// `RD.GET key [LEVEL level]`: all values, and the context with which a write replaces exactly these.
+/// `RD.GET key [LEVEL level]`: all values, and the context with which a write replaces exactly
+/// these.
 pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut get = settings.get(&arguments[1])?;
     let mut options = Options::from(arguments, 2);
@@ -132,7 +134,8 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     ))
 }
 
-/// `RD.LEVEL [READ level] [WRITE level] [STRICT yes | no]`: sets the levels of this connection, and returns them.
+/// `RD.LEVEL [READ level] [WRITE level] [STRICT yes | no]`: sets the levels of this connection, and
+/// returns them.
 pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (mut read, mut write, mut strict) = (settings.read, settings.write, settings.strict);
     let mut options = Options::from(arguments, 1);
@@ -163,7 +166,7 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if let Some(name) = arguments.get(1) {
         let name = text(name)?;
-        // Any key will do: only the name is checked.
+        // Any key will do, because only the bucket's name is being validated.
         crate::key::Key::new(name, b"k").map_err(Reply::error)?;
         settings.bucket = name.to_owned();
     }

@@ -1,11 +1,14 @@
-//! Patterns as `SCAN` and `KEYS` take them: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a character that stands for itself.
+//! The glob patterns of `SCAN` and `KEYS`: `*`, `?`, `[a-z]`, `[^a]`, and `\` to escape a
+//! character.
 //!
-//! Invariant: time grows with the product of the two lengths at most, whatever the pattern.
+//! Invariant: whatever the pattern, matching takes at most time proportional to the product of the
+//! two lengths.
 
-/// Whether a text matches as a whole.
+/// Whether the whole text matches the pattern.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut of) = (0, 0);
-    // Where to go on if what follows the last star does not fit: the star stands for one more byte then.
+    // The point to backtrack to: if the rest does not match, the last star takes one more byte.
+    // Earlier stars never need to, which avoids exponential time.
     let mut star: Option<(usize, usize)> = None;
     loop {
         if pattern.get(of) == Some(&b'*') {
@@ -29,7 +32,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Matches one byte, and returns how much of the pattern that took.
+/// Matches one byte against the start of the pattern. Returns the length of the pattern that
+/// matched.
 fn one(pattern: &[u8], byte: u8) -> Option<usize> {
     match pattern {
         [] => None,
@@ -51,14 +55,14 @@ fn one(pattern: &[u8], byte: u8) -> Option<usize> {
                 found |= (low.min(high)..=low.max(high)).contains(&byte);
                 at = next;
             }
-            // A set that is not closed ends with the pattern.
+            // An unclosed set ends where the pattern ends.
             (found != not).then_some(1 + rest.len().min(at + 1))
         }
         [literal, ..] => (*literal == byte).then_some(1),
     }
 }
 
-/// The bytes with which every match begins.
+/// The literal prefix that every match has.
 pub fn prefix(pattern: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::new();
     let mut rest = pattern;

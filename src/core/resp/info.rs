@@ -1,7 +1,8 @@
-//! `INFO`: the node's state in the words of Redis, for its tools and for monitoring.
+//! `INFO`: the node's state under the field names of Redis, for Redis tools and for monitoring.
 //!
-//! Invariant: a field has the meaning that it has in Redis, or is left out. Only `expires` is always 0, because programs expect
-//! it beside `keys`, and no node counts the keys that expire. Not here: where the figures come from (`server`).
+//! Invariant: a field either has the meaning that it has in Redis, or is left out. The exception is
+//! `expires`, which is always 0: programs expect it beside `keys`, but no node counts the keys with
+//! a TTL. Not here: collecting the statistics (`server`).
 
 use super::connection::{COMPATIBLE, status};
 use super::node_stats::NodeStats;
@@ -57,7 +58,7 @@ fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> String {
                 ("maxmemory_policy", "noeviction".to_owned()),
             ],
         ),
-        // Clients that wait until a server has loaded its data look at this.
+        // Clients poll `loading` to wait until a server is ready.
         (
             "Persistence",
             vec![

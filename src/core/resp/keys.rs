@@ -1,7 +1,8 @@
-//! Commands that read and write keys.
+//! The commands that read and write keys.
 //!
-//! A write replaces all values that its coordinator can see, so a conflict ends with the next write. Commands whose
-//! reply tells what was there before read first, and then replace exactly what they have read.
+//! A write replaces all values that its coordinator can see, so the next write resolves any
+//! siblings. A command whose reply reports the previous value reads first, and then replaces
+//! exactly what it has read.
 
 use bytes::Bytes;
 use foldhash::HashSet;
@@ -94,7 +95,7 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             Box::new(|answer, _| ok(answer)),
         ));
     }
-    // Reads first: the reply or the new value needs what is there.
+    // Read first, because `GET` needs the previous value and `KEEPTTL` its deadline.
     let reading = settings.get(&arguments[1])?;
     Ok(Step::Ask(
         reading,
@@ -102,7 +103,8 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             let got = read(answer)?;
             let reply = if get { super::step::value(&got)? } else { Reply::OK };
             let old = last_to_expire(&got)?;
-            // A value that the reply does not tell of must not be lost.
+            // With `GET`, replace only what was read: a value that the reply does not report must
+            // not be lost.
             let basis = if get { seen(&got) } else { Basis::Overwrite };
             let put = settings.put(key, Some(value), basis);
             let put = with_expiry(put, expiry, old, settings.now_ms)?;
@@ -119,8 +121,8 @@ pub fn set_reads(arguments: &[Bytes]) -> bool {
     })
 }
 
-/// Whether a command has the reply of an earlier one, and leaves no trace of it: both are plain
-/// writes that differ at most in their value.
+/// Whether `later` makes `earlier` redundant, because both are plain writes that differ at most in
+/// their value. They then have the same reply.
 pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
     let is = |name: &str| later[0].eq_ignore_ascii_case(name.as_bytes());
     let value = match () {
@@ -132,7 +134,7 @@ pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
     later.len() == earlier.len() && pairs.all(|(at, (one, other))| at == value || one == other)
 }
 
-/// The reply to a write.
+/// The `OK` or the error that answers a write.
 pub fn ok(answer: Message) -> StepResult {
     written(answer).map(|_| Step::Done(Reply::OK))
 }
@@ -156,13 +158,14 @@ pub fn getset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     set(settings, &as_set)
 }
 
-/// `MSET key value [key value ...]`. Each key is a write of its own: after `UNKNOWN`, some may be written.
+/// `MSET key value [key value ...]`. This is not atomic: each key is a separate write, and after
+/// `UNKNOWN` some may be written.
 pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let pairs = arguments[1..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
         return Err(wrong_arity("mset"));
     }
-    // Writes of one key that are in flight together have no order, so only its last one is sent.
+    // Concurrent writes of one key have no order, so only the last one is sent.
     let mut seen = HashSet::default();
     let mut puts = Vec::new();
     for pair in pairs.rev().filter(|pair| seen.insert(&pair[0])) {
@@ -206,12 +209,13 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     ))
 }
 
-/// Deletes what was read.
+/// A delete of the values that were read.
 fn delete(settings: &mut Settings, key: Key, got: &GetReply) -> crate::wire::Put {
     settings.put(key, None, seen(got))
 }
 
-/// To replace what was read; or everything, if not all of it fitted into one answer.
+/// The basis of a write that replaces the values that were read, or all values if they did not fit
+/// into one answer.
 fn seen(got: &GetReply) -> Basis {
     match got.omitted {
         0 => Basis::Context(got.context.clone()),

@@ -1,12 +1,12 @@
-//! The order of one connection's commands on each key.
+//! Per-key read-write locks, which keep one connection's commands on each key in order.
 //!
 //! The cluster does not order requests that are in flight together: a hedged read or the second
-//! round of an overwrite can overtake a later write. So a command begins only when the earlier
-//! commands on its keys are done. Commands that only read a key share it.
+//! round of an overwrite can overtake a later write. So a command starts only when the earlier
+//! commands on its keys are done. Commands that only read a key share its lock.
 //!
-//! Invariant: a command asks for all its keys at once, and each key is granted in the order of
-//! asking. So the oldest command always has its keys. Not here: commands that wait for all others
-//! (`session`).
+//! Invariant: a command requests all its locks at once, and each lock is granted in FIFO order. So
+//! the oldest command always has its locks, and there is no deadlock. Not here: commands that wait
+//! for all others (`session`).
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -15,7 +15,8 @@ use foldhash::HashMap;
 
 use crate::ring::Token;
 
-/// The keys in use, by their hash. Two keys with one hash merely wait for each other.
+/// The locks of the keys in use, by the key's hash. Two keys with the same hash merely wait for
+/// each other.
 #[derive(Debug, Default)]
 pub struct Locks {
     keys: HashMap<Token, Lock>,
@@ -23,21 +24,23 @@ pub struct Locks {
 
 #[derive(Debug)]
 struct Lock {
-    /// How many commands have the key.
+    /// The number of commands that hold the lock.
     holders: usize,
-    /// Whether its only holder writes.
+    /// Whether the lock is held exclusively, by a writer.
     writes: bool,
-    /// The numbers of the commands that wait for it, and whether each writes.
+    /// The numbers of the waiting commands, and whether each writes.
     queue: VecDeque<(u64, bool)>,
 }
 
 impl Locks {
-    /// Asks for the distinct keys of a command. Returns how many of them it has to wait for.
+    /// Requests the locks for the distinct keys of a command. Returns how many it has to wait for.
     pub fn acquire(&mut self, command: u64, keys: &[Token], writes: bool) -> usize {
         let mut missing = 0;
         for key in keys {
             let free = || Lock { holders: 0, writes, queue: VecDeque::new() };
             let lock = self.keys.entry(*key).or_insert_with(free);
+            // A reader joins other readers only if no command is queued, or it would overtake a
+            // write.
             if lock.holders == 0 || !writes && !lock.writes && lock.queue.is_empty() {
                 lock.holders += 1;
             } else {
@@ -48,7 +51,8 @@ impl Locks {
         missing
     }
 
-    /// Gives back the keys of a command. `granted` is called for each key that another one gets.
+    /// Releases the locks of a command. `granted` is called for each lock that a waiting command
+    /// gets.
     pub fn release(&mut self, keys: &[Token], mut granted: impl FnMut(u64)) {
         for key in keys {
             let Entry::Occupied(mut entry) = self.keys.entry(*key) else {

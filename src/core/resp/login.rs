@@ -1,8 +1,10 @@
-//! Logging in: `AUTH` and `HELLO` with a password, which is a token here.
+//! Authentication with `AUTH` and `HELLO`. The password is a Ringdove access token.
 //!
-//! The node checks the token, because only it knows the secret. Then the command only tells the result.
+//! The server verifies the token, because only it knows the secret. The command then just reports
+//! the result.
 //!
-//! Invariant: as long as a client must log in and has not, no command but these four does anything.
+//! Invariant: until a client that must log in has done so, every command except `AUTH`, `HELLO`,
+//! `QUIT` and `RESET` is refused.
 
 use super::parse::Arguments;
 use super::reply::Reply;
@@ -10,23 +12,23 @@ use super::reply::Reply;
 /// Whether a client must log in, and whether it has.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Login {
-    /// The node lets everyone in.
+    /// The node requires no authentication.
     #[default]
     NotNeeded,
-    /// It must show a token first.
+    /// The client must present a token first.
     Needed,
-    /// Its last token was refused, for this reason.
+    /// The client's last token was refused, for this reason.
     Refused(String),
-    /// It has shown one.
+    /// The client has presented a valid token.
     Done,
 }
 
 /// A command that changes what a client may do.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// It shows this token.
+    /// The client presents this token.
     LogIn(&'a [u8]),
-    /// It begins anew.
+    /// The client resets the connection.
     LogOut,
 }
 
@@ -36,7 +38,8 @@ impl<'a> Change<'a> {
         let is = |at: usize, word: &str| {
             arguments.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
         };
-        // In Redis, too, the name may be left out of AUTH and not of HELLO. Here it says nothing.
+        // As in Redis, the user name is optional in `AUTH` and required in `HELLO`. It does not
+        // select the token.
         if is(0, "AUTH") && (2..=3).contains(&arguments.len()) {
             return arguments.last().map(|token| Change::LogIn(token));
         }
@@ -60,10 +63,10 @@ impl Login {
         if self.is_in() || is_free() { Ok(()) } else { Err(needed()) }
     }
 
-    /// The reply to a login, with or without the name of a user.
+    /// The result of a login, with or without a user name.
     pub fn result(&self, user: Option<&[u8]>) -> Result<(), Reply> {
         match (self, user) {
-            // Without a password, Redis lets its default user in with any.
+            // If no password is set, Redis accepts any password for its default user.
             (Login::Done, _) | (Login::NotNeeded, Some(b"default")) => Ok(()),
             (Login::Refused(why), _) => Err(Reply::Error(format!("{WRONG} Cause: {why}"))),
             (Login::Needed, _) => Err(needed()),

@@ -1,16 +1,17 @@
-//! The Redis protocol: commands in, requests to the cluster, replies out.
+//! The Redis protocol (RESP): turns commands into requests to the cluster, and answers into
+//! replies.
 //!
-//! ```text
-//!  bytes ─▶ parse ─▶ session, locks ─▶ table ─▶ keys, expiry, own, about ─▶ running ─▶ reply ─▶ bytes
-//!                                                        requests ◀─▶ answers ┘
-//! ```
+//! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `table`
+//! finds its handler in `keys`, `expiry`, `scan`, `extensions`, `connection` or `info`. `running`
+//! sends the handler's requests and collects the answers, and `reply` encodes the result.
 //!
-//! Programs written for Redis work unchanged as far as a leaderless store can promise what they rely on. A key with
-//! conflicting values reads as its newest one. The others are kept until a write replaces them, and the commands that
-//! begin with `RD.` show them. What cannot be promised is refused, with the reason.
+//! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
+//! rely on. A key with siblings reads as its newest value. The other values are kept until a write
+//! replaces them, and the commands that begin with `RD.` show them. A command whose guarantees
+//! cannot be met is refused with the reason.
 //!
-//! Invariant: nothing here waits, and nothing here decides about data: every command becomes the same requests that all
-//! clients send. Not here: sockets (`server`).
+//! Invariant: nothing here waits, and nothing here decides about data: every command becomes the
+//! same requests that other clients send. Not here: sockets (`server`).
 
 mod connection;
 mod expiry;

@@ -1,28 +1,29 @@
-//! Commands that came between `MULTI` and `EXEC`.
+//! Refuses the commands between `MULTI` and `EXEC`.
 //!
-//! `MULTI` is refused. Most clients send the whole group at once, so the commands in it must be
-//! refused, too: otherwise the client reports an error although the data have changed.
+//! `MULTI` is not supported. Most clients send the whole block at once, so the commands in it must
+//! be refused, too. Otherwise the client would report an error although the data have changed.
 //!
-//! Invariant: only the client ends a group, however long it takes to arrive.
+//! Invariant: only the client ends a block, however long the block takes to arrive.
 
 use super::reply::Reply;
 
-/// The commands that end a group.
+/// The commands that end a `MULTI` block.
 const ENDS: [&str; 4] = ["EXEC", "DISCARD", "RESET", "QUIT"];
 
-/// The group that was begun, if one was.
+/// Tracks whether a connection is inside a `MULTI` block.
 #[derive(Debug, Default)]
 pub struct MultiBlock {
     is_open: bool,
 }
 
 impl MultiBlock {
-    /// Whether a command with this name would be a part of a refused group.
+    /// Whether a command with this name would be refused as part of the block.
     pub fn contains(&self, name: &[u8]) -> bool {
         self.is_open && !ENDS.iter().any(|end| name.eq_ignore_ascii_case(end.as_bytes()))
     }
 
-    /// The reply to a command that belongs to a refused group, or ends one.
+    /// Updates the state for a command. Returns its reply if the command is part of a refused block
+    /// or is `EXEC` or `DISCARD`.
     pub fn refuse(&mut self, name: &[u8]) -> Option<Reply> {
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
         if is("MULTI") {
@@ -35,7 +36,7 @@ impl MultiBlock {
             ));
         }
         match std::mem::take(&mut self.is_open) {
-            // Clients then report the first error of the group, which gives the reason.
+            // Clients then report the first error of the block, which gives the reason.
             true if is("EXEC") => Some(Reply::Error(
                 "EXECABORT Transaction discarded because of previous errors.".to_owned(),
             )),

@@ -1,26 +1,26 @@
-//! Figures that only the node itself knows, for `INFO`. Not here: the words for them (`info`).
+//! The statistics that the server supplies for `INFO`. Not here: their names in the reply (`info`).
 
 use std::time::Duration;
 
 use super::parse::Arguments;
 
-/// What only the node itself knows.
+/// Statistics of the node's process, which the core cannot measure itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeStats {
-    /// The time since it started.
+    /// The time since the node started.
     pub uptime: Duration,
-    /// The memory that its process uses, in bytes.
+    /// The memory that the process uses, in bytes.
     pub memory: u64,
-    /// The clients that are connected.
+    /// The number of connected clients.
     pub clients: u64,
-    /// The clients that it has let in.
+    /// The number of client connections accepted so far.
     pub connections: u64,
-    /// The requests that it has taken.
+    /// The number of requests received so far.
     pub commands: u64,
 }
 
 impl NodeStats {
-    /// Whether a command tells them.
+    /// Whether this command reports the statistics, so that the server must supply them first.
     pub fn are_asked_for(arguments: &Arguments) -> bool {
         arguments.first().is_some_and(|name| name.eq_ignore_ascii_case(b"INFO"))
     }

@@ -1,9 +1,10 @@
-//! Commands of the Redis protocol, read from bytes as they arrive.
+//! An incremental parser of Redis commands.
 //!
-//! A command is an array of strings, `*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`, or a line that a person types, `GET k`.
+//! A command is an array of strings, such as `*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`, or an inline command
+//! as a person types it, such as `GET k`.
 //!
-//! Invariant: no length that a client sends makes the node take memory for it; only bytes that have arrived count. A
-//! command that arrives in many pieces is read once, not once for each piece.
+//! Invariant: memory is allocated only for bytes that have arrived, never for a length that a
+//! client announces. A command that arrives in many pieces is parsed once, not once for each piece.
 
 use std::ops::Range;
 
@@ -11,46 +12,48 @@ use bytes::Bytes;
 
 use crate::key::VALUE_BYTES_MAX;
 
-/// The longest command, in bytes.
+/// The maximum size of a command, in bytes.
 pub const COMMAND_BYTES_MAX: usize = 64 << 20;
-/// The most strings in a command.
+/// The maximum number of strings in a command.
 const ARGUMENTS_MAX: usize = 1 << 20;
-/// The most strings in a usual command.
+/// The number of strings that a typical command does not exceed.
 const ARGUMENTS_FEW: usize = 8;
-/// The longest line: a typed command, or a length.
+/// The maximum length of a line: an inline command, or a length header.
 const LINE_BYTES_MAX: usize = 64 << 10;
-/// The least bytes that a string takes: `$0\r\n\r\n`.
+/// The minimum size of an encoded string: `$0\r\n\r\n`.
 const ARGUMENT_BYTES: usize = 6;
 
 /// A command's name and arguments.
 pub type Arguments = Vec<Bytes>;
 
-/// The reason why bytes are no command. The connection cannot go on, because nobody knows where the next one begins.
+/// The reason why bytes are not a command. The connection must be closed, because the start of the
+/// next command is unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProtocolError(pub String);
 
-/// The result of reading.
+/// The result of parsing.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Parsed {
-    /// A command, and how many bytes it took. An empty line is a command without a name.
+    /// A command, and the number of bytes that it took. An empty line is a command without a name.
     Command(Arguments, usize),
-    /// There must be at least so many bytes.
+    /// The command is incomplete, and needs at least this many bytes in total.
     Needs(usize),
 }
 
-/// Reads one command after the other. It remembers how far it has come in an incomplete one.
+/// Parses one command after another, and remembers its position in an incomplete one.
 #[derive(Debug, Default)]
 pub struct Parser {
     /// Where the next part begins.
     at: usize,
     /// The strings read so far.
     found: Vec<Range<usize>>,
-    /// How many are still missing; `None` before the first line.
+    /// The number of strings that are still missing, or `None` before the array's header.
     left: Option<usize>,
 }
 
 impl Parser {
-    /// Reads a command from the front of `bytes`. After [`Parsed::Needs`] call it again with the same bytes and more.
+    /// Parses a command at the start of `bytes`. After [`Parsed::Needs`], call this again with the
+    /// same bytes plus more.
     pub fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, ProtocolError> {
         match bytes.first() {
             None => return Ok(Parsed::Needs(1)),
@@ -83,7 +86,7 @@ impl Parser {
 
     fn count(&mut self, bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
         let Some((line, next)) = line(bytes, 1, "mbulk count string")? else { return Ok(None) };
-        // Redis takes an empty array, and one of a negative length, for no command.
+        // Redis treats an empty array, or one of negative length, as no command.
         let count = number(line).ok_or_else(|| wrong("invalid multibulk length"))?.max(0) as usize;
         if count > ARGUMENTS_MAX {
             return Err(ProtocolError(format!(
@@ -94,7 +97,7 @@ impl Parser {
         Ok(Some(count))
     }
 
-    /// Reads the next string. Returns how many bytes it needs if it is incomplete.
+    /// Parses the next string. If it is incomplete, returns the total number of bytes needed.
     fn argument(&mut self, bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
         match bytes.get(self.at) {
             None => return Ok(Some(self.at + ARGUMENT_BYTES)),
@@ -128,8 +131,9 @@ impl Parser {
     }
 }
 
-/// The first argument of the command at the front of `bytes`, which is usually a key, and the command's length. `None` unless it is
-/// a whole command with a few arguments. Nothing is checked: it serves to prepare for the command.
+/// Peeks at the command at the start of `bytes`, for prefetching. Returns its first argument, which
+/// is typically a key, and the command's length. Returns `None` unless the command is complete and
+/// has few arguments. The command is not validated.
 pub(super) fn first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
     let length = |at: usize, mark: u8| {
         let (digits, next) =
@@ -155,8 +159,8 @@ fn too_long() -> ProtocolError {
     ProtocolError(format!("a command has at most {COMMAND_BYTES_MAX} bytes"))
 }
 
-/// The line that begins at `from`, without its end, and where the next one begins. `what` is
-/// its name in an error.
+/// The line that begins at `from`, without its line ending, and the offset of the next line. `what`
+/// names the line in an error.
 fn line<'a>(
     bytes: &'a [u8],
     from: usize,
@@ -175,21 +179,23 @@ fn line<'a>(
 }
 
 fn number(line: &[u8]) -> Option<i64> {
-    // Longer ones are no lengths.
+    // Accept at most 18 digits, which cannot overflow. No valid length has more.
     let digits = line.strip_prefix(b"-").unwrap_or(line);
     let plain = !digits.is_empty() && digits.len() < 19 && digits.iter().all(u8::is_ascii_digit);
     let sign = if digits.len() < line.len() { -1 } else { 1 };
     plain.then(|| sign * digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')))
 }
 
-/// A command that a person typed: words with spaces between them, quoted where they have some.
+/// Parses an inline command: words separated by spaces, with quotes around words that contain
+/// spaces.
 fn inline_command(bytes: &[u8]) -> Result<Parsed, ProtocolError> {
     let Some((line, next)) = line(bytes, 0, "inline request")? else {
         return Ok(Parsed::Needs(bytes.len() + 1));
     };
     let words = words(line).ok_or_else(|| wrong("unbalanced quotes in request"))?;
     let name = words.first().map(|name| name.to_ascii_uppercase());
-    // A browser that is made to send a request to this port writes such lines.
+    // A web page can make a browser send an HTTP request to this port. Refuse its header lines, so
+    // that its body is not run as commands.
     if name.is_some_and(|name| name == b"POST" || name == b"HOST:") {
         return Err(ProtocolError(
             "this is no Redis command but a part of an HTTP request".to_owned(),
@@ -203,7 +209,7 @@ fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     while !rest.is_empty() {
         let is_end = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b'"' | b'\'');
         let end = rest.iter().position(is_end).unwrap_or(rest.len());
-        // Without spare capacity, for which `Bytes` would allocate again.
+        // The copy has no spare capacity, for which `Bytes` would allocate again.
         let mut word = rest[..end].to_vec();
         // As in Redis, a quote may begin within a word.
         rest = match &rest[end..] {
@@ -221,14 +227,15 @@ fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(words)
 }
 
-/// Reads a quoted word behind its opening quote. Returns the rest; `None` when the quote is not closed.
+/// Parses a quoted word after its opening quote. Returns the remaining bytes, or `None` if the
+/// quote is not closed.
 fn quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         let (&byte, after) = rest.split_first()?;
         rest = after;
         match byte {
             byte if byte == quote => return Some(rest),
-            // Within single quotes, only such a quote can be escaped.
+            // Within single quotes, only a single quote can be escaped.
             b'\\' if quote == b'"' || rest.first() == Some(&quote) => {
                 let (&escaped, after) = rest.split_first()?;
                 rest = after;
@@ -323,7 +330,8 @@ mod tests {
 
     #[test]
     fn the_longest_command_is_the_same_in_pieces() {
-        // Seven of the longest arguments, and one that ends the command at the limit or a byte after it.
+        // Seven of the longest arguments, and one that ends the command at the limit or a byte
+        // after it.
         let longest = [&b"$8388608\r\n"[..], &vec![b'a'; VALUE_BYTES_MAX], b"\r\n"].concat();
         let mut bytes = [b"*8\r\n", &longest.repeat(7)[..]].concat();
         let head = b"$8388508\r\n".len();

@@ -1,6 +1,7 @@
 //! Replies in both versions of the Redis protocol.
 //!
-//! Invariant: a reply is well-formed whatever users' text it carries: errors and simple strings are one line.
+//! Invariant: a reply is well-formed whatever user input it contains, because errors and simple
+//! strings are always one line.
 
 use bytes::Bytes;
 
@@ -21,30 +22,30 @@ pub enum Version {
 pub enum Reply {
     /// A word such as `OK`.
     Simple(&'static str),
-    /// Why a command was not done: a code in capitals, then sentences.
+    /// An error: a code in capitals, then a message.
     Error(String),
     /// A number.
     Number(i64),
-    /// Bytes.
+    /// A binary-safe string.
     Bulk(Bytes),
     /// No value.
     Null,
-    /// Several.
+    /// A list of replies.
     Array(Vec<Reply>),
-    /// Names and values. In version 2 an array in which they take turns.
+    /// Names and values. RESP2 has no maps, and gets an array in which they alternate.
     Map(Vec<(Reply, Reply)>),
 }
 
 impl Reply {
-    /// The usual reply to something done.
+    /// The standard reply to a successful command.
     pub const OK: Reply = Reply::Simple("OK");
 
-    /// Text as bytes.
+    /// A bulk string with this text.
     pub fn text(text: impl Into<String>) -> Self {
         Reply::Bulk(Bytes::from(text.into().into_bytes()))
     }
 
-    /// An error without a code of its own.
+    /// An error with the generic code `ERR`.
     pub fn error(words: impl std::fmt::Display) -> Self {
         Reply::Error(format!("ERR {words}"))
     }
@@ -54,7 +55,7 @@ impl Reply {
         Reply::Map(fields.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
     }
 
-    /// Appends its bytes.
+    /// Appends the encoded reply to `out`.
     pub fn encode(&self, version: Version, out: &mut Vec<u8>) {
         match self {
             Reply::Simple(word) => line(out, b'+', word.as_bytes()),
@@ -62,7 +63,8 @@ impl Reply {
             Reply::Number(number) => line(out, b':', number.to_string().as_bytes()),
             Reply::Bulk(bytes) => {
                 length(out, b'$', bytes.len());
-                // Without room for the line end, those two bytes would double a large buffer.
+                // Reserve room for the line ending, too, or those two bytes would double a large
+                // buffer.
                 out.reserve(bytes.len() + 2);
                 out.extend_from_slice(bytes);
                 out.extend_from_slice(b"\r\n");
@@ -94,7 +96,7 @@ fn line(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
 }
 
 fn length(out: &mut Vec<u8>, kind: u8, len: usize) {
-    // Written by hand, because every reply with a value has one.
+    // Formatted by hand to avoid an allocation, because every reply with a value has a length.
     let (mut digits, mut at, mut rest) = ([0; 20], 20, len);
     loop {
         at -= 1;

@@ -1,7 +1,8 @@
-//! A command that has begun: its requests in flight, and what it has written so far.
+//! A running command: its requests in flight, and what it has written so far.
 //!
-//! Invariant: every error but `UNKNOWN` means that nothing was written. That is decided here for
-//! all commands, however many steps and keys they have. Not here: when a command begins (`session`).
+//! Invariant: every error except `UNKNOWN` means that nothing was written. That is enforced here
+//! for all commands, however many steps and keys they have. Not here: when a command starts
+//! (`session`).
 
 use std::iter::Enumerate;
 use std::vec::IntoIter;
@@ -12,18 +13,18 @@ use super::reply::Reply;
 use super::step::{Continuation, Settings, Step, StepResult};
 use crate::wire::{Failure, Message, Outcome};
 
-/// The most requests of one command that are in flight at a time.
+/// The maximum number of requests in flight for one command.
 pub const REQUESTS_MAX: usize = 128;
 
-/// A command that has begun.
+/// The state of a running command.
 #[derive(Default)]
 pub struct Running {
     awaited: Option<Awaited>,
-    /// Its writes that took effect, or may have.
+    /// The number of the command's writes that took effect, or may have.
     writes: usize,
-    /// The first refusal of one of its requests.
+    /// The first failure of one of the command's requests.
     refusal: Option<Box<Failure>>,
-    /// The bytes of the values that it has read and may still hold.
+    /// The size of the values that the command has read and may still hold.
     held: usize,
 }
 
@@ -37,7 +38,7 @@ enum Awaited {
 struct Many {
     answers: Vec<(usize, Message)>,
     in_flight: usize,
-    /// The requests that are not sent yet, with their places.
+    /// The requests that are not sent yet, each with its index in the step.
     unsent: Enumerate<IntoIter<Message>>,
     /// Whether the requests are reads.
     reads: bool,
@@ -48,27 +49,27 @@ struct Many {
 
 /// Where the requests of a command go.
 pub struct Sender<'a> {
-    /// Takes a request, and its place within its step.
+    /// Sends a request, given with its index in its step.
     pub send: &'a mut dyn FnMut(usize, Message),
-    /// How many reads of one command may be in flight, judged by the size of recent values.
+    /// The limit on one command's reads in flight, derived from the size of recent values.
     pub reads_max: usize,
 }
 
-/// The end of a command.
+/// The result of a finished command.
 pub struct Finished {
-    /// Its reply.
+    /// The command's reply.
     pub reply: Reply,
-    /// Whether the connection closes after it.
+    /// Whether the connection closes after the reply.
     pub closes: bool,
 }
 
 impl Running {
-    /// The bytes of the values that it has read and may still hold.
+    /// The size of the values that the command has read and may still hold.
     pub fn held(&self) -> usize {
         self.held
     }
 
-    /// Carries out a step, and those after it that need no answer.
+    /// Runs a step, and any following steps that need no answer.
     pub fn step(
         &mut self,
         step: StepResult,
@@ -94,7 +95,7 @@ impl Running {
         self.send_more(Box::new(many), settings, sender)
     }
 
-    /// Takes the answer to the request at this place of the current step.
+    /// Handles the answer to the request with this index in the current step.
     pub fn answer(
         &mut self,
         (place, mut answer): (usize, Message),
@@ -113,7 +114,8 @@ impl Running {
                     drop_values(&mut answer);
                 }
                 if has_failed {
-                    // The reply is an error anyway, and each further request may wait for a timeout.
+                    // The reply is an error anyway, and each further request may wait for a
+                    // timeout.
                     many.unsent = Vec::new().into_iter().enumerate();
                 }
                 self.held += value_bytes(&answer);
@@ -124,7 +126,7 @@ impl Running {
         }
     }
 
-    /// Sends the requests that there is room for, or takes the next step if all are answered.
+    /// Sends as many requests as the limit allows, or runs the next step if all are answered.
     fn send_more(
         &mut self,
         mut many: Box<Many>,
@@ -148,7 +150,7 @@ impl Running {
         self.step(next, settings, sender)
     }
 
-    /// Notes what a request has done. Returns whether it failed, or its outcome is unknown.
+    /// Records the effect of a request. Returns whether it failed or its outcome is unknown.
     fn note_effect(&mut self, answer: &Message) -> bool {
         match answer {
             Message::PutReply(reply) => {
@@ -163,7 +165,8 @@ impl Running {
         }
     }
 
-    /// A refusal says that nothing was written, which is true only of its own request.
+    /// Turns an error into `UNKNOWN` if another request of the command has written something. A
+    /// failure says that nothing was written, which is true only of its own request.
     fn with_unknown_outcome(&self, reply: Reply) -> Reply {
         match (&reply, &self.refusal) {
             (Reply::Error(_), Some(refusal)) if self.writes > 0 => Reply::Error(format!(
@@ -187,6 +190,7 @@ pub fn value_bytes(answer: &Message) -> usize {
 fn drop_values(answer: &mut Message) {
     let Message::GetReply(got) = answer else { return };
     got.values.iter_mut().for_each(|(_, value)| value.bytes = Bytes::new());
-    // The context may be a part of the frame that brought the values, and keep it in memory.
+    // Copy the context, because it may share the frame that brought the values and would keep it in
+    // memory.
     got.context = Bytes::copy_from_slice(&got.context);
 }

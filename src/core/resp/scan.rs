@@ -1,4 +1,4 @@
-//! Commands that list keys, page by page in the order of the ring.
+//! `SCAN` and `KEYS`, which list keys page by page in token order.
 
 use bytes::Bytes;
 
@@ -10,14 +10,14 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::wire::{Answer, KeyPage, Message, Question};
 
-/// The lowest bits of a position, which its cursor leaves out. Clients in JavaScript keep a cursor as a floating-point number,
-/// and that is exact only below 2^53.
+/// The number of a token's low bits that a cursor leaves out. JavaScript clients keep a cursor as a
+/// floating-point number, which is exact only below 2^53.
 const LEFT_OUT: u32 = 11;
-/// The keys of a page unless `COUNT` says otherwise.
+/// The number of keys in a page unless `COUNT` says otherwise.
 const COUNT: u32 = 10;
-/// The most keys that `KEYS` returns.
+/// The maximum number of keys that `KEYS` returns.
 const KEYS_MAX: usize = 100_000;
-/// The keys that `KEYS` asks for at a time.
+/// The number of keys that `KEYS` requests at a time.
 const KEYS_PAGE: u32 = 1_000;
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
@@ -39,19 +39,19 @@ pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             _ => return Err(syntax()),
         }
     }
-    // One more, because those at the next cursor are left to the next page.
+    // Request one key more, because the keys at the next cursor are left to the next page.
     let scan = Scan { pattern, strings, limit: count.saturating_add(1), cursor, found: Vec::new() };
     let after = if cursor == 0 { String::new() } else { (cursor << LEFT_OUT).to_string() };
     scan.ask(settings, after)
 }
 
-/// A page of `SCAN` under way.
+/// The state of one `SCAN` command.
 struct Scan {
     pattern: Bytes,
     strings: bool,
     limit: u32,
     cursor: u64,
-    /// Keys, each with the cursor at which it stands.
+    /// The keys found so far, each with its own cursor value.
     found: Vec<(u64, Reply)>,
 }
 
@@ -74,10 +74,11 @@ impl Scan {
         let next = page.next.parse::<u64>().ok();
         let cursor = next.map_or(0, |next| next >> LEFT_OUT);
         if next.is_some() && cursor == self.cursor {
-            // The next page would begin where this one did.
+            // The cursor has not advanced, so the client would get this page again for ever.
             return self.ask(settings, page.next);
         }
         let ends = next.is_none();
+        // The next page starts at the rounded-down cursor, and will return the keys from there on.
         let keys = self.found.into_iter().filter(|(at, _)| ends || *at < cursor);
         let keys = keys.map(|(_, key)| key).collect();
         Ok(Step::Done(Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)])))
@@ -89,7 +90,7 @@ pub fn keys(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     more(settings, arguments[1].clone(), String::new(), Vec::new())
 }
 
-/// Asks for the next page of `KEYS`, until there is none.
+/// Requests the next page of `KEYS`, until there is none.
 fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply>) -> StepResult {
     Ok(Step::Ask(
         page(settings, &pattern, after, KEYS_PAGE),

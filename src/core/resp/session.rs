@@ -1,12 +1,12 @@
-//! One connection's commands in flight, and their replies in order.
+//! Pipelining: one connection's commands in flight, and their replies in order.
 //!
-//! Pipelined commands overlap unless they share a key (`locks`). A command that lists keys, names
-//! very many, or changes the connection's settings runs alone: it waits for the commands before it,
-//! and those after it wait for it.
+//! Pipelined commands run concurrently unless they share a key (`locks`). A command that lists
+//! keys, names very many keys, or changes the connection's settings runs alone: it waits for the
+//! commands before it, and later commands wait for it.
 //!
-//! Invariant: each command has one reply, replies leave in the order of the commands, and they are
-//! what they would be if each command had waited for the one before. Not here: the steps of one
-//! command (`running`).
+//! Invariant: each command has one reply, replies are sent in the order of the commands, and they
+//! are the same as if the commands had run one at a time. Not here: the steps of one command
+//! (`running`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,19 +27,20 @@ use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::ring::{Feature, Token, View};
 use crate::wire::Message;
 
-/// A request's number is its command's number and, in these low bits, its place within the command.
+/// A request's number is its command's number, followed by this many bits for its index in the
+/// command's step.
 const REQUEST_INDEX_BITS: u32 = 24;
-/// The session takes no more commands while the unfinished ones name so many keys, ...
+/// Backpressure: the session accepts no command while the unfinished ones name this many keys.
 const KEYS_MAX: usize = 256;
-/// ... or have arguments of so many bytes, ...
+/// The session accepts no command while the unfinished ones have this many bytes of arguments.
 const ARGUMENT_BYTES_MAX: usize = 16 << 20;
-/// ... or so many replies have not left, ...
+/// The session accepts no command while this many replies are outstanding.
 const COMMANDS_MAX: usize = 1_024;
-/// ... or the answers to its reads may have so many bytes.
+/// The session accepts no command while its reads in flight may return this many bytes.
 const EXPECTED_BYTES_MAX: usize = 64 << 20;
-/// The least that is expected of an answer, because large values may follow small ones.
+/// The minimum size that is assumed for an answer, because large values may follow small ones.
 const ANSWER_BYTES_MIN: usize = 1 << 20;
-/// The room for commands that an idle session keeps.
+/// The capacity for commands that an idle session keeps allocated.
 const COMMANDS_KEPT: usize = 64;
 
 /// One connection's state.
@@ -47,52 +48,52 @@ pub struct Session {
     settings: Settings,
     group: MultiBlock,
     locks: Locks,
-    /// The commands whose reply has not left, the oldest first.
+    /// The commands whose reply is not sent yet, oldest first.
     commands: VecDeque<Command>,
-    /// The number of the oldest one.
+    /// The number of the oldest command.
     first: u64,
-    /// The commands that have got their last key and begin next.
+    /// The commands that hold all their locks and start next.
     ready: VecDeque<u64>,
-    /// The sum over `commands`.
+    /// The total load of `commands`.
     load: Load,
-    /// The bytes that the answer to a read may have, judged by the latest ones.
+    /// A pessimistic estimate of the size of a read's answer, from the latest answers.
     answer_bytes: usize,
-    /// The bytes that it probably has.
+    /// The likely size of a read's answer.
     likely_bytes: usize,
-    /// Whether the only command runs alone.
+    /// Whether a command that must run alone is in progress.
     alone: bool,
     /// Whether a command asked to close the connection.
     closing: bool,
 }
 
-/// A command whose reply has not left.
+/// A command whose reply is not sent yet.
 struct Command {
     stage: Stage,
-    /// The keys that it has, or waits for.
+    /// The keys whose locks the command holds or waits for.
     keys: Vec<Token>,
-    /// How many commands get its reply: itself, and the writes that it superseded.
+    /// The number of commands that get this reply: this one, and the writes that it superseded.
     replies: usize,
     load: Load,
 }
 
 enum Stage {
-    /// It waits for so many of its keys.
+    /// The command waits for the locks of this many keys.
     Queued(Arguments, usize),
     Running(Running),
-    /// Its encoded reply waits for those before it.
+    /// The command's encoded reply waits for the earlier replies.
     Done(Vec<u8>),
 }
 
-/// What commands take of the connection's limits.
+/// The resources that commands use, which count towards the connection's limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Load {
-    /// The keys that they name.
+    /// The number of keys that the commands name.
     keys: usize,
-    /// The bytes of their arguments.
+    /// The size of the commands' arguments.
     argument_bytes: usize,
-    /// Their reads that are not answered yet.
+    /// The number of the commands' reads that are not answered yet.
     reads: usize,
-    /// Their bytes that only the session holds: queued arguments, values read, and replies.
+    /// The bytes that only the session holds: queued arguments, values that were read, and replies.
     held: usize,
 }
 
@@ -107,7 +108,7 @@ impl Load {
     }
 }
 
-/// A request for the cluster; its answer is for [`Session::answer`], with the same number.
+/// A numbered request to the cluster. Pass its answer to [`Session::answer`] with the same number.
 pub type Request = (u64, Message);
 
 impl Session {
@@ -128,16 +129,17 @@ impl Session {
         }
     }
 
-    /// The client has logged in or out, or was refused.
+    /// Records that the client has logged in or out, or was refused.
     pub fn set_login(&mut self, login: Login) {
         self.settings.login = login;
     }
 
-    /// The node's view now, which says how TTLs are changed.
+    /// Sets the node's current view, which decides how TTLs are changed.
     #[inline]
     pub fn set_view(&mut self, view: Option<&View>) {
         let known = &mut self.settings.switched_ring;
-        // Called for each command, and the ring's reference count is shared between threads.
+        // This runs for each command, so avoid touching the ring's reference count, which is shared
+        // between threads.
         if known.as_ref().map(|(ring, _)| Arc::as_ptr(ring)) != view.map(|it| Arc::as_ptr(&it.ring))
         {
             let switched = view.filter(|view| view.ring.has(Feature::Renewals));
@@ -145,7 +147,7 @@ impl Session {
         }
     }
 
-    /// For the next command that tells them.
+    /// Sets the statistics for the next `INFO`.
     pub fn set_node_stats(&mut self, figures: NodeStats) {
         self.settings.figures = figures;
     }
@@ -175,7 +177,7 @@ impl Session {
         !self.commands.is_empty()
     }
 
-    /// The client sends no more commands: the connection closes after the last reply.
+    /// Records that the client sends no more commands. The connection closes after the last reply.
     pub fn finish(&mut self) {
         self.closing = true;
     }
@@ -185,18 +187,20 @@ impl Session {
         self.closing && self.commands.is_empty()
     }
 
-    /// The bytes of queued commands, of values that were read, and of replies that cannot leave yet.
+    /// The size of the queued commands, the values that were read, and the replies that cannot be
+    /// sent yet.
     pub fn held(&self) -> usize {
         self.load.held
     }
 
-    /// The bytes that its reads in flight will probably bring.
+    /// The bytes that the reads in flight will probably return.
     pub fn expected(&self) -> usize {
         self.load.reads * self.likely_bytes
     }
 
-    /// Fills `tokens` with those of the keys that the next commands probably name. Returns the filled part, and the length of
-    /// these commands.
+    /// Peeks at the next commands in `bytes`, and fills `tokens` with the tokens of the keys that
+    /// they probably name, for prefetching. Returns the filled part, and the total length of those
+    /// commands.
     pub fn tokens_ahead<'a>(&self, bytes: &[u8], tokens: &'a mut [Token]) -> (&'a [Token], usize) {
         let (mut count, mut end) = (0, 0);
         while count < tokens.len()
@@ -209,8 +213,8 @@ impl Session {
         (&tokens[..count], end)
     }
 
-    /// Takes a command for which neither [`Session::is_busy`] nor [`Session::must_wait`] holds.
-    /// Replies that can leave are appended to `out`, requests to `ask`.
+    /// Accepts a command for which neither [`Session::is_busy`] nor [`Session::must_wait`] holds.
+    /// Replies that can be sent are appended to `out`, and requests to `ask`.
     pub fn command(
         &mut self,
         arguments: Arguments,
@@ -222,7 +226,8 @@ impl Session {
         let Some(name) = arguments.first() else { return };
         self.settings.now_ms = now_ms;
         if !self.settings.login.is_in() {
-            // Its commands are refused anyway, and an open group would refuse its `AUTH`.
+            // The client's commands are refused anyway, and an open `MULTI` block would refuse its
+            // `AUTH`.
             self.group = MultiBlock::default();
         } else if let Some(reply) = self.group.refuse(name) {
             return self.reply_at_once(Finished { reply, closes: false }, out);
@@ -236,7 +241,8 @@ impl Session {
             footprint.reads || footprint.renews && !arguments.get(1).is_some_and(renews_here);
         let reads = if reads { named } else { 0 };
         let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes };
-        // Each write of a key waits for the disks, so a run of them is written as its last one.
+        // Writes of one key run one at a time and each waits for an fsync, so a queued write is
+        // replaced by a later one that supersedes it.
         if let Some(last) = self.commands.back_mut()
             && let Stage::Queued(earlier, _) = &mut last.stage
             && supersedes(&arguments, earlier)
@@ -254,13 +260,14 @@ impl Session {
         }
     }
 
-    /// Ends the connection with this reply, once the commands before have theirs: what follows are no commands.
+    /// Replies to a protocol error after the earlier commands have their replies, and then closes
+    /// the connection.
     pub fn end(&mut self, error: &ProtocolError, out: &mut Vec<u8>) {
         let reply = Reply::error(format!("Protocol error: {}", error.0));
         self.reply_at_once(Finished { reply, closes: true }, out);
     }
 
-    /// Takes the answer to a request.
+    /// Handles the answer to a request.
     pub fn answer(
         &mut self,
         request: u64,
@@ -274,6 +281,8 @@ impl Session {
         self.settings.now_ms = now_ms;
         if matches!(answer, Message::GetReply(_)) {
             let bytes = value_bytes(&answer);
+            // The estimates rise at once and decay gradually, so that a few small values do not
+            // admit many large ones.
             self.answer_bytes = bytes.max(self.answer_bytes / 8 * 7).max(ANSWER_BYTES_MIN);
             self.likely_bytes = bytes.max(self.likely_bytes / 2);
         }
@@ -298,7 +307,7 @@ impl Session {
         }
     }
 
-    /// Begins a command, or gives it an answer.
+    /// Starts a command, or passes an answer to it.
     fn advance(
         &mut self,
         number: u64,
@@ -333,7 +342,8 @@ impl Session {
         }
     }
 
-    /// Passes on the keys of a command that is done, and lets the replies leave whose turn it is.
+    /// Releases the locks of a finished command, and sends all replies that no longer wait for an
+    /// earlier one.
     fn complete(&mut self, at: usize, finished: &Finished, out: &mut Vec<u8>) {
         self.closing |= finished.closes;
         self.alone = false;
@@ -346,6 +356,7 @@ impl Session {
             }
         });
         let (command, mut bytes) = (&mut self.commands[at], Vec::new());
+        // The oldest command's reply goes straight to the output, which saves a copy.
         let target = if at == 0 { &mut *out } else { &mut bytes };
         // The version cannot have changed since the command came, because `HELLO` runs alone.
         (0..command.replies).for_each(|_| finished.reply.encode(self.settings.version, target));

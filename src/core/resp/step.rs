@@ -1,4 +1,5 @@
-//! The steps of a command: what it asks the cluster, and the reply that follows from the answers.
+//! The steps of a command: the requests that it sends to the cluster, and the reply that follows
+//! from the answers.
 
 use std::sync::Arc;
 
@@ -21,23 +22,23 @@ use crate::wire::{
     reason = "it is taken apart at once, and a box would cost an allocation for each command"
 )]
 pub enum Step {
-    /// It is done.
+    /// The command is done, with this reply.
     Done(Reply),
-    /// It is done, and so is the connection.
+    /// The command is done, and the connection closes after this reply.
     Close(Reply),
-    /// It needs an answer.
+    /// The command needs the answer to one request.
     Ask(Message, Continuation<Message>),
-    /// It needs several answers, which come in the order of the requests. Once one has failed, the
-    /// requests that are not sent yet are dropped.
+    /// The command needs several answers, which it gets in the order of the requests. After a
+    /// failure, the requests that are not sent yet are dropped.
     AskAll(Vec<Message>, Continuation<Vec<Message>>),
-    /// Like `AskAll`, for reads whose values come without their bytes, so that they take no memory.
+    /// Like `AskAll`, but the bytes of the values are dropped from the answers, to save memory.
     Inspect(Vec<Message>, Continuation<Vec<Message>>),
 }
 
-/// What follows from an answer.
+/// The function that turns an answer into the next step.
 pub type Continuation<A> = Box<dyn FnOnce(A, &mut Settings) -> Result<Step, Reply> + Send>;
 
-/// The first step of a command. An error is its reply.
+/// The next step of a command, or the error that is its reply.
 pub type StepResult = Result<Step, Reply>;
 
 /// A connection's settings, which commands read and change.
@@ -49,19 +50,19 @@ pub struct Settings {
     pub id: u64,
     /// The client's name; stored with every value that it writes.
     pub name: String,
-    /// The bucket of its keys.
+    /// The bucket of the connection's keys.
     pub bucket: String,
     /// How many replicas must answer a read.
     pub read: Level,
     /// How many nodes must have a write on their disks.
     pub write: Level,
-    /// Whether only replicas count for that.
+    /// Whether only replicas count towards the write level, and hints on fallback nodes do not.
     pub strict: bool,
     /// The node's clock, in milliseconds since 1970.
     pub now_ms: u64,
     /// The ring and this node's number in it, once the cluster changes TTLs by renewals.
     pub switched_ring: Option<(Arc<Ring>, MemberNumber)>,
-    /// What the node tells of itself.
+    /// The node's statistics, for `INFO`.
     pub figures: NodeStats,
     /// Whether the client must log in.
     pub login: Login,
@@ -73,7 +74,7 @@ pub struct Settings {
 const TIMEOUT_MS: u32 = 5_000;
 
 impl Settings {
-    /// Those of a new connection.
+    /// The settings of a new connection.
     pub fn new(id: u64, operation: u128) -> Self {
         let (read, write) = (Level::default(), Level::default());
         Settings {
@@ -103,7 +104,7 @@ impl Settings {
         Key::new(&self.bucket, key).map_err(Reply::error)
     }
 
-    /// A read.
+    /// Builds a read request.
     pub fn get(&self, key: &[u8]) -> Result<Message, Reply> {
         Ok(Message::Get(Get {
             key: self.key(key)?,
@@ -114,7 +115,7 @@ impl Settings {
         }))
     }
 
-    /// A write; without a value it deletes.
+    /// Builds a write request, which is a delete if there is no value.
     pub fn put(&mut self, key: Key, value: Option<Bytes>, basis: Basis) -> Put {
         self.operation = self.operation.wrapping_add(1);
         Put {
@@ -132,7 +133,7 @@ impl Settings {
     }
 }
 
-/// The answer to a read.
+/// Extracts the result of a read, or the error to reply with.
 pub fn read(answer: Message) -> Result<GetReply, Reply> {
     match answer {
         Message::GetReply(reply) => Ok(reply),
@@ -140,7 +141,7 @@ pub fn read(answer: Message) -> Result<GetReply, Reply> {
     }
 }
 
-/// The answer to a write that as many nodes have as were asked for.
+/// Extracts the result of a write that reached its level, or the error to reply with.
 pub fn written(answer: Message) -> Result<PutReply, Reply> {
     match answer {
         Message::PutReply(reply) if reply.outcome == Outcome::Ok => Ok(reply),
@@ -155,7 +156,8 @@ pub fn written(answer: Message) -> Result<PutReply, Reply> {
     }
 }
 
-/// The reply to a command that a node refused. The codes are those by which clients decide whether to try again.
+/// The error reply for a refused request. It uses the Redis error codes by which clients decide
+/// whether to retry.
 pub fn refusal(answer: Message) -> Reply {
     let Message::Failure(failure) = answer else {
         return Reply::error("the node gave an answer that does not fit the command");
@@ -175,7 +177,9 @@ pub fn refusal(answer: Message) -> Reply {
     Reply::Error(format!("{code} {message}"))
 }
 
-/// The newest of a key's values, by the time of writing and then by dot: programs that know nothing of conflicts see this one.
+/// The newest of a key's siblings, by timestamp and then by dot. Programs that know nothing of
+/// siblings see this value. Fails if the answer left values out, because the newest may be among
+/// them.
 pub fn newest(reply: &GetReply) -> Result<Option<&(Dot, Value)>, Reply> {
     if reply.omitted > 0 {
         return Err(Reply::Error(format!(
@@ -210,13 +214,13 @@ pub fn number(argument: &[u8]) -> Result<i64, Reply> {
     number.ok_or_else(|| Reply::error("value is not an integer or out of range"))
 }
 
-/// The options behind a command's fixed arguments, one after the other.
+/// A cursor over the options that follow a command's fixed arguments.
 pub struct Options<'a> {
     rest: &'a [Bytes],
 }
 
 impl<'a> Options<'a> {
-    /// Those from the `from`-th argument on.
+    /// The options from the argument with index `from` on.
     pub fn from(arguments: &'a Arguments, from: usize) -> Self {
         Options { rest: arguments.get(from..).unwrap_or_default() }
     }
@@ -236,7 +240,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The reply to options that do not fit.
+/// The reply to invalid options.
 pub fn syntax() -> Reply {
     Reply::error("syntax error")
 }
@@ -253,7 +257,7 @@ pub fn unknown_subcommand(arguments: &Arguments) -> Reply {
     Reply::error(format!("unknown subcommand '{what}'. Try {} HELP.", name.to_uppercase()))
 }
 
-/// How much of a command an error repeats.
+/// The maximum number of bytes of a command that an error quotes.
 pub const EXCERPT_BYTES: usize = 128;
 
 /// The beginning of an argument, for an error. As in Redis, it ends before a zero byte.

@@ -1,4 +1,4 @@
-//! Every command: its name, how many arguments it takes, which of them are keys, and the function that begins it.
+//! The table of commands: each one's name, arity, key positions and handler.
 
 use super::parse::Arguments;
 use super::reply::Reply;
@@ -10,32 +10,33 @@ use super::unsupported::reason;
 use super::{connection, expiry, extensions, info, keys, scan, step};
 use crate::ring::Token;
 
-/// A command.
+/// An entry of the command table.
 pub struct Command {
-    /// Its name, in capitals.
+    /// The command's name, in capitals.
     pub name: &'static str,
-    /// The number of its arguments, with the name; at least as many if it is negative.
+    /// The number of arguments, including the name. A negative number means at least that many.
     arity: i64,
-    /// The places of its first and last key, and the step between keys. A last place of -1 is that of the last argument.
+    /// The positions of the first and the last key, and the step between keys. A last position of
+    /// -1 means the last argument.
     keys: (i64, i64, i64),
     kind: Kind,
     begin: fn(&mut Settings, &Arguments) -> StepResult,
 }
 
-/// What a command does. One that reads or writes and names no keys concerns all keys.
+/// What a command does. A command that reads or writes but names no keys concerns all keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// It reads its keys.
+    /// Reads its keys.
     Reads,
-    /// It writes its keys, and no answer to it has a value.
+    /// Writes its keys, and gets no values in its answers.
     Writes,
-    /// It reads its keys and then writes them.
+    /// Reads its keys and then writes them.
     Changes,
-    /// It changes the TTL of its key, and reads the key first unless this node can renew it.
+    /// Changes the TTL of its key, and reads the key first unless this node can renew it.
     Renews,
-    /// It uses the settings of the connection or the state of the node, so it runs alone.
+    /// Uses the connection's settings or the node's state, and therefore runs alone.
     Connection,
-    /// It depends on no other command.
+    /// Depends on no other command.
     Other,
 }
 
@@ -50,7 +51,7 @@ impl Command {
         Command { name, arity, keys, kind, begin }
     }
 
-    /// Its description for `COMMAND`.
+    /// The description of this command in the reply to `COMMAND`.
     pub fn info(&self) -> Reply {
         let flags = match self.kind {
             Kind::Reads => vec![Reply::Simple("readonly")],
@@ -65,7 +66,7 @@ impl Command {
             Reply::Number(first),
             Reply::Number(last),
             Reply::Number(step),
-            // Categories, tips, key specifications and subcommands: clients of version 3 expect the fields.
+            // Categories, tips, key specifications and subcommands, which RESP3 clients expect.
             Reply::Array(Vec::new()),
             Reply::Array(Vec::new()),
             Reply::Array(Vec::new()),
@@ -78,7 +79,7 @@ const NONE: (i64, i64, i64) = (0, 0, 0);
 const ONE: (i64, i64, i64) = (1, 1, 1);
 const ALL: (i64, i64, i64) = (1, -1, 1);
 
-/// All commands, the usual ones first.
+/// All commands. The most frequent come first, because look-ups search linearly.
 pub const COMMANDS: [Command; 45] = [
     Command::new("GET", 2, ONE, Kind::Reads, step::get),
     Command::new("SET", -3, ONE, Kind::Writes, keys::set),
@@ -151,13 +152,13 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
         Some(b"LIST") => {
             Reply::Array(COMMANDS.iter().map(|it| Reply::text(it.name.to_lowercase())).collect())
         }
-        // The command line asks for it at each start, and does without.
+        // `redis-cli` requests the documentation at every start, and works without it.
         Some(b"DOCS") => Reply::Map(Vec::new()),
         Some(_) => return Err(unknown_subcommand(arguments)),
     }))
 }
 
-/// Begins a command.
+/// Checks a command's name, login and arity, and calls its handler.
 pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let Some(command) = find(&arguments[0]) else {
         settings.login.check("")?;
@@ -176,20 +177,20 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// What a command touches, which decides its order among the other commands of its connection.
 #[derive(Debug, Default)]
 pub struct Footprint {
-    /// Whether answers to it may have values.
+    /// Whether the answers to the command may contain values.
     pub reads: bool,
-    /// Whether it changes a TTL, which takes a read on some nodes.
+    /// Whether the command changes a TTL, which needs a read on some nodes.
     pub renews: bool,
-    /// Whether it may change its keys.
+    /// Whether the command may change its keys.
     pub writes: bool,
-    /// Whether it concerns all keys, or the connection.
+    /// Whether the command concerns all keys, or the connection.
     is_global: bool,
-    /// The place of its first key, the number of its keys, and the step between them.
+    /// The position of the first key, the number of keys, and the step between them.
     keys: (usize, usize, usize),
 }
 
 impl Footprint {
-    /// That of a command, which may be unknown or have wrong arguments.
+    /// The footprint of a command, which may be unknown or have invalid arguments.
     pub fn of(arguments: &Arguments) -> Self {
         let Some(command) = arguments.first().and_then(|name| find(name)) else {
             return Footprint::default();
@@ -208,18 +209,19 @@ impl Footprint {
         }
     }
 
-    /// Whether it waits for all earlier commands, and all later ones wait for it. A command of very
-    /// many keys keeps the connection busy by itself, so its keys are not worth tracking.
+    /// Whether the command waits for all earlier commands, and all later ones wait for it. A
+    /// command with very many keys keeps the connection busy by itself, so its keys are not worth
+    /// locking.
     pub fn runs_alone(&self) -> bool {
         self.is_global || self.key_count() > REQUESTS_MAX
     }
 
-    /// How many keys it names.
+    /// The number of keys that the command names.
     pub fn key_count(&self) -> usize {
         self.keys.1
     }
 
-    /// The hashes of its distinct keys; none if it runs alone.
+    /// The hashes of the command's distinct keys, or none if it runs alone.
     pub fn tokens(&self, arguments: &Arguments) -> Vec<Token> {
         let (first, count, step) = self.keys;
         let places = (0..if self.runs_alone() { 0 } else { count }).map(|key| first + key * step);

@@ -1,7 +1,7 @@
-//! The times and conditions in commands about expiry, with the rules and the error texts of Redis.
+//! Parses the times and conditions of TTL commands, with the rules and error texts of Redis.
 //!
-//! Invariant: every time becomes a deadline in milliseconds since 1970 as the command begins, so a
-//! TTL does not grow while its command waits. Not here: how a deadline is stored (`expiry`).
+//! Invariant: every time becomes a deadline in milliseconds since 1970 when the command starts, so
+//! a TTL does not grow while its command waits. Not here: how a deadline is stored (`expiry`).
 
 use bytes::Bytes;
 
@@ -12,9 +12,9 @@ use crate::wire::Conditions;
 /// When a value that a command writes expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expiry {
-    /// It does not expire.
+    /// The value does not expire.
     Never,
-    /// When the value before it would have expired.
+    /// The value keeps the deadline of the previous value.
     Kept,
     /// At this time, in milliseconds since 1970. It may be in the past, even before 1970.
     At(i64),
@@ -27,7 +27,8 @@ impl Expiry {
     }
 }
 
-/// A time as Redis counts it. Other fronts can write later deadlines than that.
+/// Converts a time to the signed range of Redis. It saturates, because other protocols can write
+/// later deadlines.
 pub fn signed(ms: u64) -> i64 {
     i64::try_from(ms).unwrap_or(i64::MAX)
 }
@@ -37,7 +38,7 @@ pub fn signed(ms: u64) -> i64 {
 pub struct Unit {
     /// 1,000 for seconds, 1 for milliseconds.
     scale: i64,
-    /// Whether it counts from 1970, and not from now.
+    /// Whether the time counts from 1970, and not from now.
     absolute: bool,
 }
 
@@ -99,7 +100,7 @@ pub enum ExpiryOption {
 }
 
 impl ExpiryOption {
-    /// Reads an option that has a time. `time` takes the next argument.
+    /// Parses an option that has a time. `time` consumes the next argument.
     pub fn timed<'a>(
         option: &str,
         time: impl FnOnce() -> Result<&'a Bytes, Reply>,
@@ -118,7 +119,7 @@ impl ExpiryOption {
         if fits { Ok(()) } else { Err(syntax()) }
     }
 
-    /// The expiry that it names.
+    /// The expiry that this option selects.
     pub fn expiry(&self, command: &[u8], now_ms: u64) -> Result<Expiry, Reply> {
         match self {
             ExpiryOption::Persist => Ok(Expiry::Never),

@@ -1,7 +1,8 @@
-//! Commands that a store without a leader cannot do as Redis does them, and the replies that say why.
+//! The Redis commands that Ringdove does not support, and the replies that say why.
 //!
-//! Such a command works in Redis because one node sees all writes in order. Here every node takes writes, in every network
-//! split, so two of them may each do their part and neither would know of the other.
+//! Most of them work in Redis because one node orders all writes. Here every node accepts writes,
+//! even during a network partition, so two nodes could each run such a command without knowing of
+//! the other.
 
 use super::reply::Reply;
 
@@ -33,7 +34,7 @@ const SERVER: &str = "ACL BGREWRITEAOF BGSAVE CLUSTER DEBUG FAILOVER LASTSAVE LA
 
 const PLAIN_BYTES: &str = "values are plain bytes; store a document such as JSON, and merge concurrent versions with RD.GET and RD.SET";
 
-/// Why commands are refused, and what does the job here.
+/// The reason why each group of commands is refused, and the alternative.
 const REASONS: [(&[&str], &str); 10] = [
     (
         &[COUNTERS],
@@ -69,7 +70,7 @@ const REASONS: [(&[&str], &str); 10] = [
     (&[SERVER], "nodes are managed with the `ringdove` command; see `ringdove --help`"),
 ];
 
-/// The reply to a command that exists in Redis and not here; `None` if it exists in neither.
+/// The reply to a Redis command that is not supported, or `None` if the name is not listed here.
 pub fn reason(name: &str) -> Option<Reply> {
     let has = |names: &&str| names.split(' ').any(|other| other == name);
     let (_, why) = REASONS.iter().find(|(groups, _)| groups.iter().any(has))?;

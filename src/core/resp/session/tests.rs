@@ -1,4 +1,4 @@
-//! A session against a model of the cluster, which carries out requests in any order.
+//! Tests of a session against a model of the cluster that executes requests in any order.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ impl Model {
         self.session.command(typed(line), self.now_ms, &mut self.in_flight, &mut self.out);
     }
 
-    /// Carries out one of the requests in flight, and answers it.
+    /// Executes one of the requests in flight, and answers it.
     fn serve(&mut self, which: usize) {
         let (number, request) = self.in_flight.remove(which % self.in_flight.len());
         let answer = match request {
@@ -198,7 +198,8 @@ fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
     }
 }
 
-/// A session on one of four nodes whose ring has renewals, and keys of which that node is or is not a replica.
+/// A session on one of four nodes whose ring has renewals, and 100 keys of which that node is a
+/// replica, or is not, as requested.
 fn with_renewals(is_replica: bool) -> (Model, Vec<String>) {
     let ring = Arc::new(ring_of((1..=4).map(member)).with_all_features());
     let view =
