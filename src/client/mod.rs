@@ -72,6 +72,8 @@ use dial::ClientIdentity;
 use pool::Pool;
 use request::millis;
 
+ringdove_core::released_names!(client);
+
 /// Options that all requests of a client share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientOptions {

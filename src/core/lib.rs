@@ -31,3 +31,5 @@ pub mod storage;
 pub mod shard;
 
 pub mod control;
+
+mod aliases;

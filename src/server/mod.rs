@@ -42,3 +42,5 @@ pub use network::links::Links;
 pub use node::Node;
 #[cfg(feature = "cli")]
 pub(crate) use shared::access::AUDIT_TARGET;
+
+ringdove_core::released_names!(server);

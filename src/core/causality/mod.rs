@@ -51,3 +51,5 @@ pub use retired::{ListedTwice, Resolve, RetiredActors, Unresolved};
 pub use runs::Runs;
 pub use value::{Meta, Value, as_shown};
 pub use version_vector::{ValueRef, VersionVectorRef, is_live, show_deadline};
+
+crate::released_names!(causality);

@@ -38,3 +38,5 @@ pub use node_stats::NodeStats;
 pub use parse::{Arguments, COMMAND_BYTES_MAX, Parsed, Parser, ProtocolError};
 pub use session::{Request, Session};
 pub use step::Settings;
+
+crate::released_names!(resp);

@@ -95,6 +95,8 @@ pub use keys::merge_pages;
 pub use metrics::Metrics;
 pub use send_buffer::{SendBuffer, To};
 
+crate::released_names!(shard);
+
 /// One shard of one node.
 ///
 /// Its driver steps it with every event, calls [`Shard::flush`] once per round after that, hands the job to the syncer,

@@ -62,8 +62,6 @@ pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::LiveRecord;
 pub use repair::salvage::{SalvageReport, salvage};
-#[doc(hidden)]
-pub use restore_guard::file::RestoreFile as Page;
 pub use restore_guard::file::{NonceChoice, PreviousRun, RestoreFile, RestoreFileError};
 pub use restore_guard::rollback::{RunEnd, Witness, note_end};
 pub use store::compact::{CompactionProgress, UnmovableValue};
@@ -74,3 +72,5 @@ pub use store::{Opened, Options, Store};
 pub use types::{
     Batch, Body, HintHead, HintId, LogEnd, Position, ReadResult, ValuePointer, VictimSegments,
 };
+
+crate::released_names!(storage);

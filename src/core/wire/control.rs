@@ -35,6 +35,8 @@ use crate::pack::pack_into;
 use crate::ring::steps::Report;
 use crate::ring::{ClusterId, Epoch, NodeId, Ring};
 
+crate::released_names!(wire::control);
+
 /// The name of an attempt to decide: the higher one wins. No two attempts, of any node or process, share one (Lamport
 /// 1998, "The Part-Time Parliament", section 2.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -34,6 +34,8 @@ use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};
 use crate::ring::{ClusterId, Epoch, NodeId};
 
+crate::released_names!(wire::datagram);
+
 const MAGIC: &[u8; 4] = b"RDOV";
 const VERSION: u8 = 2;
 

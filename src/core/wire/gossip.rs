@@ -22,6 +22,8 @@ use crate::fields::Malformed;
 use crate::pack::is_zero;
 use crate::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 
+crate::released_names!(wire::gossip);
+
 /// The most accusers sent with a suspicion: the first, and confirmers that still shorten it.
 pub const MAX_ACCUSERS: usize = 4;
 /// The number of buckets, by member number, in which two members compare their knowledge.

@@ -49,3 +49,5 @@ pub use plan::*;
 pub use question::*;
 pub use renew::{Conditions, Renew};
 pub use ttl::{BadWriter, check_writer, ttl_of, with_ttl, writer_of};
+
+crate::released_names!(wire);

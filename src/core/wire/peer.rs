@@ -282,10 +282,6 @@ pub struct AntiEntropyPage {
     pub mark: Option<DotSet>,
 }
 
-/// The name that [`SyncPage`] had at first.
-#[doc(hidden)]
-pub type Page = AntiEntropyPage;
-
 /// Show everything you have of this key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspect {

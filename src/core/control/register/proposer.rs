@@ -17,6 +17,8 @@ use crate::ring::{NodeId, Ring, RingError};
 use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 
+crate::released_names!(control::register);
+
 /// An attempt to have the next ring decided.
 #[derive(Debug)]
 pub(super) struct Attempt {

@@ -23,9 +23,9 @@ use super::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
 pub use advance::{Limits, advance};
 pub use change::{Newcomer, Refused, RingChange, apply_changes, list_dead, plan_around, set_goals};
-#[doc(hidden)]
-pub use change::{RingChange as Wish, apply_changes as wish};
 pub use follows::replica_sets_follow;
+
+crate::released_names!(ring::steps);
 
 /// A member's progress with its own replica change, or another's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

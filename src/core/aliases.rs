@@ -1,0 +1,264 @@
+//! The released names of public items that have been renamed. They are hidden from the
+//! documentation, and new code does not use them.
+//!
+//! Invariant: every public path of a release keeps resolving. `tests/source/released` names them.
+
+use std::io;
+
+use crate::causality::{Actor, DotSet, Entry, RetiredActors, Runs, Value, VersionVectorRef};
+use crate::key::Key;
+use crate::resp::{NodeStats, Session};
+use crate::ring::{MemberNumber, Ring, Slot, Token, View};
+use crate::shard::{Now, Sender, Shard};
+use crate::storage::{
+    Disk, LogEnd, NonceChoice, RestoreFile, SegmentJobResult, Store, ValuePointer,
+};
+use crate::wire::gossip::{Claim, MemberState};
+use crate::wire::{Header, Kind};
+
+/// Declares the released names of one module, and is called in that module.
+///
+/// A macro lets this one file serve both crates, and keeps the modules from importing it.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! released_names {
+    (causality) => {
+        #[doc(hidden)]
+        pub use self::{
+            RetiredActors as Dead, ValueRef as UsualValue, VersionVectorRef as Bases,
+            open_borrowed as open_usual, put_sealed_context as put_token, ttl as lifetime,
+        };
+    };
+    (client) => {
+        #[doc(hidden)]
+        pub use self::{EndpointError as Tried, GetResponse as Got, PutResponse as PutDone};
+    };
+    (resp) => {
+        #[doc(hidden)]
+        pub use self::NodeStats as Figures;
+    };
+    (ring::steps) => {
+        #[doc(hidden)]
+        pub use self::{
+            RingChange as Wish, apply_changes as wish, replica_sets_follow as rows_follow,
+        };
+    };
+    (shard) => {
+        #[doc(hidden)]
+        pub use self::SendBuffer as Posts;
+        #[doc(hidden)]
+        impl<D: $crate::storage::Disk> Shard<D> {
+            pub fn into_store(self) -> $crate::storage::Store<D> {
+                self.core.store
+            }
+        }
+    };
+    (storage) => {
+        #[doc(hidden)]
+        pub use self::{
+            BackupSummary as BackedUp, CheckReport as Checked, CompactionProgress as Compacted,
+            FileRead as Wanted, FoundKey as Found, IndexedKey as Indexed, LiveRecord as Live,
+            MetaFiles as Notes, NonceChoice as Life, PreviousRun as Written, ReadTicket as Ticket,
+            RestoreFile as Page, RestoreFileError as PageError, RunEnd as LifeEnd,
+            SalvageReport as Salvaged, SegmentJobResult as SegmentMade,
+            UnmovableValue as CannotMove, ValuePointer as Place, VictimSegments as Going,
+        };
+    };
+    (wire) => {
+        #[doc(hidden)]
+        pub use self::{
+            AntiEntropyPage as Page, AntiEntropyPage as SyncPage, ChangeOutcome as Changed,
+            Credential as Pass, ExchangeRole as Part, FetchRef as UsualFetch,
+            FetchedRef as UsualFetched, GetRef as UsualGet, HintInfo as HintShown,
+            HintStats as HintBooks, KeyFilter as KeysWanted, KeyInfo as KeyLine,
+            LogStats as LogBooks, MemberInfo as MemberLine, MessageRef as Usual,
+            PREVIEW_BYTES_MAX as GLIMPSE_BYTES_MAX, PROTOCOL_STORED_BESIDE as PROTOCOL_NAMES,
+            PROTOCOL_TTLS as PROTOCOL_LIFETIMES, PageRequest as Ask,
+            PartitionInfo as PartitionShown, PlanInfo as PlanShown, ProposedChange as Proposed,
+            PutRef as UsualPut, RecoveryState as Recovering, ReplicaInfo as ReplicaShown,
+            RetiredDotsReport as Closing, RetiredDotsRequest as ClosingWanted,
+            RingInfo as RingShown, SiblingInfo as SiblingLine, StoreReason as Reason,
+            StoreRef as UsualStore, ValueInfo as ValueShown, ValuePreview as Glimpse,
+        };
+    };
+    (wire::control) => {
+        #[doc(hidden)]
+        pub use self::{ChangeRequest as Wanted, RingId as Mark};
+    };
+    (wire::datagram) => {
+        #[doc(hidden)]
+        pub use self::{FounderInfo as Card, FoundingStage as Stage, NodeHistory as Past};
+    };
+    (wire::gossip) => {
+        #[doc(hidden)]
+        pub use self::{
+            BucketHashes as Root, ContactInfo as Essentials, DiskState as Disks,
+            FactVersion as Stamp, GossipHeader as Head, Heartbeat as Beat, IndirectProbe as Errand,
+            MemberDetails as Details, MemberState as Rank, take_fitting as fit,
+        };
+    };
+    (control::register) => {
+        #[doc(hidden)]
+        impl Register {
+            pub fn is_trying(&self) -> bool {
+                self.attempt.as_ref().is_some_and(|attempt| !attempt.preempted)
+            }
+        }
+    };
+    (server) => {
+        #[doc(hidden)]
+        pub mod cost {}
+    };
+}
+
+#[doc(hidden)]
+impl Actor {
+    pub const LIFE_BITS: u32 = Self::NONCE_BITS;
+
+    pub fn life(self) -> u64 {
+        self.nonce()
+    }
+}
+
+#[doc(hidden)]
+impl DotSet {
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = (Actor, &Runs)> {
+        self.by_actor()
+    }
+
+    pub fn of_dead(closed: u32, retired: &RetiredActors) -> Self {
+        Self::of_retired(closed, retired)
+    }
+}
+
+#[doc(hidden)]
+impl<'a> VersionVectorRef<'a> {
+    pub fn rows(&self) -> impl Iterator<Item = (Actor, u64)> + use<'a> {
+        self.by_actor()
+    }
+}
+
+#[doc(hidden)]
+impl Ring {
+    pub fn row(&self, slot: Slot) -> &[MemberNumber] {
+        self.replica_set(slot)
+    }
+}
+
+#[doc(hidden)]
+impl View {
+    pub fn owns(&self, slot: Slot) -> bool {
+        self.is_replica(slot)
+    }
+}
+
+#[doc(hidden)]
+impl Kind {
+    pub fn may_be_usual(self) -> bool {
+        self.may_take_fast_path()
+    }
+}
+
+#[doc(hidden)]
+impl Claim {
+    pub fn ranked(self, state: MemberState) -> Self {
+        self.with_state(state)
+    }
+}
+
+#[doc(hidden)]
+impl Session {
+    pub fn set_figures(&mut self, stats: NodeStats) {
+        self.set_node_stats(stats)
+    }
+}
+
+#[doc(hidden)]
+impl<D: Disk> Shard<D> {
+    pub fn take(&mut self, now: Now, from: Sender, header: &Header, body: &[u8]) -> bool {
+        self.try_fast_path(now, from, header, body)
+    }
+
+    pub fn expect(&self, bytes: &[u8]) -> usize {
+        self.prefetch(bytes)
+    }
+
+    pub fn turn_away(&mut self, request: &Header, out: &mut Vec<u8>) {
+        self.shed_request(request, out)
+    }
+}
+
+#[doc(hidden)]
+impl<D: Disk> Store<D> {
+    pub fn expect(&self, tokens: &[Token]) {
+        self.prefetch(tokens)
+    }
+
+    pub fn expect_fingerprints(&self) {
+        self.refresh_fingerprints()
+    }
+
+    pub fn expect_values<const N: usize>(&self, pointers: &[Option<ValuePointer>; N]) {
+        self.prefetch_values(pointers)
+    }
+
+    pub fn unusual_entries(
+        &self,
+        slot: Slot,
+    ) -> impl Iterator<Item = (Key, Entry<ValuePointer>)> + '_ {
+        self.complex_entries(slot)
+    }
+
+    pub fn dead(&self) -> &RetiredActors {
+        self.retired()
+    }
+
+    pub fn stage_dead(&mut self, actors: &[Actor]) {
+        self.stage_retired(actors)
+    }
+
+    pub fn stage_start_over(&mut self, slot: Slot) {
+        self.stage_slot_reset(slot)
+    }
+
+    pub fn put_right(&mut self, pointer: ValuePointer, value: &Value) -> bool {
+        self.repair_value(pointer, value)
+    }
+
+    pub fn full(&self, bytes: u64) -> Option<&str> {
+        self.no_room_for(bytes)
+    }
+
+    pub fn low(&self) -> Option<&str> {
+        self.low_space()
+    }
+
+    pub fn stuck(&self) -> Option<&str> {
+        self.append_blocked()
+    }
+}
+
+#[doc(hidden)]
+impl SegmentJobResult {
+    pub fn looks_for_room(&self) -> bool {
+        self.checks_space()
+    }
+}
+
+#[doc(hidden)]
+impl NonceChoice {
+    pub fn life(self) -> u64 {
+        self.actor_nonce()
+    }
+}
+
+#[doc(hidden)]
+impl RestoreFile {
+    pub fn controlled(&self, before: u32, next: u32) -> io::Result<()> {
+        self.record_control(before, next)
+    }
+
+    pub fn ended(&self, shard: u16, end: Option<LogEnd>) -> io::Result<()> {
+        self.record_log_end(shard, end)
+    }
+}
