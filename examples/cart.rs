@@ -17,12 +17,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ringdove::client::{
-    Client, ClientError, ClientOptions, GetRequest, GetResponse, PutRequest, PutResponse,
+    Client, ClientError, ClientOptions, GetRequest, GetResponse, Level, PutRequest, PutResponse,
 };
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::server::{Links, Node, NodeConfig};
-use ringdove::wire::Level;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 

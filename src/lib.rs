@@ -1,6 +1,6 @@
-//! Ringdove is a leaderless key-value store: every node takes reads and writes, also while the network is split, and concurrent
-//! updates of one key are all kept. This crate is a node, a client, and the `ringdove` command. [`docs`] has the pages about
-//! using, operating and understanding it.
+//! Ringdove is a leaderless, Dynamo-style key-value store: every node takes reads and writes, also
+//! while the network is split, and concurrent updates of one key are all kept. This crate is a
+//! node, a client, and the `ringdove` command. [`docs`] is the manual.
 //!
 //! ```toml
 //! [dependencies]
@@ -10,8 +10,7 @@
 //! # A node in your program, and a client
 //!
 //! ```
-//! use ringdove::client::{Client, ClientOptions};
-//! use ringdove::key::Key;
+//! use ringdove::client::{Client, ClientOptions, Key};
 //! use ringdove::rt;
 //! use ringdove::server::{Node, NodeConfig};
 //!
@@ -37,18 +36,19 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! A node without seeds is a cluster of its own. With [`seeds`](server::NodeConfig::seeds) it founds a cluster with the nodes that
-//! have the same list, or joins the one that it finds there. `examples/cart.rs` merges a conflict between two sides of a split.
+//! A node without seeds is a cluster of its own. With [`seeds`](server::NodeConfig::seeds) it
+//! founds a cluster with the nodes that have the same list, or joins the one that it finds there.
+//! `examples/cart.rs` merges a conflict between two sides of a split.
 //!
 //! # On tokio
 //!
-//! The client brings its own reactor, so its futures can be awaited on any executor, tokio's too. Two things are different
-//! there: a node blocks while it starts and stops, so give it to [`spawn_blocking`][tokio], and use `.await` in the place of
-//! [`rt::block_on`], which would hold up a thread of tokio.
+//! The client brings its own reactor, so its futures can be awaited on any executor, tokio's too.
+//! Two things are different there: a node blocks while it starts and stops, so give it to
+//! [`spawn_blocking`][tokio], and use `.await` in the place of [`rt::block_on`], which would hold
+//! up a thread of tokio.
 //!
 //! ```
-//! use ringdove::client::{Client, ClientOptions};
-//! use ringdove::key::Key;
+//! use ringdove::client::{Client, ClientOptions, Key};
 //! use ringdove::server::{Node, NodeConfig};
 //! use tokio::task::spawn_blocking;
 //!
@@ -85,16 +85,27 @@
 //! | `cli` | yes | the `ringdove` command, and the crates that it needs |
 //! | `http` | yes | the HTTP front of a node |
 //! | `rt-async-std` | yes | everything that waits runs on async-std |
-//! | `rt-smol` | no | the same on smol; choose it without default features |
+//! | `rt-smol` | no | everything that waits runs on smol; needs `default-features = false` |
 //!
-//! # Where things are
+//! # Stable paths
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`client`], [`key`] | reads, writes, deletes and questions to a cluster |
-//! | [`server`] | a node to embed |
-//! | [`rt`] | the runtime that both use |
-//! | [`docs`] | the pages; [`docs::architecture`] leads through all other modules |
+//! | [`client`] | requests to a cluster, and every type that they name |
+//! | [`key`] | buckets, keys and their limits |
+//! | [`server`] | a node to embed, and backups |
+//! | [`rt`] | the runtime that the client and the node use |
+//!
+//! A program that uses only these four modules compiles with every later release. Their structs
+//! gain no public field and their enums no variant, unless they are marked `#[non_exhaustive]`.
+//! The exceptions are the messages between members inside [`client::Message`] and the ring inside
+//! [`client::Explanation`], which grow with the protocol.
+//!
+//! [`security`] has the secrets and tokens, and `cli` is the command. The modules `causality`,
+//! `control`, `fields`, `resp`, `ring`, `rules`, `shard`, `storage` and `wire` are internal and
+//! hidden from this documentation. Their released paths keep resolving, but the fields and
+//! signatures behind those paths may change. [`docs::architecture`] describes them, and the crate
+//! `ringdove-core` has their reference.
 
 // Files that tests in other crates include, too, name this crate as they do.
 #[cfg(test)]
@@ -113,7 +124,10 @@ mod histories;
 mod rings;
 
 #[doc(inline)]
-pub use ringdove_core::{causality, control, fields, key, resp, ring, rules, shard, storage, wire};
+pub use ringdove_core::key;
+// Internal, and public only for the simulator, the tools and programs of earlier releases.
+#[doc(hidden)]
+pub use ringdove_core::{causality, control, fields, resp, ring, rules, shard, storage, wire};
 use ringdove_core::{pack, shell};
 
 // I/O.

@@ -1,10 +1,8 @@
 //! The library client: one pipelined connection to any node of a cluster.
 //!
 //! ```no_run
-//! use ringdove::client::{Client, ClientError, ClientOptions};
-//! use ringdove::key::Key;
+//! use ringdove::client::{Client, ClientError, ClientOptions, Key, Level};
 //! use ringdove::rt;
-//! use ringdove::wire::Level;
 //!
 //! fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     rt::block_on(async {
@@ -63,11 +61,24 @@ pub use response::{GetResponse, PutResponse};
 pub use stable::StableRequest;
 pub use submit::Pending;
 
-use crate::key::Key;
-use crate::security::Credentials;
-use crate::wire::{
-    Answer, Basis, Get, Hello, Level, Message, NAME_BYTES_MAX, Purpose, Put, Question, Welcome,
+// The types that the items above name, so that a program needs none of the internal modules.
+#[doc(inline)]
+pub use crate::causality::{Actor, Dot, DotSet, Meta, Value};
+#[doc(no_inline)]
+pub use crate::key::Key;
+#[doc(inline)]
+pub use crate::ring::{ClusterId, MemberNumber, NodeId, Token};
+#[doc(no_inline)]
+pub use crate::security::Credentials;
+#[doc(inline)]
+pub use crate::wire::{
+    Answer, Basis, ChangeOutcome, Explanation, Failure, FailureCode, Finding, Get, GetReply,
+    HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo, Message, Outcome, PartitionInfo,
+    PlanInfo, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo,
+    RingInfo, RingMember, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome,
 };
+
+use crate::wire::{Hello, NAME_BYTES_MAX, Purpose};
 use dial::ClientIdentity;
 use pool::Pool;
 use request::millis;

@@ -40,6 +40,18 @@ pub use metrics::metrics::Metrics;
 pub use network::fronts::Fronts;
 pub use network::links::Links;
 pub use node::Node;
+
+// The types that the items above name, so that a program needs none of the internal modules.
+#[doc(inline)]
+pub use crate::{
+    control::ConfigError,
+    ring::NodeId,
+    storage::{
+        BackupError, BackupSummary, CheckReport, Damage, DirectoryError, Manifest, MetaFiles,
+        StoreError,
+    },
+    wire::HintStats,
+};
 #[cfg(feature = "cli")]
 pub(crate) use shared::access::AUDIT_TARGET;
 
