@@ -1,4 +1,4 @@
-//! Opens a connection to an endpoint.
+//! Opens a connection to an endpoint: name resolution, TCP, TLS and the handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,30 +14,31 @@ use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
 
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
 const GREETING_BYTES_MAX: usize = 64 * 1024;
-/// The time that one address of a name has before the next is tried as well, as RFC 8305 recommends.
+/// How long one address of a host name is tried alone before the next one is tried in parallel, as
+/// RFC 8305 (Happy Eyeballs) recommends.
 const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
 
-/// The introduction of a client to every node.
+/// What the client presents to every node that it dials.
 #[derive(Debug)]
 pub(super) struct ClientIdentity {
     pub hello: Hello,
     pub credentials: Option<Credentials>,
 }
 
-/// A connection that both sides have agreed on.
+/// A connection whose handshake has succeeded.
 pub(super) struct DialedConnection {
     pub stream: Stream,
     pub welcome: Welcome,
-    /// Bytes that came after the welcome.
+    /// Bytes that arrived after the welcome.
     pub buffer: BytesMut,
 }
 
-/// Why a client was not let in.
+/// Why a connection could not be opened.
 #[derive(Debug)]
 pub(super) struct DialError {
-    /// The reason, for people.
+    /// The reason, in English.
     pub why: String,
-    /// Whether a node is there and does not take the client's credentials.
+    /// Whether a node answered and rejected the client's credentials.
     pub access_denied: bool,
 }
 
@@ -47,13 +48,14 @@ impl From<String> for DialError {
     }
 }
 
-/// Dials `host:port` and shakes hands within `limit`, which all addresses of a name share.
+/// Dials `host:port` and completes the handshake within `limit`, which all addresses of the host
+/// share.
 pub(super) async fn dial(
     endpoint: &str,
-    caller: &ClientIdentity,
+    identity: &ClientIdentity,
     limit: Duration,
 ) -> Result<DialedConnection, DialError> {
-    match rt::timeout(limit, dial_addresses(endpoint, caller, limit)).await {
+    match rt::timeout(limit, dial_addresses(endpoint, identity, limit)).await {
         Ok(result) => result,
         Err(rt::TimedOut) => Err(format!("no answer within {limit:?}").into()),
     }
@@ -61,7 +63,7 @@ pub(super) async fn dial(
 
 async fn dial_addresses(
     endpoint: &str,
-    caller: &ClientIdentity,
+    identity: &ClientIdentity,
     limit: Duration,
 ) -> Result<DialedConnection, DialError> {
     let addrs = rt::resolve(endpoint).await.map_err(|error| match error.kind() {
@@ -69,7 +71,7 @@ async fn dial_addresses(
         _ => format!("the name has no address: {error}"),
     })?;
     let attempts = addrs.into_iter().map(|addr| async move {
-        let (stream, hello) = connect(addr, caller, limit).await?;
+        let (stream, hello) = connect(addr, identity, limit).await?;
         rt::end_when_gone(stream.socket()).map_err(|error| error.to_string())?;
         handshake(stream, &hello).await
     });
@@ -84,14 +86,15 @@ async fn dial_addresses(
     Err(why)
 }
 
-/// Connects, and returns the hello for that node: with a token if the node has proved itself.
+/// Connects, and returns the hello to send. With credentials, the hello carries the token, which is
+/// safe because TLS has authenticated the node by then.
 async fn connect(
     addr: SocketAddr,
-    caller: &ClientIdentity,
+    identity: &ClientIdentity,
     limit: Duration,
 ) -> Result<(Stream, Hello), DialError> {
-    let hello = caller.hello.clone();
-    let Some(credentials) = &caller.credentials else {
+    let hello = identity.hello.clone();
+    let Some(credentials) = &identity.credentials else {
         let socket = rt::connect(addr, limit).await.map_err(|error| error.to_string())?;
         return Ok((socket.into(), hello));
     };
@@ -116,7 +119,8 @@ async fn handshake(mut stream: Stream, hello: &Hello) -> Result<DialedConnection
         }
         Greeting::Refused(refused) => Err(DialError {
             why: format!("it refused: {}", refused.message),
-            // The other reasons are those of a node that lacks room, or speaks another protocol.
+            // A node rejects credentials with `Other`. The named reasons have other causes, such as
+            // too many clients or no common protocol.
             access_denied: refused.why == Refusal::Other,
         }),
         Greeting::Hello(_) => Err("it answered a hello with a hello".to_owned().into()),

@@ -1,35 +1,38 @@
-//! The order in which a client tries its endpoints, and when it goes back to the first.
+//! Failover and failback: the order in which a client tries its endpoints, and when it returns to
+//! the first one.
 //!
-//! The first endpoint is preferred. A client that had to leave it tries the others from a random one, and returns after a
-//! random pause: so the clients of a node that failed spread over the others, and do not all come back at once.
+//! The first endpoint is preferred. A client that has to leave it tries the others, starting at a
+//! random one, and fails back after a random delay. So the clients of a failed node spread over the
+//! other nodes, and do not all return at the same moment.
 //!
-//! Invariant: pure; time and randomness are passed in. Not here: connections (`pool`).
+//! Invariant: this module is pure; time and randomness are passed in. Not here: connections
+//! (`pool`).
 
 use std::time::{Duration, Instant};
 
-/// The endpoint that a client returns to.
+/// The index of the endpoint that a client fails back to.
 pub(super) const PREFERRED_ENDPOINT: usize = 0;
-/// The average time that a client stays away from the first endpoint.
+/// The average time that a client waits before it fails back.
 const FAILBACK_DELAY_MIN: Duration = Duration::from_secs(30);
-/// The longest average, after leaving it again and again.
+/// The limit of that average, which doubles each time the preferred endpoint fails again soon.
 const FAILBACK_DELAY_MAX: Duration = Duration::from_secs(480);
 
-/// The state of the endpoints.
+/// What a client remembers about its endpoints.
 #[derive(Debug)]
 pub(super) struct FailoverOrder {
-    /// The endpoints that gave no connection, or no answer, when they were used last.
+    /// For each endpoint, whether its last use ended without a connection or without a reply.
     failed: Vec<bool>,
     /// Whether any endpoint has accepted this client.
     has_connected: bool,
-    /// The time at which the first is tried again although another one is in use.
+    /// When to try the preferred endpoint again. `None` unless another endpoint is in use.
     failback_at: Option<Instant>,
     failback_delay: Duration,
-    /// The time since which the first is in use.
+    /// Since when the preferred endpoint has been in use.
     preferred_since: Option<Instant>,
 }
 
 impl FailoverOrder {
-    /// `count` endpoints, none tried yet.
+    /// The state for `count` endpoints, none of which has been tried yet.
     pub(super) fn new(count: usize) -> Self {
         FailoverOrder {
             failed: vec![false; count],
@@ -40,7 +43,9 @@ impl FailoverOrder {
         }
     }
 
-    /// The order for the next round: as given at first, from a random one later; those that failed last come last.
+    /// The order of the next round of dialling. It starts at the preferred endpoint until the
+    /// client has connected once, and at a random one after that. Endpoints that failed at their
+    /// last use go to the end.
     pub(super) fn order(&self, random: usize) -> Vec<usize> {
         let count = self.failed.len();
         let from = if self.has_connected { random % count } else { PREFERRED_ENDPOINT };
@@ -49,13 +54,14 @@ impl FailoverOrder {
         order
     }
 
-    /// Notes that an endpoint is being dialled. It counts as failed until it accepts this client: if a round is
-    /// cancelled because a request's time is over, the next one must not begin with the same endpoint.
+    /// Records that an endpoint is being dialled. It counts as failed until it accepts this client:
+    /// if a round is cancelled because a request times out, the next round must not begin with the
+    /// same endpoint.
     pub(super) fn on_dial(&mut self, at: usize) {
         self.failed[at] = true;
     }
 
-    /// Notes that an endpoint has accepted this client, and is in use from now on.
+    /// Records that an endpoint has accepted this client, and is in use from now on.
     pub(super) fn on_connected(&mut self, at: usize, now: Instant, random: f64) {
         self.failed[at] = false;
         self.has_connected = true;
@@ -66,12 +72,14 @@ impl FailoverOrder {
         }
     }
 
-    /// Notes that the endpoint in use broke its connection, or did not answer in time.
+    /// Records that the endpoint in use broke its connection, or did not reply in time.
     pub(super) fn on_disconnected(&mut self, at: usize, now: Instant) {
         self.failed[at] = true;
         if at == PREFERRED_ENDPOINT
             && let Some(since) = self.preferred_since.take()
         {
+            // Exponential backoff keeps a flapping node from drawing its clients back again and
+            // again.
             let lasted = now.saturating_duration_since(since) > self.failback_delay;
             self.failback_delay = if lasted {
                 FAILBACK_DELAY_MIN
@@ -81,7 +89,8 @@ impl FailoverOrder {
         }
     }
 
-    /// Whether to try the first endpoint now, while another one is in use. True only once in a while.
+    /// Whether it is time to try the preferred endpoint again. After `true`, the next attempt is
+    /// scheduled.
     pub(super) fn should_fail_back(&mut self, now: Instant, random: f64) -> bool {
         let due = self.failback_at.is_some_and(|at| at <= now);
         if due {
@@ -95,7 +104,7 @@ impl FailoverOrder {
         self.failback_at.is_some()
     }
 
-    /// A random pause between half of the average and one and a half of it; `random` is from 0 to 1.
+    /// A delay between 0.5 and 1.5 times the average. `random` is between 0 and 1.
     fn jittered_delay(&self, random: f64) -> Duration {
         self.failback_delay.mul_f64(0.5 + random)
     }
@@ -108,36 +117,36 @@ mod tests {
     #[test]
     fn endpoints_that_failed_come_last() {
         let now = Instant::now();
-        let mut rotation = FailoverOrder::new(3);
-        assert_eq!(rotation.order(2), [0, 1, 2], "as given at first");
-        rotation.on_dial(0);
-        assert_eq!(rotation.order(2), [1, 2, 0], "the round was cancelled");
-        rotation.on_connected(0, now, 0.5);
-        rotation.on_disconnected(0, now);
-        assert_eq!(rotation.order(1), [1, 2, 0]);
-        assert_eq!(rotation.order(2), [2, 1, 0], "clients spread over the others");
-        rotation.on_connected(2, now, 0.5);
-        rotation.on_disconnected(2, now);
-        assert_eq!(rotation.order(0), [1, 0, 2]);
+        let mut failover = FailoverOrder::new(3);
+        assert_eq!(failover.order(2), [0, 1, 2], "as given at first");
+        failover.on_dial(0);
+        assert_eq!(failover.order(2), [1, 2, 0], "the round was cancelled");
+        failover.on_connected(0, now, 0.5);
+        failover.on_disconnected(0, now);
+        assert_eq!(failover.order(1), [1, 2, 0]);
+        assert_eq!(failover.order(2), [2, 1, 0], "clients spread over the others");
+        failover.on_connected(2, now, 0.5);
+        failover.on_disconnected(2, now);
+        assert_eq!(failover.order(0), [1, 0, 2]);
     }
 
     #[test]
     fn a_client_returns_to_the_first_endpoint_each_at_its_own_time() {
         let start = Instant::now();
-        let away = |random| {
-            let mut rotation = FailoverOrder::new(2);
-            rotation.on_connected(0, start, random);
+        let failed_over = |random| {
+            let mut failover = FailoverOrder::new(2);
+            failover.on_connected(0, start, random);
             assert!(
-                !rotation.is_failed_over()
-                    && !rotation.should_fail_back(start + FAILBACK_DELAY_MAX, random)
+                !failover.is_failed_over()
+                    && !failover.should_fail_back(start + FAILBACK_DELAY_MAX, random)
             );
-            rotation.on_disconnected(0, start + FAILBACK_DELAY_MIN * 2);
-            rotation.on_connected(1, start, random);
-            assert!(rotation.is_failed_over());
-            rotation
+            failover.on_disconnected(0, start + FAILBACK_DELAY_MIN * 2);
+            failover.on_connected(1, start, random);
+            assert!(failover.is_failed_over());
+            failover
         };
-        assert!(away(0.0).should_fail_back(start + FAILBACK_DELAY_MIN / 2, 0.0));
-        let mut late = away(1.0);
+        assert!(failed_over(0.0).should_fail_back(start + FAILBACK_DELAY_MIN / 2, 0.0));
+        let mut late = failed_over(1.0);
         assert!(!late.should_fail_back(start + FAILBACK_DELAY_MIN, 1.0));
         let due = start + FAILBACK_DELAY_MIN * 3 / 2;
         assert!(
@@ -146,7 +155,7 @@ mod tests {
         );
         late.on_connected(0, due, 1.0);
         assert!(!late.is_failed_over());
-        // It fails again soon, so the client stays away for longer.
+        // The preferred endpoint fails again soon, so the delay doubles.
         late.on_disconnected(0, due);
         late.on_connected(1, due, 0.0);
         assert!(

@@ -1,7 +1,9 @@
-//! Selects the node for new requests: one at a time, another when it is lost or does not answer.
+//! Chooses the node for new requests. The client uses one node at a time, and fails over when the
+//! connection breaks or the node stops replying.
 //!
-//! Invariant: new requests go through one connection. Requests under way on a connection that was left may still be
-//! answered there. Not here: the order in which endpoints are tried (`rotation`).
+//! Invariant: all new requests go through one connection. Requests in flight on an abandoned
+//! connection may still be answered there. Not here: the order in which endpoints are tried
+//! (`failover`).
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -15,7 +17,8 @@ use super::staggered::Staggered;
 use super::{ClientError, EndpointError};
 use crate::rt;
 
-/// If connecting takes longer than this share of the time, the next endpoint is tried as well.
+/// When dialling has taken the connect timeout divided by this, the next endpoint is dialled in
+/// parallel.
 const STAGGER_DIVISOR: u32 = 4;
 
 /// The endpoints, and the connection in use.
@@ -30,7 +33,7 @@ pub(super) struct Pool {
 
 #[derive(Debug)]
 struct Current {
-    /// The connection in use, and its endpoint.
+    /// The index of the endpoint in use, and the connection to it.
     connection: Option<(usize, Arc<Connection>)>,
     failover: FailoverOrder,
 }
@@ -59,13 +62,13 @@ impl Current {
 impl Pool {
     pub(super) fn new(
         endpoints: Vec<String>,
-        caller: ClientIdentity,
+        identity: ClientIdentity,
         connect_timeout: Duration,
     ) -> Self {
-        let rotation = FailoverOrder::new(endpoints.len());
-        let current = Mutex::new(Current { connection: None, failover: rotation });
-        let caller = Arc::new(caller);
-        Pool { endpoints, identity: caller, connect_timeout, current, dialling: Permits::new(1) }
+        let failover = FailoverOrder::new(endpoints.len());
+        let current = Mutex::new(Current { connection: None, failover });
+        let identity = Arc::new(identity);
+        Pool { endpoints, identity, connect_timeout, current, dialling: Permits::new(1) }
     }
 
     /// The number of endpoints.
@@ -74,7 +77,7 @@ impl Pool {
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().expect("nobody panics while holding this lock")
+        self.current.lock().expect("no thread panics while holding this lock")
     }
 
     /// The connection in use, if new requests may go through it.
@@ -82,13 +85,13 @@ impl Pool {
         self.current().usable()
     }
 
-    /// The connection in use, or a new one.
+    /// The connection in use. If there is no usable one, the endpoints are dialled.
     pub(super) async fn connection(self: &Arc<Self>) -> Result<Arc<Connection>, ClientError> {
         if let Some(connection) = self.in_use() {
             return Ok(connection);
         }
         let _turn = self.dialling.acquire().await;
-        // Another request may have opened one while this one waited for its turn.
+        // Another request may have opened a connection while this one waited for the permit.
         if let Some(connection) = self.usable_connection() {
             return Ok(connection);
         }
@@ -97,12 +100,13 @@ impl Pool {
             current.abandon();
             current.failover.order(rand::random_range(0..self.len()))
         };
-        // Boxed, because dialling is rare and its future large: every request's future contains this one.
+        // Boxed, because dialling is rare and its future is large. Otherwise the future of every
+        // request would contain it.
         let (at, opened) = Box::pin(self.dial_round(order)).await?;
         Ok(self.current().install(at, opened))
     }
 
-    /// The connection in use. Starts the return to the first endpoint when it is time for that.
+    /// The connection in use, if it is usable. Starts a failback when one is due.
     fn in_use(self: &Arc<Self>) -> Option<Arc<Connection>> {
         let mut current = self.current();
         let connection = current.usable()?;
@@ -115,14 +119,14 @@ impl Pool {
         Some(connection)
     }
 
-    /// Dials the first endpoint while requests go on elsewhere, and uses it once it serves.
+    /// Dials the preferred endpoint in the background, and switches to it if its node is serving.
     fn fail_back(self: &Arc<Self>) {
-        let (endpoint, caller) =
+        let (endpoint, identity) =
             (self.endpoints[PREFERRED_ENDPOINT].clone(), Arc::clone(&self.identity));
         let (limit, pool) = (self.connect_timeout, Arc::downgrade(self));
         let returning = async move {
-            let Ok(opened) = dial(&endpoint, &caller, limit).await else { return };
-            // The client may be dropped by now.
+            let Ok(opened) = dial(&endpoint, &identity, limit).await else { return };
+            // The client may have been dropped by now.
             if let Some(pool) = pool.upgrade().filter(|_| opened.welcome.serving) {
                 pool.current().install(PREFERRED_ENDPOINT, opened);
             }
@@ -130,7 +134,8 @@ impl Pool {
         rt::spawn(returning).detach();
     }
 
-    /// Stops using this connection. Requests under way on it may still be answered.
+    /// Stops using this connection for new requests. Requests in flight on it may still be
+    /// answered.
     pub(super) fn abandon(&self, left: &Arc<Connection>) {
         let mut current = self.current();
         if current.connection.as_ref().is_some_and(|(_, connection)| Arc::ptr_eq(connection, left))
@@ -139,8 +144,8 @@ impl Pool {
         }
     }
 
-    /// Tries every endpoint once, in this order. A node that serves is preferred, but one that does not serve yet can
-    /// at least say why it waits.
+    /// Tries every endpoint once, in this order. A node that is serving is preferred. Failing that,
+    /// one that is not serving yet is used, because it can at least say what it is waiting for.
     async fn dial_round(
         &self,
         order: Vec<usize>,

@@ -5,25 +5,27 @@ use bytes::Bytes;
 use crate::causality::{Dot, Value};
 use crate::wire::{GetReply, Outcome, PutReply, Source};
 
-/// A value shorter than this is copied out of the frame that brought it, so that keeping it does not keep the whole
-/// frame.
+/// A value shorter than this is copied out of its frame, so that keeping the value does not keep
+/// the whole receive buffer alive.
 const ZERO_COPY_BYTES_MIN: usize = 16 * 1024;
 
-/// The result of a read. No values means not found, which is a valid answer.
+/// The result of a read. A key that was not found has no values, which is not an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetResponse {
-    /// The live values by dot. More than one are siblings: writes that did not know of each other.
+    /// The live values with their dots. Several values are siblings: concurrent writes, none of
+    /// which had seen the others.
     pub values: Vec<(Dot, Value)>,
-    /// The number of further values that did not fit into one answer. The context does not cover them: replace the
-    /// values shown, then read again.
+    /// The number of further values that did not fit into one reply. The context does not cover
+    /// them, so replace the values shown and then read again.
     pub omitted: u16,
-    /// Pass it to the next write to this key: that write then replaces exactly the values shown.
+    /// The causal context. A write of this key that passes it replaces exactly the values shown.
     pub context: Bytes,
     /// The number of replicas that answered.
     pub answered: u8,
-    /// The number that the level needs.
+    /// The number of replicas that the level needs.
     pub needed: u8,
-    /// The nodes that the answer comes from.
+    /// Whether the values come from replicas, from hints, or from replicas that are still catching
+    /// up.
     pub source: Source,
 }
 
@@ -38,7 +40,7 @@ impl GetResponse {
         self.values.len() + usize::from(self.omitted) > 1
     }
 
-    /// The one value's bytes; `None` when there is none, or a conflict.
+    /// The bytes of the only value. `None` if the key has no value, or has siblings.
     pub fn bytes(&self) -> Option<&Bytes> {
         match self.values.as_slice() {
             [(_, value)] if self.omitted == 0 => Some(&value.bytes),
@@ -62,19 +64,20 @@ impl From<GetReply> for GetResponse {
 /// The result of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutResponse {
-    /// [`Outcome::Ok`] wherever a request succeeds; [`Outcome::Unknown`] only inside
+    /// [`Outcome::Ok`] when a request succeeds. [`Outcome::Unknown`] appears only inside the error
     /// [`Unknown`](super::Unknown).
     pub outcome: Outcome,
-    /// The write's name. `None` only when the outcome is unknown and the node that coordinated it
-    /// was lost.
+    /// The dot that identifies the write. `None` only when the outcome is unknown and the
+    /// connection to the coordinator was lost.
     pub dot: Option<Dot>,
-    /// Covers this write and everything that it had seen. Pass it to a later write that replaces this one.
+    /// The causal context, which covers this write and everything that it had seen. Pass it to a
+    /// later write that replaces this one.
     pub context: Bytes,
-    /// The number of replicas that have it on their synced disks.
+    /// The number of replicas that have stored the write durably.
     pub owners: u8,
-    /// The number of fallbacks that keep it, synced, for unreachable replicas.
+    /// The number of fallbacks that have durably stored it as a hint for an unreachable replica.
     pub fallbacks: u8,
-    /// The number that the level needs.
+    /// The number of acknowledgements that the level needs.
     pub needed: u8,
     /// The number of values that the key has now, as the coordinator sees it.
     pub siblings: u16,
@@ -83,7 +86,7 @@ pub struct PutResponse {
 }
 
 impl From<(PutReply, u128)> for PutResponse {
-    /// The reply to the write with this operation ID.
+    /// Combines a node's reply with the operation ID of the write.
     fn from((reply, operation): (PutReply, u128)) -> Self {
         PutResponse::from_reply(reply, operation)
     }

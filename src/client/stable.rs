@@ -1,12 +1,14 @@
 //! Waiting until every replica has a write: `client.delete(&key).until_stable(a_minute).await`.
 //!
-//! The write ends like any other. Then the key is read at level all with the write's own context as the floor, again
-//! and again, until every replica has the write and everything that the write had seen. A write without a context is
-//! not stable while a replica shows another value whose writer had not seen it. Each such read also brings replicas the
-//! values that they lack; slot sync brings the deletes.
+//! The write is sent like any other. Then the client polls: it reads the key at level all, with the
+//! write's causal context as the floor, until every replica has the write and everything that the
+//! write had seen. An overwrite is not stable while a replica shows a value that is concurrent with
+//! it. Each poll also triggers read repair, which brings replicas the values that they lack;
+//! anti-entropy brings them the deletes.
 //!
-//! Invariant: a write is called stable only when all replicas have confirmed that it is on disk. Otherwise the error
-//! names the others. (With `--sync interval` or `os`, a replica confirms data that are written and not synced.)
+//! Invariant: a write is reported as stable only when all replicas have confirmed that it is on
+//! disk. Otherwise the error names those that have not. (With `--sync interval` or `os`, a replica
+//! confirms data that is written but not yet fsynced.)
 
 use std::future::IntoFuture;
 use std::time::{Duration, Instant};
@@ -19,13 +21,13 @@ use crate::ring::MemberNumber;
 use crate::rt;
 use crate::wire::{Answer, Basis, Explanation, Level, Question};
 
-/// The time that one read may wait for the replicas. Only when it ends does it send them the values that they lack, so
-/// a longer read would only delay that.
+/// How long one poll may wait for the replicas. Read repair runs only when the read ends, so a
+/// longer timeout would only delay it.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause after a read that ended at once because a replica is down.
+/// The shortest interval between two polls. A poll fails at once when a replica is down.
 const POLL_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A write or delete that will wait for all replicas once it is sent; await it.
+/// A write or delete that waits for all replicas. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
 pub struct StableRequest<'a> {
@@ -34,18 +36,18 @@ pub struct StableRequest<'a> {
 }
 
 impl<'a> PutRequest<'a> {
-    /// Waits after the write, at most this long, until every replica has it on its disk and no longer shows the values
-    /// that it replaced. If the time is over first, the write is still done at its level, and the error says so:
-    /// [`ClientError::NotStable`].
+    /// After the write, waits up to `at_most` until every replica has it on disk and no longer
+    /// shows the values that it replaced. If the time runs out first, the write is still done at
+    /// its level, and the error is [`ClientError::NotStable`].
     ///
-    /// A write that replaced values also waits until every replica has seen them.
+    /// A write that replaced values also waits until every replica has seen those values.
     pub fn until_stable(self, at_most: Duration) -> StableRequest<'a> {
         StableRequest { put: self, wait: at_most }
     }
 }
 
 impl<'a> StableRequest<'a> {
-    /// Sends the write and waits. The same as awaiting the request.
+    /// Sends the write and waits until it is stable. Awaiting the request does the same.
     pub async fn send(self) -> Result<PutResponse, ClientError> {
         let StableRequest { put, wait } = self;
         let (client, key) = (put.client, put.put.key.clone());
@@ -53,9 +55,10 @@ impl<'a> StableRequest<'a> {
         let done = put.send().await?;
         let until = Instant::now() + wait;
         let seen = client.poll_all_replicas(&key, &done, until).await;
-        let beside =
+        // A write with a context, or a blind one, leaves concurrent values in place on purpose.
+        let concurrent =
             |got: &GetResponse| if overwrites { count_concurrent_values(got, &done) } else { 0 };
-        let ended = match seen.map(|got| beside(&got)) {
+        let ended = match seen.map(|got| concurrent(&got)) {
             Ok(0) => Ok(()),
             Ok(1) => {
                 Err("a replica shows another value, which the write did not replace".to_owned())
@@ -85,8 +88,9 @@ impl<'a> IntoFuture for StableRequest<'a> {
 }
 
 impl Client {
-    /// Reads until every replica has seen everything that the write's context covers, and returns their values then.
-    /// Returns the last error when the time is over, or when further reads cannot help.
+    /// Polls until every replica has seen everything that the write's context covers, and returns
+    /// the values that they show then. Returns the last error when the time runs out, or when a
+    /// retry cannot help.
     async fn poll_all_replicas(
         &self,
         key: &Key,
@@ -95,9 +99,9 @@ impl Client {
     ) -> Result<GetResponse, ClientError> {
         loop {
             let left = until.saturating_duration_since(Instant::now());
-            let look = self.get(key).level(Level::All).floor(done.context.clone());
+            let poll = self.get(key).level(Level::All).floor(done.context.clone());
             let began = Instant::now();
-            let error = match look.timeout(left.min(POLL_TIMEOUT)).send().await {
+            let error = match poll.timeout(left.min(POLL_TIMEOUT)).send().await {
                 Ok(got) => return Ok(got),
                 Err(error) => error,
             };
@@ -109,7 +113,8 @@ impl Client {
         }
     }
 
-    /// The names of the replicas that do not answer, or have not applied the write. Empty when that is unknown.
+    /// The names of the replicas that do not answer, or have not applied the write. Empty if the
+    /// node cannot tell.
     async fn lagging_replica_names(&self, key: &Key, done: &PutResponse) -> Vec<String> {
         let question =
             Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
@@ -120,11 +125,11 @@ impl Client {
     }
 }
 
-/// The number of values beside a write whose writers had not seen it.
+/// The number of values whose writers had not seen this write.
 fn count_concurrent_values(got: &GetResponse, done: &PutResponse) -> usize {
     let Some(dot) = done.dot else { return 0 };
     let saw = |value: &Value| value.meta.context.names(dot);
-    // Another attempt at this same write may be shown instead of it.
+    // Another attempt at the same write may be shown in its place.
     let own = |value: &Value| value.meta.operation == done.operation;
     let others =
         got.values.iter().filter(|(other, value)| *other != dot && !own(value) && !saw(value));
@@ -133,11 +138,11 @@ fn count_concurrent_values(got: &GetResponse, done: &PutResponse) -> usize {
 
 /// The replicas that did not answer, or have not applied this dot.
 fn lagging_replicas(explanation: &Explanation, dot: Option<Dot>) -> Vec<String> {
-    let owner = |number: &MemberNumber| {
+    let name_if_lagging = |number: &MemberNumber| {
         let replica = explanation.replicas.iter().find(|replica| replica.member == *number);
         let has = replica.zip(dot).is_some_and(|(replica, dot)| replica.has_applied(dot));
         let name = explanation.names.iter().find(|(member, _)| member == number);
         (!has).then(|| name.map_or_else(|| format!("member {number}"), |(_, name)| name.clone()))
     };
-    explanation.owners.iter().filter_map(owner).collect()
+    explanation.owners.iter().filter_map(name_if_lagging).collect()
 }

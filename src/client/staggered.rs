@@ -1,7 +1,8 @@
-//! Parallel attempts at one thing; the first success counts.
+//! Staggered parallel attempts, of which the first success counts.
 //!
-//! Each starts when the one before has failed or has taken a while. So an attempt that hangs costs a pause, and does
-//! not use up the time of the others. Not here: the attempts themselves (`dial`, `pool`).
+//! Each attempt starts when the one before it has failed, or has run for a fixed delay. So an
+//! attempt that hangs costs only that delay, and does not use up the time of the others. Not here:
+//! the attempts themselves (`dial`, `pool`).
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -13,7 +14,7 @@ use crate::rt;
 
 type Attempt<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Attempts that start one after the other and then run side by side.
+/// Attempts that start one after the other and then run concurrently.
 pub(super) struct Staggered<'a, T> {
     waiting: VecDeque<Attempt<'a, T>>,
     running: Vec<Attempt<'a, T>>,
@@ -21,7 +22,8 @@ pub(super) struct Staggered<'a, T> {
 }
 
 impl<'a, T> Staggered<'a, T> {
-    /// No attempt runs before [`Staggered::next`]. `pause` is the time after which the next one starts as well.
+    /// Prepares the attempts; none runs before [`Staggered::next`] is called. `pause` is the delay
+    /// after which the next one starts, too.
     pub(super) fn new<A>(attempts: impl Iterator<Item = A>, pause: Duration) -> Self
     where
         A: Future<Output = T> + Send + 'a,
@@ -30,8 +32,9 @@ impl<'a, T> Staggered<'a, T> {
         Staggered { waiting, running: Vec::new(), pause }
     }
 
-    /// Starts one more attempt and waits until any of them ends. `None` when all have ended. Call it again if that one
-    /// failed; dropping this cancels the others.
+    /// Starts one more attempt and waits until any attempt ends. Returns `None` when all have
+    /// ended. Call it again if the result is a failure. Dropping `self` cancels the remaining
+    /// attempts.
     pub(super) async fn next(&mut self) -> Option<T> {
         loop {
             self.running.extend(self.waiting.pop_front());
@@ -49,7 +52,7 @@ impl<'a, T> Staggered<'a, T> {
     }
 }
 
-/// Waits until one of these ends, and removes it.
+/// Waits until one of the running attempts ends, and removes it.
 async fn first_of<T>(running: &mut Vec<Attempt<'_, T>>) -> T {
     poll_fn(|context| {
         for at in 0..running.len() {
