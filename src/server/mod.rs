@@ -43,15 +43,16 @@ pub use node::Node;
 
 // The types that the items above name, so that a program needs none of the internal modules.
 #[doc(inline)]
-pub use crate::{
-    control::ConfigError,
-    ring::NodeId,
-    storage::{
-        BackupError, BackupSummary, CheckReport, Damage, DirectoryError, Manifest, MetaFiles,
-        StoreError,
-    },
-    wire::HintStats,
+pub use crate::control::ConfigError;
+#[doc(inline)]
+pub use crate::ring::NodeId;
+#[doc(inline)]
+pub use crate::storage::{
+    BackupError, BackupSummary, CheckReport, Damage, DirectoryError, Manifest, MetaFiles,
+    StoreError,
 };
+#[doc(inline)]
+pub use crate::wire::HintStats;
 #[cfg(feature = "cli")]
 pub(crate) use shared::access::AUDIT_TARGET;
 
