@@ -1,0 +1,74 @@
+//! `apply`, `pause`, `resume`, `abort` and `force-epoch`: the commands that change the ring.
+
+use crate::cli::args::{ApplyArgs, ApplyChange, Common, ForceArgs, Joins, ResumeArgs};
+use crate::cli::connection::connect;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::ring_change::parse::{basis_of, leaves, weights, zones};
+use crate::cli::ring_change::send::{ask, change, print};
+use crate::wire::{ProposedChange, Question};
+
+/// Changes the ring.
+pub(crate) async fn apply(
+    common: &Common,
+    args: &ApplyArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let changes = requested_changes(&args.change)?;
+    let basis = basis_of(&args.plan, &changes)?.to_owned();
+    change(common, basis, changes, args.wait, output).await
+}
+
+/// Pauses rebalancing between two steps.
+pub(crate) async fn pause(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
+    change(common, String::new(), vec![ProposedChange::Pause], None, output).await
+}
+
+/// Resumes rebalancing.
+pub(crate) async fn resume(
+    common: &Common,
+    args: &ResumeArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    change(common, String::new(), vec![ProposedChange::Resume], args.wait, output).await
+}
+
+/// Cancels pending changes.
+pub(crate) async fn abort(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
+    change(common, String::new(), vec![ProposedChange::Abort], None, output).await
+}
+
+/// Continues without a majority.
+pub(crate) async fn force(
+    common: &Common,
+    args: &ForceArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    if !args.others_are_gone {
+        return Err(CliError::usage(
+            "members that are not in --left would be removed, with all data that only they have",
+            "make sure that they never run again, then add --others-are-gone",
+        ));
+    }
+    let client = connect(common).await?;
+    let changed = ask(&client, Question::Force { left: args.left.clone() }).await?;
+    print(None, &changed, output);
+    Ok(Exit::Ok)
+}
+
+fn requested_changes(change: &ApplyChange) -> Result<Vec<ProposedChange>, CliError> {
+    Ok(match change {
+        ApplyChange::Leave(args) => leaves(args),
+        ApplyChange::Replace { member, with, lost } => vec![ProposedChange::Replace {
+            member: member.clone(),
+            zone: None,
+            with: Some(with.clone()),
+            lost: *lost,
+        }],
+        ApplyChange::Weight(args) => weights(args)?,
+        ApplyChange::Zone(args) => zones(args)?,
+        ApplyChange::Rebalance => vec![ProposedChange::Rebalance],
+        ApplyChange::Joins { how } => vec![ProposedChange::Manual(*how == Joins::Manual)],
+    })
+}

@@ -1,0 +1,153 @@
+//! `bench`: measures reads and writes, with percentiles of the latency that a client sees.
+//!
+//! `pace` says when requests are due, `requests` makes them, `links` sends them to the `quickest` of the `routes` that the
+//! ring gives, and `drive` is the loop around them. `tally` counts the ends, and `report` prints them.
+//!
+//! Invariant: the client costs little beside the nodes: one thread, one poll, no task per request.
+
+mod completion;
+mod connection;
+mod event_loop;
+mod links;
+mod maintenance;
+mod report;
+mod requests;
+mod routes;
+mod schedule;
+mod selector;
+mod stats;
+mod timer;
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use self::event_loop::{EventLoop, Results};
+use self::links::Links;
+use self::requests::{Requests, millis};
+use self::routes::Routes;
+use self::schedule::Schedule;
+use self::stats::Stats;
+use crate::cli::args::{BenchArgs, Common, Format};
+use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::credentials::credentials;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::words::{count, grouped, size};
+use crate::key::Key;
+use crate::rt;
+use crate::server::raise_open_files_limit;
+use crate::wire::{Answer, Hello, Purpose, Question};
+
+/// The longest wait for a node to accept this client.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Added to the time that a node may take, so that its own report of a time-out still arrives.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
+
+/// Measures, and prints the results.
+pub(crate) async fn bench(
+    common: &Common,
+    args: &BenchArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    Key::new(&args.bucket, b"k")?;
+    raise_open_files_limit();
+    let routes = routes(common, args).await?;
+    let hello = Hello {
+        patience_ms: Some(millis(CONNECT_TIMEOUT)),
+        ..Hello::new(Purpose::Client { name: common.writer.clone() })
+    };
+    let patience = (common.timeout.min(CONNECT_TIMEOUT), common.timeout + TIMEOUT_MARGIN);
+    let connections = usize::from(args.connections);
+    let mut credentials = credentials(common)?;
+    if let Some(all) = credentials.take() {
+        let up = routes.nodes.iter().filter(|node| node.up);
+        let addrs: Vec<_> = up.flat_map(|node| node.addrs.iter().copied()).collect();
+        credentials = Some(all.accepted_by(&addrs, patience.0).await);
+    }
+    let opened = rt::blocking(move || {
+        let mut links = Links::new(routes, connections, (hello, credentials), patience)?;
+        links.open().map(|()| links)
+    });
+    let links = opened.await.map_err(|error| poll_error(&error))?;
+    let nodes = report_unreachable(&links, output)?;
+    if output.format == Format::Table {
+        output.print(describe_run(args, nodes));
+        output.flush();
+    }
+    let (requests, timeout) = (Requests::new(common, args), common.timeout);
+    let (rate, warm, length) = (args.rate, args.warm, args.seconds);
+    let places = u32::from(args.connections) * u32::from(args.in_flight);
+    let measured = rt::blocking(move || {
+        let start = Instant::now();
+        let pace = match rate {
+            Some(rate) => Schedule::open_loop(start, warm, length, rate),
+            None => Schedule::closed_loop(start, warm, length, places),
+        };
+        EventLoop { links, requests, pace, tally: Stats::new(timeout), timeout }.run()
+    });
+    let results: Results = measured.await.map_err(|error| poll_error(&error))?;
+    report::report(args, nodes, &results, output)
+}
+
+/// Asks for the ring, unless all requests go to the endpoints.
+async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, CliError> {
+    let client = connect(common).await?;
+    if args.endpoints_only {
+        let endpoints = common.endpoint.clone();
+        return rt::blocking(move || Routes::to_endpoints(&endpoints)).await;
+    }
+    let Answer::Ring(ring) = client.ask(Question::Ring).await? else { return Err(wrong_answer()) };
+    match client.ask(Question::Members).await? {
+        Answer::Members(members) => Ok(Routes::to_replicas(&ring, &members)),
+        _ => Err(wrong_answer()),
+    }
+}
+
+/// Tells which nodes are left out. Returns the number of those that take part, which must not be 0.
+fn report_unreachable(links: &Links, output: &mut Output) -> Result<usize, CliError> {
+    let (unreachable, reached) = links.unreachable();
+    let told = |(name, addr, why): &(String, String, String)| format!("{name} at {addr} ({why})");
+    if reached == 0 {
+        let nodes: Vec<String> = unreachable.iter().map(told).collect();
+        return Err(CliError::new(
+            Exit::Unreachable,
+            format!("this client reaches no member at its own address: {}", nodes.join(", ")),
+            "nothing was measured",
+            "send all requests to the nodes of --endpoint with --endpoints-only",
+        ));
+    }
+    for node in &unreachable {
+        output.note(&format!("{} is unreachable; other nodes get its requests", told(node)));
+    }
+    Ok(reached)
+}
+
+fn poll_error(error: &io::Error) -> CliError {
+    CliError::io("the benchmark could not use its sockets", error, "nothing was measured")
+}
+
+fn describe_run(args: &BenchArgs, nodes: usize) -> String {
+    let load = match args.rate {
+        Some(rate) => format!("{} per second", count(rate, "request", "requests")),
+        None => format!(
+            "{}, {} at once on each",
+            count(args.connections.into(), "connection", "connections"),
+            count(args.in_flight.into(), "request", "requests"),
+        ),
+    };
+    let keys = match args.zipf {
+        Some(theta) => format!("{} keys, zipfian {theta}", grouped(args.keys)),
+        None => count(args.keys, "key", "keys"),
+    };
+    format!(
+        "{load} · {} · {:.0} % reads at {}, writes at {}{} · values of {}, {keys} · {} s\n\n",
+        count(nodes as u64, "node", "nodes"),
+        args.read_share * 100.0,
+        args.read.read_level,
+        args.write.write_level,
+        if args.write.strict { " strict" } else { "" },
+        size(args.value_bytes.into()),
+        args.seconds.as_secs_f64(),
+    )
+}

@@ -1,0 +1,43 @@
+//! `delete`: deletes one key, the keys of a file, or all keys with a prefix.
+
+mod prefix;
+
+use self::prefix::delete_prefix;
+use crate::cli::args::{Common, DeleteArgs};
+use crate::cli::bulk;
+use crate::cli::connection::{connect, context_of, named_key};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::writes::{note_conflict, write};
+
+/// Deletes a key, or many.
+pub(crate) async fn delete(
+    common: &Common,
+    args: &DeleteArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    if let Some(path) = &args.lines {
+        return bulk::delete(common, args, bulk::LineSource::Path(path), output).await;
+    }
+    if let Some(prefix) = &args.prefix {
+        return delete_prefix(common, args, prefix, output).await;
+    }
+    let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
+    let key = named_key(&args.bucket, args.encoding, bytes)?;
+    let context = args.context.as_deref().map(context_of).transpose()?;
+    let client = connect(common).await?;
+    let mut request = client.delete(&key).level(args.level.write_level);
+    if args.level.strict {
+        request = request.strict();
+    }
+    if let Some(context) = context {
+        request = request.context(context);
+    }
+    if let Some(operation) = args.retry.retry {
+        request = request.retry(operation);
+    }
+    let done = write(&key, request, args.wait.stable(), output, "deleted").await?;
+    note_conflict(&key, &done, output);
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,90 @@
+//! `delete --prefix`: counts the keys first, and deletes those that it has counted.
+//!
+//! Invariant: nothing is deleted before a person or `--yes` agrees. A key that is written after the count stays.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufRead, BufWriter, IsTerminal, Seek, Write};
+
+use crate::cli::args::{Common, DeleteArgs, Format};
+use crate::cli::bulk::{self, LineSource};
+use crate::cli::connection::connect;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::key_pages::{KeyPages, PAGE_KEYS, no_space, progress};
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::cli::words::count;
+use crate::key::Key;
+use crate::shell;
+
+/// Deletes all keys of a bucket that begin alike.
+pub(crate) async fn delete_prefix(
+    common: &Common,
+    args: &DeleteArgs,
+    prefix: &OsStr,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let bucket = args.bucket.name();
+    Key::new(bucket, b"k")?;
+    if prefix.is_empty() {
+        // The lines name their bucket, but RINGDOVE_BUCKET would replace it.
+        let bucket = shell::option("-b", bucket);
+        return Err(CliError::usage(
+            "an empty prefix would delete every key of the bucket",
+            format!(
+                "if you mean that: ringdove keys {bucket} -o json | ringdove delete {bucket} --lines -"
+            ),
+        ));
+    }
+    let client = connect(common).await?;
+    let (bytes, from) = (prefix.as_encoded_bytes().to_vec(), String::new());
+    let mut pages = KeyPages::new(&client, Some(bucket.to_owned()), bytes, from)?;
+    let (keys, found) = collect(&mut pages, output).await?;
+    if found > 0 && !args.yes {
+        let found = format!(
+            "{} in bucket {bucket} with the prefix {}",
+            count(found, "key", "keys"),
+            shell::quote(prefix.as_encoded_bytes())
+        );
+        confirm(&found, output)?;
+    }
+    let exit = bulk::delete(common, args, LineSource::Listed(Box::new(keys)), output).await?;
+    pages.check("all keys that were found are deleted, as counted above")?;
+    Ok(exit)
+}
+
+/// Writes all keys into a temporary file, and counts them.
+async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), CliError> {
+    let file = tempfile::tempfile().map_err(|error| no_space(&error))?;
+    let (mut file, mut found, bar) = (BufWriter::new(file), 0, progress(output));
+    while let Some(keys) = pages.next(PAGE_KEYS).await? {
+        bar.set_position(pages.done());
+        for line in &keys {
+            file.write_all(render::key_json(line).as_bytes()).map_err(|error| no_space(&error))?;
+        }
+        found += keys.len() as u64;
+    }
+    bar.finish_and_clear();
+    let file = file.into_inner().map_err(io::IntoInnerError::into_error);
+    let rewound = file.and_then(|mut file| file.rewind().map(|()| file));
+    Ok((rewound.map_err(|error| no_space(&error))?, found))
+}
+
+/// Asks whether to go on.
+fn confirm(found: &str, output: &mut Output) -> Result<(), CliError> {
+    let refused = |what: String, next: &str| {
+        Err(CliError::new(Exit::Usage, what, "nothing was deleted", next))
+    };
+    let asks = output.reads_stdin && output.format == Format::Table && io::stdin().is_terminal();
+    if !asks {
+        return refused(format!("this would delete {found}"), "to delete them, add --yes");
+    }
+    output.say(&format!("This deletes {found}. Type yes to continue: "));
+    let mut answer = String::new();
+    let read = io::stdin().lock().read_line(&mut answer);
+    if read.is_ok() && answer.trim().eq_ignore_ascii_case("yes") {
+        return Ok(());
+    }
+    refused("the answer was not yes".to_owned(), "run the command again to delete them")
+}

@@ -1,0 +1,195 @@
+//! `demo --tour`: creates a conflict and resolves it, in a minute.
+//!
+//! Invariant: every command has an expected outcome, and the tour fails on any other: so its text matches the store's
+//! behaviour. It waits for conditions and for its reader, never for a fixed time.
+
+use std::io::BufRead;
+
+use super::Session;
+use super::verb::Verb;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::words::{list, wrapped};
+use crate::client::{Client, ClientOptions};
+use crate::rt;
+use crate::wire::{Answer, Question};
+
+/// A paragraph, then commands, each with its expected outcome.
+struct Step {
+    says: String,
+    types: Vec<(String, Exit)>,
+}
+
+/// The number of keys that the tour may try.
+const KEYS: usize = 200;
+
+pub(super) fn tour(session: &mut Session, terminal: bool) -> Result<Exit, CliError> {
+    let names = session.nodes.names();
+    if names.len() < 5 {
+        return Err(CliError::usage("the tour needs five nodes", "ringdove demo --tour"));
+    }
+    let (left, right) = names.split_at(2);
+    let (key, near) = straddling_key(session, left)?;
+    session.echo = true;
+    let width = session.output.width.min(90);
+    for step in steps(&key, &near, left, right) {
+        session.output.print(format!("\n{}", wrapped(&step.says, "# ", "# ", width)));
+        for (line, expected) in &step.types {
+            pause(session, terminal);
+            run(session, line, *expected)?;
+        }
+    }
+    session.output.print(format!("\n{}", wrapped(END, "# ", "# ", width)));
+    session.output.flush();
+    Ok(Exit::Ok)
+}
+
+const END: &str = "That was it: no write was lost on either side, no clock decided, and the store could \
+explain the conflict. `ringdove demo` starts the same five nodes with a prompt.";
+
+fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> {
+    let (a, c) = (&left[0], &right[0]);
+    let (here, there) = (left.join(","), right.join(","));
+    let (left, right) = (list(left), list(right));
+    let step = |says: String, types: &[(String, Exit)]| Step { says, types: types.to_vec() };
+    vec![
+        step(
+            "Five nodes run in this process, each with its own sockets and directory. They are equal: \
+             each takes reads and writes of every key."
+                .to_owned(),
+            &[("members".to_owned(), Exit::Ok)],
+        ),
+        step(
+            "Write a shopping cart. Three of the five nodes are replicas of the key, and `-w all` waits \
+             until all three have it on disk. Any node can answer a read."
+                .to_owned(),
+            &[
+                (format!("put {key} tea -w all @{a}"), Exit::Ok),
+                (format!("get {key} @{c}"), Exit::Ok),
+            ],
+        ),
+        step(
+            format!("Now the network splits: {left} cannot reach {right}."),
+            &[(format!("split {here} | {there}"), Exit::Ok)],
+        ),
+        step(
+            format!(
+                "Both sides still take writes. The left side has one replica, {near}. The other left \
+                 node keeps the write as a hint for an unreachable replica, and that counts. The right \
+                 side has the other two replicas."
+            ),
+            &[
+                (format!("put {key} 'tea, milk' @{a}"), Exit::Ok),
+                (format!("put {key} 'tea, bread' @{c}"), Exit::Ok),
+            ],
+        ),
+        step(
+            "A read needs a quorum: two of the three replicas. The right side has two and answers. The \
+             left side has one, so the read fails instead of returning a value that may be old. With \
+             `-r one` a single replica is enough."
+                .to_owned(),
+            &[
+                (format!("get {key} @{c}"), Exit::Ok),
+                (format!("get {key} @{a}"), Exit::LevelNotMet),
+                (format!("get {key} -r one @{a}"), Exit::Ok),
+            ],
+        ),
+        step(
+            "The network heals. Hints are delivered at once. Replicas also compare their data regularly, \
+             and copy the writes that they missed."
+                .to_owned(),
+            &[("heal".to_owned(), Exit::Ok)],
+        ),
+        step(
+            "Two people changed one cart, and neither had read the other's change. Dropping one of them \
+             by its clock time would lose data, so both are kept as siblings."
+                .to_owned(),
+            &[
+                (format!("get {key}"), Exit::Conflict),
+                ("siblings list".to_owned(), Exit::Ok),
+            ],
+        ),
+        step(
+            "`explain` shows the cause. Every value is stored with an ID (its dot) and with the IDs of \
+             the values that its writer had read."
+                .to_owned(),
+            &[(format!("explain {key}"), Exit::Ok)],
+        ),
+        step(
+            "Now one person reads both values and writes the merged cart. That replaces these two \
+             values, and no others."
+                .to_owned(),
+            &[
+                (format!("siblings resolve {key} --value 'tea, milk, bread'"), Exit::Ok),
+                (format!("get {key} -r all @{c}"), Exit::Ok),
+                ("siblings list".to_owned(), Exit::Ok),
+            ],
+        ),
+    ]
+}
+
+/// A key with exactly one replica on the left side, and that replica: so the two sides differ in the requests that they
+/// can answer. The choice of the key depends on the nodes' random IDs.
+fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), CliError> {
+    let addr = session.nodes.addr(0).to_string();
+    rt::block_on(async {
+        let client = Client::connect(&[addr], ClientOptions::default()).await?;
+        for nth in 1..=KEYS {
+            let key = format!("cart/{nth}");
+            let question =
+                Question::Explain { bucket: "default".to_owned(), key: key.clone().into_bytes() };
+            let Answer::Explain(explanation) = client.ask(question).await? else { break };
+            let replica = |name: &&String| {
+                let number = explanation.names.iter().find(|(_, other)| other == *name);
+                number.is_some_and(|(number, _)| explanation.owners.contains(number))
+            };
+            let replicas: Vec<&String> = left.iter().filter(replica).collect();
+            if let ([near], 3) = (replicas.as_slice(), explanation.owners.len()) {
+                return Ok((key, (*near).clone()));
+            }
+        }
+        Err(CliError::new(
+            Exit::Error,
+            format!("none of {KEYS} keys has exactly one replica among {}", list(left)),
+            "nothing was written",
+            "start the tour again: the nodes then get other random IDs",
+        ))
+    })
+}
+
+/// Types a line for the reader, and fails if its outcome is not the expected one.
+fn run(session: &mut Session, line: &str, expected: Exit) -> Result<(), CliError> {
+    let prompt = format!("{}> ", session.nodes.name(session.current));
+    let prompt = session.output.paint.dim(&prompt);
+    let typed = session.output.paint.bold(line);
+    session.output.print(format!("{prompt}{typed}\n"));
+    session.output.flush();
+    let ended = Verb::parse(line).and_then(|verb| session.act(&verb));
+    let exit = session.finish(ended);
+    if exit == expected {
+        return Ok(());
+    }
+    Err(CliError::new(
+        Exit::Error,
+        format!(
+            "the tour expected `{line}` to end with {}, not with {}",
+            expected.words(),
+            exit.words()
+        ),
+        "the tour ends here; its nodes and their data are removed",
+        "run it again; if it fails again, report it with the output above",
+    ))
+}
+
+/// On a terminal, waits until the reader presses Enter.
+fn pause(session: &mut Session, terminal: bool) {
+    if !terminal {
+        return;
+    }
+    let words = session.output.paint.dim("(press Enter) ");
+    session.output.print(words);
+    session.output.flush();
+    let mut line = String::new();
+    // At the end of the input, the tour continues at once.
+    let _ = std::io::stdin().lock().read_line(&mut line);
+}

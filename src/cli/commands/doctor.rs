@@ -1,0 +1,27 @@
+//! `doctor`: lists every problem of the cluster with its remedy.
+
+use crate::cli::args::{Common, DoctorArgs, Format};
+use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::wire::{Answer, Question};
+
+/// Shows every problem.
+pub(crate) async fn doctor(
+    common: &Common,
+    args: &DoctorArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let client = connect(common).await?;
+    let Answer::Doctor(findings) = client.ask(Question::Doctor).await? else {
+        return Err(wrong_answer());
+    };
+    output.advise(&match output.format {
+        Format::Table => render::doctor_text(&findings, output.width, output.paint),
+        Format::Json => render::json_line(&findings),
+    });
+    let bad = findings.iter().any(|finding| finding.grade == "bad");
+    Ok(if args.check && bad { Exit::Degraded } else { Exit::Ok })
+}

@@ -1,0 +1,91 @@
+//! `export`: every key with all its values and contexts, a line of JSON each.
+//!
+//! ```text
+//! pages of keys ─▶ pipe ─▶ reads, many at once ─▶ lines, in the order of the ring
+//! ```
+//!
+//! Invariant: values in conflict stay apart. An export that stops names the cursor from which another one continues; it may
+//! repeat some keys, and leaves out none.
+
+use std::io::{BufWriter, PipeWriter, Write};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::cli::args::{Common, ExportArgs};
+use crate::cli::connection::connect;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::key_pages::{KeyPages, PAGE_KEYS};
+use crate::cli::output::Output;
+use crate::cli::{bulk, render};
+use crate::key::Key;
+use crate::rt;
+
+/// The cursor of each page, and the line with which it begins.
+type PageCursors = Arc<Mutex<Vec<(u64, String)>>>;
+
+/// Prints all keys with their values.
+pub(crate) async fn export(
+    common: &Common,
+    args: &ExportArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let bucket = args.bucket.clone();
+    if let Some(bucket) = &bucket {
+        Key::new(bucket, b"k")?;
+    }
+    let client = connect(common).await?;
+    let prefix = args.prefix.as_encoded_bytes().to_vec();
+    let from = args.from.map_or_else(String::new, |from| from.to_string());
+    let pages = KeyPages::new(&client, bucket, prefix, from)?;
+    let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was exported");
+    let (keys, pipe) = std::io::pipe().map_err(no_pipe)?;
+    let marks = PageCursors::default();
+    let listing = {
+        let marks = Arc::clone(&marks);
+        std::thread::spawn(move || rt::block_on(list(pages, pipe, &marks)))
+    };
+    let (ended, left) = bulk::export(common, args, Box::new(keys), output).await;
+    if output.is_closed() {
+        return Ok(Exit::Ok);
+    }
+    let whole = matches!(ended, Ok(exit) if exit != Exit::Interrupted);
+    let ended = match ended {
+        // The list has ended, with or without an error.
+        Ok(exit) if whole => match listing.join() {
+            Ok(listed) => listed.map(|()| exit),
+            Err(panic) => std::panic::resume_unwind(panic),
+        },
+        ended => ended,
+    };
+    if !whole || ended.as_ref().is_err_and(|trouble| trouble.exit != Exit::LevelNotMet) {
+        let marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, cursor)) = marks.iter().rev().find(|(first, _)| *first <= left) {
+            output.note(&format!(
+                "to continue this export, add --from {cursor} and append to its file"
+            ));
+        }
+    }
+    ended
+}
+
+/// Writes the keys of all pages into a pipe, until its other end is closed.
+async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &PageCursors) -> Result<(), CliError> {
+    let (mut pipe, mut next) = (BufWriter::new(pipe), 1);
+    loop {
+        if let Some(cursor) = pages.cursor().filter(|cursor| !cursor.is_empty()) {
+            let mut marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
+            marks.push((next, cursor.to_owned()));
+        }
+        let Some(keys) = pages.next(PAGE_KEYS).await? else { break };
+        for line in &keys {
+            if pipe.write_all(render::key_json(line).as_bytes()).is_err() {
+                return Ok(());
+            }
+        }
+        next += keys.len() as u64;
+        if pipe.flush().is_err() {
+            return Ok(());
+        }
+    }
+    pages.check("all keys that were found are exported")
+}

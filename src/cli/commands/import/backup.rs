@@ -1,0 +1,83 @@
+//! `import` of a backup: its keys take the same way into a cluster as the lines of an export.
+//!
+//! ```text
+//! backup ─▶ a line of JSON for each key ─▶ pipe ─▶ `lines::import`
+//! ```
+//!
+//! So siblings stay siblings, TTLs go on, expired values are left out, and a second import doubles nothing.
+//!
+//! Invariant: the backup is checked before anything is sent, and is not changed.
+
+use std::io::{BufWriter, PipeWriter, Write};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use crate::causality::as_shown;
+use crate::cli::args::{Common, ImportArgs};
+use crate::cli::backup_errors::{BackupOperation, failed, unusable};
+use crate::cli::bulk::{self, LineSource};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::client::GetResponse;
+use crate::rt;
+use crate::server::verify_backup;
+use crate::storage::{BackupError, read_entries};
+use crate::wire::{GetReply, Source};
+
+/// Writes every value of a backup to a cluster.
+pub(super) async fn import_backup(
+    common: &Common,
+    args: &ImportArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let backup = args.source.clone();
+    let verified = rt::blocking(move || verify_backup(&backup)).await;
+    let (checked, coverage) = verified.map_err(|why| failed(&why, BackupOperation::Import))?;
+    let Some(coverage) = coverage else {
+        return Err(unusable(&checked, &args.source, BackupOperation::Import, output));
+    };
+    for line in render::coverage_text(coverage.share, coverage.catching_up).lines() {
+        output.note(line);
+    }
+    let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was imported");
+    let (text, pipe) = std::io::pipe().map_err(no_pipe)?;
+    let (backup, shards) = (args.source.clone(), checked.logs.len());
+    let reader = rt::spawn(rt::blocking(move || write_lines(&backup, shards, pipe)));
+    let exit = bulk::import(common, args, LineSource::Listed(Box::new(text)), output).await?;
+    if exit != Exit::Interrupted {
+        reader.await.map_err(|why| {
+            let mut trouble = failed(&why, BackupOperation::Import);
+            trouble.state = "only the keys that are counted above were imported".to_owned();
+            trouble
+        })?;
+    }
+    Ok(exit)
+}
+
+/// Writes a line for each key that has a value, until the other end of the pipe is closed. Blocks.
+fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), BackupError> {
+    let mut pipe = BufWriter::new(pipe);
+    read_entries(backup, shards, |key, entry| {
+        // Expired values are among them, so that the import counts them.
+        let values = as_shown(entry.values().to_vec(), entry.renewals());
+        if values.is_empty() {
+            return ControlFlow::Continue(());
+        }
+        // Contexts are valid only in the cluster that made them, and an import ignores them.
+        let (context, source) = (bytes::Bytes::new(), Source::Owners);
+        let got = GetResponse::from(GetReply {
+            values,
+            omitted: 0,
+            context,
+            answered: 1,
+            needed: 1,
+            source,
+        });
+        match pipe.write_all(render::get_json(&key, &got).as_bytes()) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    })
+}

@@ -1,0 +1,242 @@
+//! `import` of a data directory: writes its values to a cluster.
+//!
+//! A node that ran alone joins a cluster with an empty directory; this brings the data of its old one. Each value is
+//! written as a concurrent one, so it replaces nothing, and with the operation ID of its first write, so repeated
+//! imports never duplicate it.
+//!
+//! Invariant: the old directory is not changed. Not here: deletes, which a node that ran alone never had to send.
+
+mod backup;
+
+use std::path::Path;
+use std::time::Duration;
+
+use async_channel::{Receiver, Sender};
+use serde::Serialize;
+
+use self::backup::import_backup;
+use crate::causality::{Value, as_shown};
+use crate::cli::args::{Common, Format, ImportArgs, WriteArgs};
+use crate::cli::bulk;
+use crate::cli::connection::connect;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::expiry::{self, Expiry};
+use crate::cli::output::Output;
+use crate::cli::render::json_line;
+use crate::cli::words::{count, grouped};
+use crate::client::{Client, ClientError};
+use crate::key::Key;
+use crate::rt;
+use crate::server::{is_backup, ran_alone};
+use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
+use crate::wire::{Basis, Message};
+
+/// The number of writes in progress at once, and of values read ahead.
+const IN_FLIGHT: usize = 16;
+/// The number of attempts at a write that may succeed later, and the first pause between them.
+const ATTEMPTS_MAX: u32 = 6;
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+/// The number of failed values that are named one by one.
+const NAMED_MAX: usize = 20;
+
+/// A value of the old directory, or the reason why it cannot be read.
+type StoredValue = Result<(Key, Value), String>;
+
+/// The outcome of all writes.
+#[derive(Debug, Default, Serialize)]
+struct Summary {
+    /// Values that are in the cluster.
+    imported: u64,
+    /// Values that are not in the cluster, or may not be.
+    failed: u64,
+    /// Values that were left out because they had expired.
+    expired: u64,
+    /// The reasons for the first failures.
+    problems: Vec<String>,
+}
+
+/// Writes every value of a directory, or of a file.
+pub(crate) async fn import(
+    common: &Common,
+    args: &ImportArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    if !args.source.is_dir() {
+        return bulk::import(common, args, bulk::LineSource::Path(&args.source), output).await;
+    }
+    if is_backup(&args.source) {
+        return import_backup(common, args, output).await;
+    }
+    if args.skip_existing || args.from_line.is_some() {
+        return Err(CliError::usage(
+            "--skip-existing and --from-line are for files, and this is a directory",
+            "leave them out; an import of a directory that is repeated doubles no value",
+        ));
+    }
+    let client = connect(common).await?;
+    let (values, to_do) = async_channel::bounded(IN_FLIGHT);
+    let directory = args.source.clone();
+    let reader = rt::spawn(rt::blocking(move || read(&directory, &values)));
+    let write = |_| rt::spawn(write(client.clone(), to_do.clone(), args.level));
+    let writers: Vec<_> = (0..IN_FLIGHT).map(write).collect();
+    drop(to_do);
+    let mut summary = Summary::default();
+    for writer in writers {
+        let part = writer.await;
+        summary.imported += part.imported;
+        summary.failed += part.failed;
+        summary.expired += part.expired;
+        summary.problems.extend(part.problems);
+    }
+    reader.await?;
+    summary.problems.truncate(NAMED_MAX);
+    for problem in &summary.problems {
+        output.say(&format!("{problem}\n"));
+    }
+    let expired = match summary.expired {
+        0 => String::new(),
+        some => format!(", {} expired", grouped(some)),
+    };
+    match output.format {
+        Format::Json => output.print(json_line(&summary)),
+        Format::Table => output.print(format!(
+            "{} imported from {}, {} failed{expired}\n",
+            count(summary.imported, "value", "values"),
+            args.source.display(),
+            grouped(summary.failed),
+        )),
+    }
+    if summary.failed == 0 {
+        return Ok(Exit::Ok);
+    }
+    Err(CliError::new(
+        Exit::Error,
+        format!("{} not imported", count(summary.failed, "value was", "values were")),
+        "the old directory is unchanged",
+        "run the same command again: values that were imported are not doubled",
+    ))
+}
+
+/// Reads all values of the directory, until the channel closes. Blocks.
+fn read(directory: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> {
+    let shard = |number: u32| directory.join(format!("shard-{number}"));
+    if !shard(0).is_dir() {
+        return Err(CliError::usage(
+            format!("{} is not the data directory of a node", directory.display()),
+            "name the directory that its --data was, with node.note and shard-0 in it",
+        ));
+    }
+    // Holds the lock until all is read, so that no node starts on the directory meanwhile.
+    let notes = MetaFiles::open(directory).map_err(|why| refused(directory, &why))?;
+    if !ran_alone(&notes).map_err(|why| refused(directory, &why))? {
+        return Err(CliError::usage(
+            format!("{} is from a node that was in a cluster with others", directory.display()),
+            "start that node with --restored instead: so it rejoins, and deleted values stay deleted",
+        ));
+    }
+    for dir in (0..).map(shard).take_while(|dir| dir.is_dir()) {
+        read_shard(&dir, values)?;
+    }
+    Ok(())
+}
+
+fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> {
+    let disk = RealDisk::open(dir).map_err(|why| refused(dir, &why))?;
+    let (mut store, _) = Store::open(disk, Options::default()).map_err(|why| refused(dir, &why))?;
+    let slots: Vec<_> = store.occupied().collect();
+    for slot in slots {
+        let of_key = |((_, key), entry): (_, crate::causality::Entry<_>)| {
+            (Key::clone(&key), entry.values().to_vec(), entry.renewals().clone())
+        };
+        let entries: Vec<_> = store.walk(slot, None).map(of_key).collect();
+        for (key, places, renewals) in entries {
+            let (mut read, mut unreadable) = (Vec::new(), Vec::new());
+            for (dot, place) in places {
+                match store.read(place) {
+                    Ok(ReadResult::Now(value)) => read.push((dot, value)),
+                    Ok(ReadResult::Later(_)) => unreadable.push(format!("{key}: not readable now")),
+                    Err(why) => unreadable.push(format!("{key}: {why}")),
+                }
+            }
+            // A value's own deadline no longer counts once its TTL was changed.
+            let shown = as_shown(read, &renewals).into_iter();
+            let shown = shown.map(|(_, value)| Ok((key.clone(), value)));
+            for value in shown.chain(unreadable.into_iter().map(Err)) {
+                if values.send_blocking(value).is_err() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
+    let damaged = why.downcast_ref::<StoreError>();
+    let next = match damaged {
+        Some(StoreError::Damaged { .. }) => {
+            "recover it first: start a node on it with --salvage, then stop that node"
+        }
+        _ => "if a node runs on it, stop that node, and move the directory away",
+    };
+    CliError::new(Exit::Error, format!("{}: {why}", dir.display()), "it is unchanged", next)
+}
+
+/// Writes values until there are no more.
+async fn write(client: Client, values: Receiver<StoredValue>, level: WriteArgs) -> Summary {
+    let mut summary = Summary::default();
+    while let Ok(value) = values.recv().await {
+        let written = match value {
+            Ok((key, value)) => write_one(&client, &key, &value, level)
+                .await
+                .map_err(|error| format!("{key}: {}", error.what())),
+            Err(why) => Err(why),
+        };
+        match written {
+            Ok(Imported::Written) => summary.imported += 1,
+            Ok(Imported::Expired) => summary.expired += 1,
+            Err(why) => {
+                summary.failed += 1;
+                if summary.problems.len() < NAMED_MAX {
+                    summary.problems.push(why);
+                }
+            }
+        }
+    }
+    summary
+}
+
+/// What became of a value that did not fail.
+enum Imported {
+    Written,
+    Expired,
+}
+
+async fn write_one(
+    client: &Client,
+    key: &Key,
+    value: &Value,
+    level: WriteArgs,
+) -> Result<Imported, ClientError> {
+    let mut put = client.put(key, value.bytes.clone()).basis(Basis::Blind);
+    put = put.level(level.write_level);
+    if level.strict {
+        put = put.strict();
+    }
+    let mut message = put.retry(value.meta.operation).into_message();
+    if let Message::Put(put) = &mut message {
+        put.writer.clone_from(&value.meta.writer);
+    }
+    let expiry = value.meta.expires_at().map(Expiry::At);
+    let (mut pause, mut tries) = (FIRST_BACKOFF, 0);
+    while let Some(attempt) = expiry::attempt(&message, expiry) {
+        tries += 1;
+        match client.submit(attempt).await {
+            Err(error) if error.retryable() && tries < ATTEMPTS_MAX => rt::sleep(pause).await,
+            ended => return ended.map(|_| Imported::Written),
+        }
+        pause *= 2;
+    }
+    Ok(Imported::Expired)
+}

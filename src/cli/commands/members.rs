@@ -1,0 +1,22 @@
+//! `members`: lists the members of the cluster with their states.
+
+use crate::cli::args::{Common, Format};
+use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::wire::{Answer, Question};
+
+/// Shows the members of the cluster.
+pub(crate) async fn members(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
+    let client = connect(common).await?;
+    let Answer::Members(members) = client.ask(Question::Members).await? else {
+        return Err(wrong_answer());
+    };
+    output.advise(&match output.format {
+        Format::Table => render::members_text(&members, output.width, output.paint),
+        Format::Json => render::json_line(&members),
+    });
+    Ok(Exit::Ok)
+}

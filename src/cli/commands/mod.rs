@@ -1,0 +1,85 @@
+//! The commands: one file or folder for each command, or for a family of commands.
+//!
+//! Invariant: no command uses another, except that the demo runs them all through `dispatch`. Code
+//! that several commands need is in the modules beside this folder.
+
+mod apply;
+mod backup;
+mod bench;
+mod delete;
+mod demo;
+mod doctor;
+mod explain;
+mod export;
+mod get;
+mod import;
+mod inspect;
+mod keys;
+mod manual;
+mod members;
+mod plan;
+mod put;
+mod ring;
+mod secret;
+mod siblings;
+mod start;
+mod status;
+
+use super::args::{Command, Common};
+use super::error::CliError;
+use super::exit::Exit;
+use super::output::Output;
+use crate::rt;
+
+/// Runs a command.
+pub(super) fn run(
+    common: &Common,
+    command: &Command,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    match command {
+        Command::Start(args) => start::start(common, args, output),
+        Command::Demo(args) => demo::demo(common, args, output),
+        asking => rt::block_on(dispatch(common, asking, output)),
+    }
+}
+
+/// The commands that ask a node, shared by the demo's prompt and the command line.
+async fn dispatch(
+    common: &Common,
+    command: &Command,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    match command {
+        Command::Get(args) => get::get(common, args, output).await,
+        Command::Put(args) => put::put(common, args, output).await,
+        Command::Delete(args) => delete::delete(common, args, output).await,
+        Command::Keys(args) => keys::keys(common, args, output).await,
+        Command::Export(args) => export::export(common, args, output).await,
+        Command::Siblings(args) => siblings::siblings(common, args, output).await,
+        Command::Explain(args) => explain::explain(common, args, output).await,
+        Command::Status(args) => status::status(common, args, output).await,
+        Command::Members(_) => members::members(common, output).await,
+        Command::Ring(args) => ring::ring(common, args, output).await,
+        Command::Doctor(args) => doctor::doctor(common, args, output).await,
+        Command::Plan(args) => plan::plan(common, args, output).await,
+        Command::Apply(args) => apply::apply(common, args, output).await,
+        Command::Pause(_) => apply::pause(common, output).await,
+        Command::Resume(args) => apply::resume(common, args, output).await,
+        Command::Abort(_) => apply::abort(common, output).await,
+        Command::ForceEpoch(args) => apply::force(common, args, output).await,
+        Command::Bench(args) => bench::bench(common, args, output).await,
+        Command::Secret(args) => secret::secret(common, args, output),
+        Command::Token(args) => secret::tokens(common, args, output).await,
+        Command::Backup(args) => backup::back_up(args, output),
+        Command::Verify(args) => backup::verify(args, output),
+        Command::Restore(args) => backup::restore(args, output),
+        Command::Manual(args) => manual::manual(args, output),
+        Command::Inspect(args) => inspect::inspect(args, output),
+        Command::Import(args) => import::import(common, args, output).await,
+        Command::Demo(_) | Command::Start(_) => Err(CliError::usage(
+            "the demo cannot start another node",
+            "run `ringdove start` in another terminal",
+        )),
+    }
+}

@@ -1,0 +1,133 @@
+//! `plan`: the outcome of a ring change before it is made.
+
+use crate::cli::args::{Common, Format, PlanArgs, PlanChange};
+use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::cli::ring_change::parse::{leaves, weights, zones};
+use crate::client::Client;
+use crate::shell;
+use crate::wire::{Answer, PlanInfo, ProposedChange, Question};
+
+/// Asks for the plan of a change, and shows it.
+pub(crate) async fn plan(
+    common: &Common,
+    args: &PlanArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let changes = requested_changes(&args.change)?;
+    let client = connect(common).await?;
+    let question = Question::Plan { changes: changes.clone() };
+    let Answer::Plan(plan) = client.ask(question).await? else { return Err(wrong_answer()) };
+    let id = render::plan_id(&plan.basis, &changes);
+    let bytes = match args.data {
+        Some(bytes) => Some(bytes),
+        None => data_bytes(&client).await?,
+    };
+    let volume = render::Volume { bytes, per_second: args.rate };
+    output.advise(&match output.format {
+        Format::Table => {
+            let does = how_to_apply(&id, &plan, &args.change);
+            render::plan_text(&plan, &id, volume, &does, output.width, output.paint)
+        }
+        Format::Json => render::plan_json(&plan, &id, volume),
+    });
+    Ok(Exit::Ok)
+}
+
+/// The size of one copy of all data in bytes, as the members count it; `None` while there is none. If a member is down,
+/// another replica is counted.
+async fn data_bytes(client: &Client) -> Result<Option<u64>, CliError> {
+    match client.ask(Question::Status).await? {
+        Answer::Status(status) => Ok((status.bytes > 0).then_some(status.bytes)),
+        _ => Err(wrong_answer()),
+    }
+}
+
+fn requested_changes(change: &PlanChange) -> Result<Vec<ProposedChange>, CliError> {
+    Ok(match change {
+        PlanChange::Join { nodes, zone, weight } => {
+            let join = || ProposedChange::Join { zone: zone.clone(), weight: *weight };
+            std::iter::repeat_with(join).take(usize::from(*nodes)).collect()
+        }
+        PlanChange::Leave(args) => leaves(args),
+        PlanChange::Replace { member, with, zone, lost } => vec![ProposedChange::Replace {
+            member: member.clone(),
+            // An existing member keeps its zone, and the environment variable may be meant for other plans.
+            zone: zone.clone().filter(|_| with.is_none()),
+            with: with.clone(),
+            lost: *lost,
+        }],
+        PlanChange::Weight(args) => weights(args)?,
+        PlanChange::Zone(args) => zones(args)?,
+        PlanChange::Rebalance => vec![ProposedChange::Rebalance],
+    })
+}
+
+/// The command, or the steps, that carry out a plan.
+fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
+    let apply = |change: &str, lost: bool, words: &[String]| {
+        let words = arguments(words);
+        let lost = if lost { " --lost" } else { "" };
+        format!("To apply: ringdove apply --plan {id} {change}{lost}{words}")
+    };
+    match change {
+        PlanChange::Join { weight, .. } => join_steps(plan, *weight),
+        PlanChange::Leave(args) => apply("leave", args.lost, &args.members),
+        PlanChange::Replace { member, with: Some(with), lost, .. } => {
+            apply("replace", *lost, &[member.clone(), with.clone()])
+        }
+        PlanChange::Replace { member, with: None, lost, .. } => replace_steps(plan, member, *lost),
+        PlanChange::Weight(args) => apply("weight", false, &args.weights),
+        PlanChange::Zone(args) => apply("zone", false, &args.zones),
+        PlanChange::Rebalance => apply("rebalance", false, &[]),
+    }
+}
+
+/// The last arguments of a command, each after a space.
+fn arguments(words: &[String]) -> String {
+    let separator = if words.iter().any(|word| word.starts_with('-')) { " --" } else { "" };
+    words.iter().fold(separator.to_owned(), |all, word| format!("{all} {}", shell::quote(word)))
+}
+
+/// How to start a new node, so that it is in the zone of the plan.
+fn start_command(plan: &PlanInfo) -> String {
+    let new = plan.members.iter().find(|member| member.fate == "joins");
+    let zone = new.map_or("", |new| &new.zone);
+    let zone = if zone.is_empty() {
+        String::new()
+    } else {
+        format!("{} and ", shell::option("--zone", zone))
+    };
+    format!("with {zone}a member's address as its seed")
+}
+
+fn join_steps(plan: &PlanInfo, weight: u32) -> String {
+    let mut text =
+        format!("To apply, start each node {}. It joins by itself.", start_command(plan));
+    if weight > 1 {
+        text.push_str(&format!(
+            "\nIt joins with a weight of 1. Then: ringdove apply weight NODE {weight}"
+        ));
+    }
+    if plan.manual {
+        text.push_str("\nJoins are manual: it gets no data until `ringdove apply rebalance`.");
+    }
+    text
+}
+
+/// Joins must be manual meanwhile: otherwise the new node gets a share of its own first, and data move twice.
+fn replace_steps(plan: &PlanInfo, member: &str, lost: bool) -> String {
+    let lost = if lost { " --lost" } else { "" };
+    let replace = format!("ringdove apply replace{lost}{} NEW", arguments(&[member.to_owned()]));
+    let start = format!("start the new node {}", start_command(plan));
+    if plan.manual {
+        return format!("To apply:\n  {start}\n  {replace}");
+    }
+    format!(
+        "To apply, copying data only once:\n  ringdove apply joins manual\n  {start}\n  {replace}\n  \
+         ringdove apply joins automatic"
+    )
+}

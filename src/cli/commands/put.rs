@@ -1,0 +1,43 @@
+//! `put`: writes a value to one key, or to each key of a file.
+
+use crate::cli::args::{Common, PutArgs};
+use crate::cli::bulk;
+use crate::cli::connection::{connect, context_of, named_key};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::writes::{note_conflict, value_of, write};
+
+/// Writes a key, or many.
+pub(crate) async fn put(
+    common: &Common,
+    args: &PutArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    if let Some(path) = &args.lines {
+        return bulk::put(common, args, path, output).await;
+    }
+    let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
+    let key = named_key(&args.bucket, args.encoding, bytes)?;
+    let context = args.context.as_deref().map(context_of).transpose()?;
+    let value = value_of(args.value.as_deref().unwrap_or_default(), output)?;
+    let client = connect(common).await?;
+    let mut request = client.put(&key, value).level(args.level.write_level);
+    if args.level.strict {
+        request = request.strict();
+    }
+    request = match context {
+        Some(context) => request.context(context),
+        None if args.blind => request.blind(),
+        None => request,
+    };
+    if let Some(ttl) = args.ttl {
+        request = request.ttl(ttl);
+    }
+    if let Some(operation) = args.retry.retry {
+        request = request.retry(operation);
+    }
+    let done = write(&key, request, args.wait.stable(), output, "written").await?;
+    note_conflict(&key, &done, output);
+    Ok(Exit::Ok)
+}

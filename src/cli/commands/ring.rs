@@ -1,0 +1,27 @@
+//! `ring`: shows how the partitions are spread over the members.
+
+use crate::cli::args::{Common, Format, RingArgs};
+use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::wire::{Answer, Question};
+
+/// Shows the partitions of the cluster.
+pub(crate) async fn ring(
+    common: &Common,
+    args: &RingArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let client = connect(common).await?;
+    let Answer::Ring(ring) = client.ask(Question::Ring).await? else {
+        return Err(wrong_answer());
+    };
+    output.advise(&match output.format {
+        Format::Table if args.all => render::partitions_text(&ring),
+        Format::Table => render::ring_text(&ring, output.width, output.paint),
+        Format::Json => render::json_line(&ring),
+    });
+    Ok(Exit::Ok)
+}

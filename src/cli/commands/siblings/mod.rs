@@ -1,0 +1,93 @@
+//! `siblings list`, `show` and `resolve`: the commands about keys with conflicting values.
+
+mod resolve;
+
+use self::resolve::resolve;
+use crate::cli::args::{Common, Format, KeyArgs, ReadArgs, SiblingsArgs, SiblingsCommand};
+use crate::cli::connection::{connect, key_of, member_names, wrong_answer};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::reads::{not_found, note_omitted};
+use crate::cli::render::{self, NumberedValues};
+use crate::cli::words;
+use crate::key::Key;
+use crate::wire::{Answer, Question};
+
+/// Runs a command about siblings.
+pub(crate) async fn siblings(
+    common: &Common,
+    args: &SiblingsArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    match &args.command {
+        SiblingsCommand::List { bucket, limit } => {
+            list(common, bucket.clone(), *limit, output).await
+        }
+        SiblingsCommand::Show { key, level } => show_one(common, key, level, output).await,
+        SiblingsCommand::Resolve(args) => resolve(common, args, output).await,
+    }
+}
+
+async fn list(
+    common: &Common,
+    bucket: Option<String>,
+    limit: u32,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    if let Some(bucket) = &bucket {
+        Key::new(bucket, b"k")?;
+    }
+    let client = connect(common).await?;
+    let Answer::Siblings(found) = client.ask(Question::Siblings { bucket, limit }).await? else {
+        return Err(wrong_answer());
+    };
+    output.print(match output.format {
+        Format::Table => {
+            render::siblings_text(&found, output.paint, |it| output.advice.complete(it))
+        }
+        Format::Json => render::siblings_json(&found),
+    });
+    if output.format == Format::Json && !found.missing.is_empty() {
+        let missing = words::list(&found.missing);
+        output.note(&format!("no answer from {missing}, so some keys may be missing"));
+    }
+    Ok(Exit::Ok)
+}
+
+async fn show_one(
+    common: &Common,
+    key: &KeyArgs,
+    level: &ReadArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let key = key_of(key)?;
+    let client = connect(common).await?;
+    let got = client.get(&key).level(level.read_level).await?;
+    if output.format == Format::Json {
+        output.print(render::get_json(&key, &got));
+        return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
+    }
+    if got.is_missing() {
+        return Err(not_found(&key, &got));
+    }
+    let names = member_names(&client).await;
+    let all = got.values.len() + usize::from(got.omitted);
+    let heading = match all {
+        1 => format!("{key} has one value and no conflict.\n\n"),
+        _ => format!("{key} has {all} conflicting values.\n\n"),
+    };
+    output.print(heading);
+    let width = output.width.saturating_sub(10);
+    for line in render::siblings_lines(&NumberedValues::of(&got), &names, width, output.paint) {
+        output.print(format!("  {line}\n"));
+    }
+    if all > 1 {
+        let resolve =
+            |flags| output.advice.complete(&render::key_command("siblings resolve", &key, flags));
+        let commands = ["--pick 1", "--value MERGED", "--edit"].map(resolve);
+        output.print(format!("\nnext:  {}\n", commands.join("\n       ")));
+    }
+    note_omitted(&got, output);
+    Ok(Exit::Ok)
+}

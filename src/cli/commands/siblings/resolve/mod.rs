@@ -1,0 +1,452 @@
+//! `siblings resolve`: replaces conflicting values by one.
+//!
+//! The new value is picked, typed, merged (`union`) or edited (`blocks`, `editor`). Merging and editing look for the
+//! common ancestor (`ancestor`) before they read, because a read repairs the very replica that may still have it.
+//!
+//! Invariant: the write replaces exactly the values that were read, so a value that came meanwhile stays and is
+//! reported. If merging fails or the text is not edited, nothing is written.
+
+mod ancestor;
+mod blocks;
+mod editor;
+mod json;
+mod ttl;
+mod union;
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use self::ancestor::{Ancestor, ancestor};
+use self::blocks::{Blocks, Edited, Side};
+use self::editor::{Draft, editor};
+use self::json::Json;
+use self::union::{Conflict, union};
+use crate::cli::args::{Common, MergeKind, ResolveArgs};
+use crate::cli::connection::{connect, key_of, member_names};
+use crate::cli::error::{self, CliError};
+use crate::cli::exit::Exit;
+use crate::cli::expiry::Expiry;
+use crate::cli::input::{file_bytes, not_text};
+use crate::cli::output::Output;
+use crate::cli::reads::{not_found, note_omitted};
+use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
+use crate::cli::words::{self, count};
+use crate::cli::writes::{check_value, value_of, write};
+use crate::client::{Client, GetResponse, PutResponse};
+use crate::key::{Key, VALUE_BYTES_MAX};
+use crate::shell;
+use crate::text::{self, NotText};
+use crate::wire::{Answer, Explanation, Question};
+
+/// The most conflicts that are reported one by one.
+const CONFLICTS_REPORTED_MAX: usize = 20;
+
+/// Replaces exactly the values that were read by one new value.
+pub(super) async fn resolve(
+    common: &Common,
+    args: &ResolveArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let key = key_of(&args.key)?;
+    let written = args.value.as_deref().map(|typed| value_of(typed, output)).transpose()?;
+    let given = args.base.as_deref().map(base_of).transpose()?;
+    let edits = match &args.edited {
+        Some(path) => Some(Edits::In(path.clone())),
+        None => args.edit.then(|| editor_for(output).map(Edits::With)).transpose()?,
+    };
+    let client = connect(common).await?;
+    let merges = args.merge.is_some() || args.edit;
+    let explanation = if merges && given.is_none() { explained(&client, &key).await } else { None };
+    let got = client.get(&key).level(args.read.read_level).await?;
+    if got.is_missing() {
+        return Err(not_found(&key, &got));
+    }
+    let shown = NumberedValues::of(&got);
+    let picked = args.pick.as_deref().map(|pick| picked(&key, &got, &shown, pick)).transpose()?;
+    if written.is_none() && !got.is_conflict() {
+        output.note(&format!("{key} has one value already; nothing was written"));
+        return Ok(Exit::Ok);
+    }
+    note_omitted(&got, output);
+    let mut draft = None;
+    let value = if let Some(value) = written {
+        value
+    } else if let Some(index) = picked {
+        shown.values[index].bytes.clone()
+    } else if shown.values.len() == 1 {
+        // The other values did not fit into the answer.
+        return Err(too_large_to_merge(&key));
+    } else {
+        let base = match given {
+            Some(text) => {
+                let bytes = with_line_ends_of(&shown, text).into();
+                Some(Base { label: "the common ancestor, as given".to_owned(), bytes })
+            }
+            None if merges => known_base(explanation.as_ref(), &shown, output),
+            None => None,
+        };
+        match (args.merge, edits) {
+            (Some(MergeKind::JsonUnion), _) => merged(&key, &shown, base.as_ref())?,
+            (None, Some(edits)) => {
+                let (value, kept) =
+                    edited(&client, &key, &shown, base.as_ref(), edits, &ttl::flags(args)).await?;
+                draft = Some(kept);
+                value
+            }
+            (None, None) => {
+                return Err(CliError::usage(
+                    "no value was chosen",
+                    "add --pick, --value, --merge or --edit",
+                ));
+            }
+        }
+    };
+    let mut request =
+        client.put(&key, value).context(got.context.clone()).level(args.write.write_level);
+    if args.write.strict {
+        request = request.strict();
+    }
+    let inherits = args.ttl.is_none() && !args.no_ttl;
+    let sources = picked.map_or(&shown.values[..], |index| &shown.values[index..=index]);
+    let deadline = ttl::inherited(sources).filter(|_| inherits);
+    if let Some(expiry) = args.ttl.map(Expiry::After).or(deadline.map(Expiry::At)) {
+        request = request.ttl(expiry.ttl().ok_or_else(|| expired(&key, expiry, draft.as_ref()))?);
+    }
+    match (write(&key, request, None, output, "resolved").await, draft) {
+        (Err(mut error), draft) => {
+            if error.detail.as_deref() == Some("unknown") {
+                // This command takes no --retry. It reads the values again instead.
+                let show = key_command("siblings show", &key, "");
+                error.next = format!("see whether it is resolved:\n{show}");
+            }
+            error.lines.extend(draft.as_ref().map(kept_in));
+            Err(error)
+        }
+        (Ok(done), draft) => {
+            if let Some(draft) = draft {
+                draft.remove();
+            }
+            if inherits && let Some(note) = ttl::note(&shown.values, picked.is_some(), deadline) {
+                output.note(&note);
+            }
+            if done.siblings > 1 { Err(siblings_remain(&key, &done)) } else { Ok(Exit::Ok) }
+        }
+    }
+}
+
+/// The error when the new value would inherit a deadline that has passed, as after a long time in the editor.
+fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> CliError {
+    let at = words::time(expiry.deadline());
+    let next = match draft {
+        Some(draft) => format!(
+            "to write the edited text without a TTL:\n{} < {}",
+            render::put_command(key, "-"),
+            shell::path(draft.path())
+        ),
+        None => {
+            "if the clock of this machine is wrong, set it, or add --ttl or --no-ttl".to_owned()
+        }
+    };
+    let what = format!("the new value of {key} would have expired at {at}, which has passed");
+    let mut error = CliError::new(Exit::Error, what, "nothing was written", next);
+    error.lines.extend(draft.map(kept_in));
+    error
+}
+
+/// The error when the values that were read are resolved, but the key has others.
+fn siblings_remain(key: &Key, done: &PutResponse) -> CliError {
+    CliError::new(
+        Exit::Conflict,
+        format!("{key} still has {} conflicting values", done.siblings),
+        "the values that were read are replaced; those written since, or too large for one answer, remain",
+        key_command("siblings show", key, ""),
+    )
+}
+
+/// The index of the picked value, which is given by its displayed number or by its dot.
+fn picked(
+    key: &Key,
+    got: &GetResponse,
+    shown: &NumberedValues,
+    pick: &str,
+) -> Result<usize, CliError> {
+    let by_dot = shown.values.iter().position(|value| value.dot == pick);
+    let number = pick.trim_start_matches('#').parse::<usize>().ok();
+    let by_number = number.filter(|number| (1..=shown.values.len()).contains(number));
+    by_dot.or(by_number.map(|number| number - 1)).ok_or_else(|| {
+        let values = count(got.values.len() as u64, "value", "values");
+        CliError::new(
+            Exit::Usage,
+            format!("{key} has {values} now, and none has the number or dot {pick}"),
+            "nothing was written",
+            format!("look again: {}", key_command("siblings show", key, "")),
+        )
+    })
+}
+
+/// The common ancestor of the siblings.
+struct Base {
+    label: String,
+    bytes: Bytes,
+}
+
+/// Each member's data for the key; `None` if no member answers.
+async fn explained(client: &Client, key: &Key) -> Option<Explanation> {
+    let question = Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
+    match client.ask(question).await {
+        Ok(Answer::Explain(explanation)) => Some(explanation),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// The common ancestor, if a node still has it; otherwise notes that the merge works without it.
+fn known_base(
+    explanation: Option<&Explanation>,
+    shown: &NumberedValues,
+    output: &mut Output,
+) -> Option<Base> {
+    let dots: Vec<String> = shown.values.iter().map(|value| value.dot.clone()).collect();
+    let found = explanation.map_or(Ancestor::Nowhere, |explained| ancestor(explained, &dots));
+    match found {
+        Ancestor::Held { by, shown } => {
+            let at = words::time(shown.written_at_ms);
+            let from = format!("written by {} via {} at {at}", shown.written_by, shown.via);
+            output.note(&format!("{by} still has the common ancestor, {from}"));
+            let label = format!("the common ancestor, {from}");
+            Some(Base { label, bytes: shown.head.into() })
+        }
+        Ancestor::TooLong { by, len } => {
+            output.note(&format!(
+                "the common ancestor on {by} is too long to be used ({}); --base FILE gives one",
+                words::size(len)
+            ));
+            None
+        }
+        Ancestor::Nowhere => {
+            output.note(
+                "the common ancestor is unknown, so removals cannot be detected; --base FILE gives one",
+            );
+            None
+        }
+    }
+}
+
+/// Reads the file that was given as the common ancestor.
+fn base_of(path: &Path) -> Result<String, CliError> {
+    let state = "nothing was sent";
+    let bytes = file_bytes(path, VALUE_BYTES_MAX as u64, state)?;
+    text::decode_keeping_line_ends(&bytes).map_err(|why| not_text(Some(path), &why, state))
+}
+
+/// The text that an editor saved.
+fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
+    text::decode_keeping_line_ends(saved).or_else(|why| {
+        // The siblings themselves may be in a format such as RTF, which an editor shows as text.
+        let is_alike = |value: &LiveValue| text::decode(&value.bytes).as_ref() == Err(&why);
+        let text = std::str::from_utf8(saved).ok().filter(|_| shown.values.iter().any(is_alike));
+        text.map(str::to_owned).ok_or(why)
+    })
+}
+
+/// The text of a file with LF for its line ends, which editors change. If a sibling has a CR, they are data and stay.
+fn with_line_ends_of(shown: &NumberedValues, text: String) -> String {
+    let are_data = shown.values.iter().any(|value| value.bytes.contains(&b'\r'));
+    if are_data { text } else { text::with_line_feeds(&text) }
+}
+
+/// The union of all siblings as JSON.
+fn merged(key: &Key, shown: &NumberedValues, base: Option<&Base>) -> Result<Bytes, CliError> {
+    let read = |what: &str, bytes: &[u8]| {
+        Json::read(bytes).map_err(|why| {
+            CliError::new(
+                Exit::Error,
+                format!("{what} cannot be merged as JSON: {why}"),
+                "nothing was written",
+                other_ways(key),
+            )
+        })
+    };
+    let siblings = (1..).zip(&shown.values);
+    let siblings = siblings.map(|(number, value)| read(&format!("value #{number}"), &value.bytes));
+    let siblings: Vec<Json> = siblings.collect::<Result<_, _>>()?;
+    let base = base.map(|base| read(&base.label, &base.bytes)).transpose()?;
+    let value = union(base.as_ref(), &siblings).map_err(|found| conflicts(key, &found))?;
+    // If a sibling equals the union, its exact bytes are kept.
+    let same = siblings.iter().position(|sibling| *sibling == value);
+    let bytes = match same {
+        Some(index) => shown.values[index].bytes.clone(),
+        None => value.to_string().into(),
+    };
+    if bytes.len() > VALUE_BYTES_MAX { Err(too_large_to_merge(key)) } else { Ok(bytes) }
+}
+
+/// The error that lists the places where siblings differ, with each one's value.
+fn conflicts(key: &Key, found: &[Conflict]) -> CliError {
+    let places = count(found.len() as u64, "place", "places");
+    let mut error = CliError::new(
+        Exit::Conflict,
+        format!(
+            "{key} cannot be merged: its values differ in {places}, and nothing says which is right"
+        ),
+        "nothing was written",
+        other_ways(key),
+    );
+    let side = |(index, value): &(usize, Option<Json>)| match value {
+        Some(value) => {
+            let text = value.to_string();
+            let shown: String = text.chars().take(60).collect();
+            let more = if shown.len() < text.len() { "…" } else { "" };
+            format!("#{} has {shown}{more}", index + 1)
+        }
+        None => format!("#{} removed it", index + 1),
+    };
+    for conflict in found.iter().take(CONFLICTS_REPORTED_MAX) {
+        let sides: Vec<String> = conflict.sides.iter().map(side).collect();
+        error.lines.push(format!("{}: {}", conflict.path, sides.join(", ")));
+    }
+    if found.len() > CONFLICTS_REPORTED_MAX {
+        error.lines.push(format!("and {} more", found.len() - CONFLICTS_REPORTED_MAX));
+    }
+    error
+}
+
+fn other_ways(key: &Key) -> String {
+    error::explained(&[
+        (key_command("siblings resolve", key, "--edit"), "by hand"),
+        (key_command("siblings resolve", key, "--pick 1"), "keep one of them"),
+    ])
+}
+
+fn keep_one(key: &Key) -> String {
+    format!("keep one of them: {}", key_command("siblings resolve", key, "--pick 1"))
+}
+
+fn too_large_to_merge(key: &Key) -> CliError {
+    CliError::new(
+        Exit::Error,
+        format!("the values of {key} are too large together to be merged"),
+        "nothing was written",
+        keep_one(key),
+    )
+}
+
+/// The source of the edited text.
+enum Edits {
+    /// An editor that will be opened now.
+    With(String),
+    /// A file that an earlier `--edit` left.
+    In(PathBuf),
+}
+
+/// The editor, if the command can be used interactively.
+fn editor_for(output: &Output) -> Result<String, CliError> {
+    if output.reads_stdin {
+        return editor();
+    }
+    Err(CliError::usage(
+        "--edit cannot open an editor here, because the demo reads the terminal",
+        "use --pick, --value or --merge, or edit from another terminal with --endpoint",
+    ))
+}
+
+/// The edited value, and the file that it is in.
+async fn edited(
+    client: &Client,
+    key: &Key,
+    shown: &NumberedValues,
+    base: Option<&Base>,
+    edits: Edits,
+    ttl_flags: &str,
+) -> Result<(Bytes, Draft), CliError> {
+    let names = member_names(client).await;
+    let label = |(index, value): (usize, &LiveValue)| {
+        let via = names.get(&value.member).cloned();
+        let via = via.unwrap_or_else(|| format!("member {}", value.member));
+        let at = words::time(value.written_at_ms);
+        format!("#{} written by {} via {via} at {at}", index + 1, value.written_by)
+    };
+    let labels: Vec<String> = shown.values.iter().enumerate().map(label).collect();
+    let texts = labels.iter().zip(&shown.values);
+    let sides = texts.map(|(label, value)| side(key, label, &value.bytes));
+    let sides: Vec<Side<'_>> = sides.collect::<Result<_, _>>()?;
+    let base = base.map(|base| side(key, &base.label, &base.bytes)).transpose()?;
+    let blocks = Blocks::of(&sides, base);
+    let (draft, failed) = match edits {
+        Edits::With(editor) => {
+            let draft = Draft::new(key, &blocks.text)?;
+            let failed = match draft.edit(&editor) {
+                Ok(status) if status.success() => None,
+                Ok(status) => Some(format!("the editor failed ({status})")),
+                Err(error) => Some(format!("the editor did not start: {error}")),
+            };
+            (draft, failed)
+        }
+        Edits::In(path) => (Draft::existing(path), None),
+    };
+    let name = draft.path().display().to_string();
+    let saved = draft.read().map_err(|error| CliError::io(&name, &error, "nothing was written"))?;
+    let saved = match saved_text(&saved, shown) {
+        Ok(saved) => with_line_ends_of(shown, saved),
+        Err(why) => {
+            let mut trouble = not_text(Some(draft.path()), &why, "nothing was written");
+            trouble.lines.push(kept_in(&draft));
+            return Err(trouble);
+        }
+    };
+    let made = blocks.edited(&saved);
+    let unused = matches!(made, Edited::Unchanged | Edited::Empty);
+    let why = match (failed, made) {
+        (None, Edited::Value(value)) => {
+            return match check_value(value.len()) {
+                Ok(()) => Ok((value.into(), draft)),
+                Err(trouble) => Err(not_edited(key, &trouble.what, Some(&draft), ttl_flags)),
+            };
+        }
+        (Some(why), _) => why,
+        (None, Edited::Unchanged) => "the file was not changed".to_owned(),
+        (None, Edited::Empty) => "the file is empty".to_owned(),
+        (None, Edited::Marker(line)) => format!("line {line} is still a conflict marker"),
+    };
+    if unused {
+        draft.remove();
+        return Err(not_edited(key, &why, None, ttl_flags));
+    }
+    Err(not_edited(key, &why, Some(&draft), ttl_flags))
+}
+
+/// A value as text to be edited.
+fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, CliError> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => Ok(Side { label, text }),
+        Err(_) => Err(CliError::new(
+            Exit::Error,
+            format!("{label} is not text, so it cannot be edited"),
+            "nothing was written",
+            keep_one(key),
+        )),
+    }
+}
+
+/// The error when editing gave no value; a file with the user's work in it is kept.
+fn not_edited(key: &Key, why: &str, draft: Option<&Draft>, ttl_flags: &str) -> CliError {
+    let resolve =
+        |flags: &str| key_command("siblings resolve", key, &format!("{flags}{ttl_flags}"));
+    let next = match draft {
+        Some(draft) => {
+            let write = resolve(&format!("--edited {}", shell::path(draft.path())));
+            format!("finish the file, then write it:\n{write}")
+        }
+        None => error::explained(&[
+            (resolve("--edit"), "again"),
+            (resolve("--value ''"), "to write an empty value"),
+        ]),
+    };
+    let mut error = CliError::new(Exit::Error, why, "nothing was written", next);
+    error.lines.extend(draft.map(kept_in));
+    error
+}
+
+fn kept_in(draft: &Draft) -> String {
+    format!("the edited text is kept in {}", draft.path().display())
+}

@@ -1,0 +1,126 @@
+//! The addresses of `start`: resolving `--listen` and `--advertise`.
+//!
+//! Not here: following a name that changes while the node runs (`server`).
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::cli::connection::with_port;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::rt;
+
+/// How often an advertised name is looked up again before the start fails, and the pause before each attempt.
+/// Container platforms publish a name only after its container has started, and name servers cache that it was missing.
+const RETRIES: u32 = 60;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The `host:port` of a setting, if its host is a name.
+pub(super) fn name_in(setting: &str) -> Option<String> {
+    Some(with_port(setting)).filter(|text| text.parse::<SocketAddr>().is_err())
+}
+
+/// The first address of `--listen`.
+pub(super) fn listen(text: &str) -> Result<SocketAddr, CliError> {
+    look_up(text).map_err(|why| unusable("listen on", text, &why))
+}
+
+/// The first address of `--advertise`. Blocks while its name is unknown, and says so once through `tell`.
+pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, CliError> {
+    let mut tell = Some(tell);
+    let found = resolve_with_retries(text, look_up, |why| {
+        if let Some(tell) = tell.take() {
+            let seconds = (RETRY_INTERVAL * RETRIES).as_secs();
+            tell(&format!(
+                "waiting up to {seconds} s for the advertised name {text} to resolve: {why}"
+            ));
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    });
+    found.map_err(|why| unusable("advertise", text, &why))
+}
+
+/// Waits until the node is reached at `addr`, or at the address that its advertised name has by then, and returns that.
+pub(super) async fn wait_until_reachable(mut addr: SocketAddr, name: Option<String>) -> SocketAddr {
+    let Some(name) = name else { return addr };
+    // The name may have had the node's previous address at the start.
+    while rt::connect(addr, RETRY_INTERVAL).await.is_err() {
+        rt::sleep(RETRY_INTERVAL).await;
+        addr =
+            rt::resolve(&name).await.ok().and_then(|found| found.first().copied()).unwrap_or(addr);
+    }
+    addr
+}
+
+fn look_up(text: &str) -> io::Result<SocketAddr> {
+    let found = rt::block_on(rt::resolve(&with_port(text)))?;
+    found.first().copied().ok_or_else(|| io::Error::other("the host is unknown"))
+}
+
+/// Looks a name up until it resolves, with a call of `wait` before each further attempt.
+fn resolve_with_retries(
+    text: &str,
+    mut look_up: impl FnMut(&str) -> io::Result<SocketAddr>,
+    mut wait: impl FnMut(&io::Error),
+) -> io::Result<SocketAddr> {
+    for _ in 0..if could_resolve(text) { RETRIES } else { 0 } {
+        match look_up(text) {
+            Ok(addr) => return Ok(addr),
+            Err(why) => wait(&why),
+        }
+    }
+    look_up(text)
+}
+
+/// Whether a setting has a valid port and a host that a name server could know. Waiting mends no typing error.
+fn could_resolve(text: &str) -> bool {
+    let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    with_port(text).rsplit_once(':').is_some_and(|(host, port)| {
+        let is_name = host.chars().all(letter) && host.contains(|c: char| c.is_ascii_alphabetic());
+        is_name && port.parse::<u16>().is_ok()
+    })
+}
+
+fn unusable(purpose: &str, text: &str, why: &io::Error) -> CliError {
+    let next = match could_resolve(text) {
+        true => {
+            "check the spelling and the DNS record of the name, or write an IP address, like 127.0.0.1:7400"
+        }
+        false => "write HOST:PORT, like 127.0.0.1:7400; port 0 takes any free port",
+    };
+    CliError::new(
+        Exit::Usage,
+        format!("cannot {purpose} {text:?}: {why}"),
+        "the node did not start",
+        next,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a setting resolves when its first look-ups fail, and how often the start waited.
+    fn resolves(text: &str, mut failures: u32) -> (bool, u32) {
+        let look_up = |_: &str| {
+            let fails = failures > 0;
+            failures -= u32::from(fails);
+            let addr = SocketAddr::from(([10, 0, 0, 1], 7400));
+            if fails { Err(io::Error::other("unknown")) } else { Ok(addr) }
+        };
+        let mut waits = 0;
+        let found = resolve_with_retries(text, look_up, |_| waits += 1);
+        (found.is_ok(), waits)
+    }
+
+    #[test]
+    fn a_start_waits_for_a_late_name_but_not_for_a_typing_error() {
+        assert_eq!(resolves("db-0.db:7400", 0), (true, 0));
+        assert_eq!(resolves("db-0.db", 5), (true, 5));
+        assert_eq!(resolves("db-0.db:7400", u32::MAX), (false, RETRIES));
+        for wrong in ["db:74000", "10.0.0.256:7400", "$(POD):7400", ":7400"] {
+            assert_eq!(resolves(wrong, u32::MAX), (false, 0), "{wrong}");
+        }
+    }
+}

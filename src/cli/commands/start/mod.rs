@@ -1,0 +1,315 @@
+//! `start`: runs a node, and reports its state in sentences.
+
+mod addresses;
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::cli::args::{Common, Format, StartArgs};
+use crate::cli::connection::{connect_with, with_port};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::redact::redacted;
+use crate::cli::render::json_line;
+use crate::cli::settings::Settings;
+use crate::cli::words::{count, list};
+use crate::rt;
+use crate::security::Credentials;
+use crate::server::{Links, Node, NodeConfig, NodeOptions, SECURE, StartError, SyncMode};
+use crate::shell;
+use crate::storage::StoreError;
+use crate::wire::{Answer, Question};
+
+/// The interval at which the node is polled until it serves.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a node with a damaged log waits for the other replicas, which may be starting after the same power cut.
+const REPLICA_WAIT: Duration = Duration::from_secs(60);
+
+/// Runs a node until the process is asked to stop. Blocks.
+pub(crate) fn start(
+    common: &Common,
+    args: &StartArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    // SIGHUP must not end a node that still loads its data. Should this fail, so does `run_until_signal`.
+    let _hangups = rt::Hangups::listen();
+    let settings = Settings::of(common, args)?;
+    let config = config_of(&settings, output)?;
+    // Printed first: reading a long log takes a while, and if it fails, this tells where the settings are.
+    if let Some(file) = &args.config {
+        report_event(output, "config", None, &format!("settings from {}", file.display()));
+        if settings.empty_file {
+            let sentence =
+                format!("warning: {} sets nothing, so the defaults apply", file.display());
+            report_event(output, "warning", None, &sentence);
+        }
+    }
+    let data = settings.data.display();
+    let whose = match is_empty(&settings.data) {
+        true => "a new directory",
+        false => "existing data, loading now",
+    };
+    let how = describe_fsync(settings.sync);
+    report_event(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
+    let node = Node::start_with(config, options_of(&settings))
+        .map_err(|error| start_error(&error, &settings))?;
+    let addr = Some(node.addr());
+    let sentence = format!("ringdove {} as {}", env!("CARGO_PKG_VERSION"), node.name());
+    report_event(output, "node", addr, &sentence);
+    let at = node.addr();
+    let listening = match &settings.advertise {
+        None => format!("listening on {at}, for clients and peers"),
+        Some(_) => {
+            format!("listening on {}; clients and peers use {at}", settings.listen)
+        }
+    };
+    report_event(output, "listening", addr, &listening);
+    if settings.secret_file.is_none() && !at.ip().is_loopback() {
+        let sentence = format!(
+            "warning: anyone who reaches {at} can read and change everything; to end that: {}",
+            SECURE
+        );
+        report_event(output, "warning", addr, &sentence);
+    }
+    if settings.seeds.is_empty() {
+        let sentence = "no seeds: a new directory becomes a cluster of its own";
+        report_event(output, "seeds", addr, sentence);
+    } else {
+        report_event(output, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
+    }
+    let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
+    let (name, format) = (options_of(&settings).advertised_name, output.format);
+    let credentials = node.own_credentials();
+    let watch = rt::spawn(async move {
+        report_startup(asking, credentials, addresses::wait_until_reachable(at, name).await, format)
+            .await
+    });
+    let impatience = rt::spawn(exit_on_second_interrupt());
+    let ended = node.run_until_signal();
+    rt::block_on(impatience.cancel());
+    rt::block_on(watch.cancel());
+    match ended {
+        Ok(()) => {
+            report_event(output, "stopped", addr, "stopped; all acknowledged writes are on disk");
+            Ok(Exit::Ok)
+        }
+        Err(error) => Err(CliError::new(
+            Exit::Error,
+            format!("the node stopped: {error}"),
+            "all acknowledged writes are on disk",
+            "read the log above (RINGDOVE_LOG=info shows more), then start the node again",
+        )),
+    }
+}
+
+/// A node that was asked to stop finishes its requests under way; a Ctrl-C during that ends the process.
+async fn exit_on_second_interrupt() {
+    let Ok(mut signals) = rt::StopSignals::listen() else { return };
+    let mut asked = false;
+    while let Ok(signal) = signals.next().await {
+        if asked && signal == "SIGINT" {
+            eprintln!("stopped at once; the next start reads the log again");
+            std::process::exit(Exit::Interrupted.number().into());
+        }
+        asked = true;
+    }
+}
+
+fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, CliError> {
+    if settings.seeds.iter().any(|seed| seed.trim().is_empty()) {
+        return Err(wrong_setting(
+            "one of the seeds is empty",
+            "write each as HOST:PORT, with commas between them; without seeds, the node is a cluster of its own",
+        ));
+    }
+    let listen = addresses::listen(&settings.listen)?;
+    let waiting = |sentence: &str| report_event(output, "waiting", None, sentence);
+    let advertise = settings.advertise.as_deref().map(|text| addresses::advertise(text, waiting));
+    Ok(NodeConfig {
+        listen,
+        advertise: advertise.transpose()?,
+        hosts: names(settings),
+        seeds: settings.seeds.iter().map(|seed| with_port(seed)).collect(),
+        name: settings.name.clone(),
+        zone: settings.zone.clone(),
+        copies: settings.copies,
+        shards: settings.shards,
+        sync: settings.sync,
+        fronts: settings.fronts,
+        secret_file: settings.secret_file.clone(),
+        tls_cert: settings.tls_cert.clone(),
+        tls_key: settings.tls_key.clone(),
+        limits: settings.limits,
+        key_memory: settings.key_memory,
+        pages: settings.pages.clone(),
+        restored: settings.restored,
+        keep_id: settings.keep_id,
+        salvage: settings.salvage,
+        links: Links::new(),
+        ..NodeConfig::new(&settings.data)
+    })
+}
+
+fn options_of(settings: &Settings) -> NodeOptions {
+    NodeOptions {
+        advertised_name: settings.advertise.as_deref().and_then(addresses::name_in),
+        rejoin: settings.rejoin,
+        replica_wait: Some(REPLICA_WAIT),
+        hold_protocol: settings.hold_protocol,
+    }
+}
+
+/// The names by which HTTP clients may call the node: those in its addresses, and further ones.
+fn names(settings: &Settings) -> Vec<String> {
+    let addresses = settings.advertise.iter().chain([&settings.listen]);
+    let hosts = addresses.map(|address| match with_port(address).rsplit_once(':') {
+        Some((host, _)) => host.to_owned(),
+        None => address.clone(),
+    });
+    hosts.chain(settings.hosts.iter().cloned()).collect()
+}
+
+fn wrong_setting(what: impl Into<String>, next: &str) -> CliError {
+    CliError::new(Exit::Usage, what, "the node did not start", next)
+}
+
+fn is_empty(data: &Path) -> bool {
+    std::fs::read_dir(data).map_or(true, |mut entries| entries.next().is_none())
+}
+
+fn describe_fsync(sync: SyncMode) -> String {
+    match sync {
+        SyncMode::Always => "before each write is acknowledged".to_owned(),
+        SyncMode::Interval(pace) => format!("every {} ms", pace.as_millis()),
+        SyncMode::Os => "every 30 s, by the operating system".to_owned(),
+    }
+}
+
+fn start_error(error: &StartError, settings: &Settings) -> CliError {
+    let (exit, next) = match error {
+        _ if is_disk_full(error) && !matches!(error, StartError::Page { .. }) => (
+            Exit::Error,
+            format!("free space on the disk of {}, then start again", settings.data.display()),
+        ),
+        StartError::Config(_) | StartError::Shards { .. } => {
+            (Exit::Usage, "correct the setting and start again".to_owned())
+        }
+        StartError::Secret(_) => (Exit::Usage, "correct the setting and start again".to_owned()),
+        StartError::Listen { .. } => (
+            Exit::Error,
+            "choose another address with --listen; 127.0.0.1:0 takes any free port".to_owned(),
+        ),
+        StartError::Directory(_) | StartError::Notes { .. } => (
+            Exit::Error,
+            format!("check {}, or choose another directory with --data", settings.data.display()),
+        ),
+        StartError::CopyInUse { .. } => {
+            let next = "stop the other process, or start with an empty directory; to try a backup, restore it with --detach";
+            (Exit::Error, next.to_owned())
+        }
+        StartError::Page { .. } => {
+            (Exit::Error, "name another directory with --pages, or leave it out".to_owned())
+        }
+        StartError::Store { shard, why: StoreError::Damaged { file, .. } } => {
+            let dir = settings.data.join(format!("shard-{shard}"));
+            let next = format!(
+                "start with --salvage: the readable records of {dir} go into a new log, and the node gets the \
+                 rest from other replicas, if there are any. The damaged log is kept; `ringdove inspect {}` prints it",
+                shell::path(dir.join(file)),
+                dir = dir.display(),
+            );
+            (Exit::Error, next)
+        }
+        StartError::Control(_) | StartError::Store { .. } => (
+            Exit::Error,
+            "restore the directory from a backup, or start with an empty one: the node then gets its data \
+             from its peers"
+                .to_owned(),
+        ),
+        StartError::Random(_) | StartError::System(_) => {
+            (Exit::Error, "check the system's limits for this process: ulimit -a".to_owned())
+        }
+    };
+    let state = if settings.salvage {
+        "the node did not start; the damaged log is kept beside each log that --salvage replaced"
+    } else {
+        "the node did not start; its data is unchanged"
+    };
+    CliError::new(exit, error.to_string(), state, next)
+}
+
+/// Whether the node did not start because a disk has no space left.
+fn is_disk_full(error: &StartError) -> bool {
+    let mut causes =
+        std::iter::successors(Some(error as &(dyn Error + 'static)), |&cause| cause.source());
+    causes.any(|cause| {
+        let io = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        matches!(io, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+    })
+}
+
+/// Reports which members the node waits for, and when it serves.
+///
+/// It uses the secrets that the node has read, because a pipe cannot be read a second time.
+async fn report_startup(
+    mut common: Common,
+    credentials: impl Fn() -> Option<Credentials>,
+    addr: SocketAddr,
+    format: Format,
+) {
+    common.endpoint = vec![addr.to_string()];
+    let endpoint = shell::quote(addr.to_string());
+    // Another terminal may have another working directory, and none of the node's variables.
+    let secret = common.secret_file.as_ref().map_or_else(String::new, |file| {
+        format!(
+            " --secret-file {}",
+            shell::path(std::path::absolute(file).as_ref().unwrap_or(file))
+        )
+    });
+    let mut said = String::new();
+    loop {
+        if let Ok(client) = connect_with(&common, credentials()).await {
+            while let Ok(Answer::Status(status)) = client.ask(Question::Status).await {
+                let mut output = Output::standard(format);
+                if !status.cluster_id.is_empty() && status.waiting.is_empty() {
+                    let sentence = format!(
+                        "serving cluster {}, {}; try: ringdove --endpoint {endpoint}{secret} status",
+                        status.cluster_id,
+                        count(status.members.into(), "member", "members"),
+                    );
+                    return report_event(&mut output, "serving", Some(addr), &sentence);
+                }
+                if said != status.waiting {
+                    said.clone_from(&status.waiting);
+                    report_event(&mut output, "waiting", Some(addr), &said);
+                }
+                rt::sleep(POLL_INTERVAL).await;
+            }
+        }
+        rt::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Reports an event, with the node's address once it has one.
+fn report_event(output: &mut Output, event: &str, addr: Option<SocketAddr>, sentence: &str) {
+    #[derive(Serialize)]
+    struct EventJson<'a> {
+        event: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        addr: Option<String>,
+        sentence: &'a str,
+    }
+    let sentence = &*redacted(sentence);
+    let told = EventJson { event, addr: addr.map(|addr| addr.to_string()), sentence };
+    match output.format {
+        Format::Table => output.print(format!("{sentence}\n")),
+        Format::Json => output.print(json_line(&told)),
+    }
+    output.flush();
+}

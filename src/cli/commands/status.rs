@@ -1,0 +1,109 @@
+//! `status`: shows the health of the cluster, or waits until it is healthy.
+
+use std::time::{Duration, Instant};
+
+use crate::cli::args::{Common, Format, StatusArgs};
+use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render;
+use crate::rt;
+use crate::wire::{Answer, Question, Status};
+
+/// The interval at which endpoints are asked while `status` waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Shows the health of the cluster.
+pub(crate) async fn status(
+    common: &Common,
+    args: &StatusArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let status = match args.wait {
+        Some(wait) => wait_for_health(common, Instant::now() + wait).await?,
+        None => ask_status(common).await?,
+    };
+    output.advise(&match output.format {
+        Format::Table => render::status_text(&status, output.width, output.paint),
+        Format::Json => render::json_line(&status),
+    });
+    let degraded = (args.check || args.wait.is_some()) && status.health != "healthy";
+    Ok(if degraded { Exit::Degraded } else { Exit::Ok })
+}
+
+/// Asks one endpoint after the other until each has reported the same healthy cluster, or until the time is over.
+/// Returns the last answer.
+async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliError> {
+    let mut left = common.endpoint.iter();
+    let mut first: Option<(&String, String)> = None;
+    let mut next = left.next();
+    loop {
+        let endpoint = next.into_iter().cloned().collect();
+        let mut answer = ask_status(&Common { endpoint, ..common.clone() }).await;
+        if let (Ok(status), Some((other, cluster)), Some(asked)) = (&mut answer, &first, next)
+            && !status.cluster_id.is_empty()
+            && status.cluster_id != *cluster
+        {
+            mark_split_clusters(status, other, asked);
+        }
+        match &answer {
+            Ok(status)
+                if status.health == "healthy"
+                    && (!is_catching_up(status) || Instant::now() >= until) =>
+            {
+                let cluster = status.cluster_id.clone();
+                first = first.or_else(|| next.map(|asked| (asked, cluster)));
+                next = left.next();
+                if next.is_none() {
+                    return answer;
+                }
+                continue;
+            }
+            Ok(_) | Err(_) if Instant::now() >= until => return answer,
+            // One of two clusters may still join the other.
+            Ok(status) if first.as_ref().is_some_and(|(_, id)| *id != status.cluster_id) => {
+                left = common.endpoint.iter();
+                (first, next) = (None, left.next());
+            }
+            Ok(_) | Err(_) => {}
+        }
+        rt::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether a replica that was added or restored has yet to catch up, so that the cluster cannot do without another one.
+fn is_catching_up(status: &Status) -> bool {
+    let could_do_without = status.members >= 3 && status.copies >= 3;
+    could_do_without && status.survives == 0 && !status.moves.is_empty()
+}
+
+/// Reports endpoints of different clusters as degraded, however healthy each cluster is.
+fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
+    "degraded".clone_into(&mut status.health);
+    let sentence = format!("Degraded: {other} and {asked} belong to different clusters.");
+    status.sentences.insert(0, sentence);
+}
+
+async fn ask_status(common: &Common) -> Result<Status, CliError> {
+    let client = connect(common).await?;
+    match client.ask(Question::Status).await? {
+        Answer::Status(status) => Ok(status),
+        _ => Err(wrong_answer()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_healthy_cluster_is_awaited_until_it_can_do_without_another_member() {
+        let moves = vec!["n4 is catching up".to_owned()];
+        let status = Status { members: 3, copies: 3, survives: 0, moves, ..Status::default() };
+        assert!(is_catching_up(&status));
+        assert!(!is_catching_up(&Status { survives: 1, ..status.clone() }));
+        assert!(!is_catching_up(&Status { members: 2, ..status.clone() }), "it never could");
+        assert!(!is_catching_up(&Status { moves: Vec::new(), ..status }), "nothing will change");
+    }
+}

@@ -1,0 +1,5 @@
+//! What the commands that change the ring share: `plan`, `apply` and its relatives, and
+//! `token revoke`.
+
+pub(super) mod parse;
+pub(super) mod send;

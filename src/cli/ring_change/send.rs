@@ -1,0 +1,154 @@
+//! Sends a ring change to the cluster, prints the outcome, and follows the rebalancing.
+//!
+//! Invariant: a change is sent once, and is printed as decided only if it was decided. Progress goes
+//! to standard error, as bars on a terminal.
+
+use std::time::{Duration, Instant};
+
+use crate::cli::args::{Common, Format};
+use crate::cli::connection::connect;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::cli::render::{self, RemainingWork};
+use crate::client::{Client, ClientError};
+use crate::rt;
+use crate::wire::{Answer, ChangeOutcome, ProposedChange, Question, RingInfo};
+
+/// The interval at which progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) async fn change(
+    common: &Common,
+    basis: String,
+    changes: Vec<ProposedChange>,
+    wait: Option<Duration>,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let client = connect(common).await?;
+    let first = changes.first().cloned();
+    let changed = ask(&client, Question::Change { basis, changes }).await?;
+    print(first.as_ref(), &changed, output);
+    match wait {
+        Some(wait) => {
+            let all = connect(&with_members(common, &client).await).await?;
+            let exit =
+                follow_progress(&all, &client, changed.epoch, Instant::now() + wait, output).await;
+            if let Some(left) = has_left(&client).await {
+                output.say(&left);
+            }
+            Ok(exit)
+        }
+        None => Ok(Exit::Ok),
+    }
+}
+
+pub(crate) async fn ask(client: &Client, question: Question) -> Result<ChangeOutcome, CliError> {
+    match client.ask(question).await? {
+        Answer::Changed(changed) => Ok(changed),
+        _ => Err(ClientError::Undecided("the node answered something else".to_owned()).into()),
+    }
+}
+
+/// Prints the outcome of a change; `asked` is the first of the changes, or `None` for a forced epoch.
+pub(crate) fn print(asked: Option<&ProposedChange>, changed: &ChangeOutcome, output: &mut Output) {
+    output.advise(&match output.format {
+        Format::Table => render::changed_text(asked, changed),
+        Format::Json => render::json_line(changed),
+    });
+    output.flush();
+}
+
+/// The given endpoints, then all members: the asked node may be the one that leaves.
+async fn with_members(common: &Common, client: &Client) -> Common {
+    let mut common = common.clone();
+    if let Ok(Answer::Members(members)) = client.ask(Question::Members).await {
+        common.endpoint.extend(members.into_iter().map(|member| member.addr));
+    }
+    common
+}
+
+/// Shows progress until no data moves and no member is leaving.
+async fn follow_progress(
+    client: &Client,
+    asked: &Client,
+    epoch: u32,
+    until: Instant,
+    output: &mut Output,
+) -> Exit {
+    let (mut all, mut drawn, mut moved) = (RemainingWork::default(), 0, false);
+    loop {
+        // The node may be restarting.
+        let ring = match client.ask(Question::Ring).await {
+            Ok(Answer::Ring(ring)) => Some(ring),
+            Ok(_) | Err(_) => None,
+        };
+        if ring.is_none() && has_left(asked).await.is_some() {
+            output.say("no member is reachable from here, so progress is unknown\n");
+            return Exit::Degraded;
+        }
+        if let Some(ring) = ring.filter(|ring| ring.epoch >= epoch) {
+            let ahead = RemainingWork::of(&ring);
+            all.widen(&ahead);
+            drawn = draw(&all, &ahead, &ring, drawn, output);
+            moved = ahead.is_finished();
+            if moved && no_member_is_leaving(client).await {
+                output.say("done: rebalancing is complete\n");
+                return Exit::Ok;
+            }
+            if ring.paused {
+                output.say(
+                    &output
+                        .advice
+                        .complete("rebalancing is paused; to continue: `ringdove resume`\n"),
+                );
+                return Exit::Degraded;
+            }
+        }
+        if Instant::now() >= until {
+            output.say(&output.advice.complete(if moved {
+                "rebalancing is complete, but the leaving node is still a member; `ringdove doctor` says why\n"
+            } else {
+                "rebalancing is not complete yet; `ringdove doctor` says why\n"
+            }));
+            return Exit::Degraded;
+        }
+        rt::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether no member is leaving any more.
+async fn no_member_is_leaving(client: &Client) -> bool {
+    match client.ask(Question::Members).await {
+        Ok(Answer::Members(members)) => members.iter().all(|member| !member.state.ends_with('L')),
+        Ok(_) | Err(_) => false,
+    }
+}
+
+/// The status of the asked node, if it has left the cluster: whether it can be stopped.
+async fn has_left(asked: &Client) -> Option<String> {
+    match asked.ask(Question::Status).await {
+        Ok(Answer::Status(status)) if status.cluster_id.is_empty() => {
+            Some(format!("{}: {}\n", status.node, status.waiting))
+        }
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// Draws the bars over the earlier ones. Returns the number of lines.
+fn draw(
+    all: &RemainingWork,
+    ahead: &RemainingWork,
+    ring: &RingInfo,
+    drawn: usize,
+    output: &mut Output,
+) -> usize {
+    if !output.progress {
+        return 0;
+    }
+    let bars = render::bars(all, ahead, ring.epoch, output.width, output.paint_err);
+    let up = if drawn == 0 { String::new() } else { format!("\x1b[{drawn}A") };
+    let lines: String = bars.iter().map(|bar| format!("\x1b[2K{bar}\n")).collect();
+    output.say(&format!("{up}{lines}"));
+    bars.len()
+}
