@@ -1,9 +1,11 @@
-//! Completes advised commands, so that they reach the same cluster as the command that advises them.
+//! Adds connection flags to suggested commands, so that they reach the same cluster as the command
+//! that suggests them.
 //!
-//! Nodes and pure code advise `ringdove status` without knowing how the user connects. Without the user's `--endpoint`
-//! that command would go to another node, or to another cluster.
+//! Nodes and pure code suggest `ringdove status` without knowing how the user connects. Without the
+//! user's `--endpoint` that command would go to another node, or to another cluster.
 //!
-//! Invariant: only flags are added, and only outside quotes, so a key that looks like a command stays as it is.
+//! Invariant: only flags are added, and only outside quotes, so a key that looks like a command
+//! stays as it is.
 
 use std::path::PathBuf;
 
@@ -12,24 +14,26 @@ use crate::key::DEFAULT_BUCKET;
 use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
-/// Commands that are advised for a key in the default bucket without naming that bucket.
+/// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
 const KEY_COMMANDS: [&str; 7] =
     ["get", "put", "delete", "keys", "explain", "siblings show", "siblings resolve"];
-/// Commands that ask no node.
+/// Commands that connect to no node, and so need no connection flags.
 const OFFLINE_COMMANDS: [&str; 9] =
     ["start", "demo", "secret", "token new", "backup", "verify", "restore", "manual", "inspect"];
 
-/// The flags that a further command needs, because its environment would give it other values.
+/// The flags that a suggested command needs, because the environment alone would give it other
+/// values than the current command has.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Advice {
-    /// The name of each flag, and the flag with its value for a shell.
+    /// Pairs of a flag's name and the whole flag with its value, quoted for a shell.
     connection: Vec<(&'static str, String)>,
     /// Whether `RINGDOVE_BUCKET` names a bucket other than the default one.
     other_bucket: bool,
 }
 
 impl Advice {
-    /// For the commands that follow one with these flags, in the environment of this process.
+    /// The flags for commands that follow one with the flags `common`, in the environment of this
+    /// process.
     pub(crate) fn of(common: &Common) -> Self {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let mut connection = Vec::new();
@@ -51,7 +55,7 @@ impl Advice {
         Advice { connection, other_bucket }
     }
 
-    /// The text with the flags added to each of its commands.
+    /// Returns `text` with the flags added to each command in it.
     pub(crate) fn complete(&self, text: &str) -> String {
         let (mut completed, mut rest) = (String::new(), text);
         while let Some(at) = rest.find(PROGRAM) {
@@ -82,6 +86,7 @@ impl Advice {
             return String::new();
         }
         let mut flags = String::new();
+        // Advice without `-b` means the default bucket, but RINGDOVE_BUCKET would select another.
         if self.other_bucket && KEY_COMMANDS.iter().any(is) && !has("-b") {
             flags = format!(" -b {DEFAULT_BUCKET}");
         }
@@ -92,13 +97,14 @@ impl Advice {
     }
 }
 
-/// Whether a line has a command outside backticks, which must not be wrapped.
+/// Whether a line has a command outside backticks. Such a line must not be wrapped.
 pub(crate) fn has_bare_command(line: &str) -> bool {
     let mut fronts = line.match_indices(PROGRAM).map(|(at, _)| &line[..at]);
     fronts.any(|front| begins_command(front) && front.matches('`').count() % 2 == 0)
 }
 
-/// Whether the name of the program after this text is a command, and not a word of a sentence.
+/// Whether the word `ringdove` after the text `before` begins a command, as opposed to being part
+/// of a sentence.
 fn begins_command(before: &str) -> bool {
     let line = before.rsplit('\n').next().unwrap_or_default();
     // A label such as `next:` may end in the escape sequence that ends its colour.
@@ -116,6 +122,7 @@ fn extent(text: &str) -> (usize, usize) {
         {
             return (separator.unwrap_or(at), at);
         }
+        // Behind `--`, a flag would be taken for a key or a value.
         if rest.starts_with(" -- ") {
             separator.get_or_insert(at);
         }
@@ -143,7 +150,7 @@ mod tests {
     fn flags_are_added_where_the_command_takes_them() {
         let advice =
             Advice { connection: vec![("--endpoint", "--endpoint e".into())], other_bucket: false };
-        // `@` marks the places.
+        // `@` marks where the flags must be inserted.
         for expected in [
             "run `ringdove status@`, or `ringdove apply leave 'a`b' --lost@`.",
             "write it: ringdove put@ -- -key VALUE",

@@ -1,4 +1,5 @@
-//! Talking to a node: connecting, asking, and turning the client's errors into those of the command line.
+//! Connects to a node, parses the keys and contexts of requests, and converts the client library's
+//! errors to those of the command line.
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -52,7 +53,8 @@ pub(crate) async fn connect_with(
     })
 }
 
-/// `host:port`, where the port or the host may be left out: a port alone means this machine.
+/// Completes an endpoint to `host:port`. A missing port is the default port, and a missing host is
+/// this machine.
 pub(crate) fn with_port(endpoint: &str) -> String {
     let endpoint = endpoint.trim();
     if endpoint.parse::<u16>().is_ok() {
@@ -80,7 +82,7 @@ pub(crate) fn named_key(
     Ok(Key::new(args.name(), &key_bytes(encoding, typed)?)?)
 }
 
-/// The bytes of a key as it was typed.
+/// Decodes a key from the command line, which is base64 under `--key-base64`.
 pub(crate) fn key_bytes(encoding: KeyEncoding, typed: &[u8]) -> Result<Vec<u8>, CliError> {
     if !encoding.key_base64 {
         return Ok(typed.to_vec());
@@ -91,7 +93,7 @@ pub(crate) fn key_bytes(encoding: KeyEncoding, typed: &[u8]) -> Result<Vec<u8>, 
     })
 }
 
-/// Parses a context as it was printed.
+/// Parses a causal context in the form that `-o json` prints.
 pub(crate) fn context_of(text: &str) -> Result<Vec<u8>, CliError> {
     let wrong = |why: &str| {
         CliError::usage(
@@ -106,7 +108,7 @@ pub(crate) fn context_of(text: &str) -> Result<Vec<u8>, CliError> {
     decoded.map_err(|error| wrong(&error.to_string()))
 }
 
-/// The names of members by number; none if no member answers.
+/// The names of the members by their numbers; empty if the node does not answer.
 pub(crate) async fn member_names(client: &Client) -> BTreeMap<u16, String> {
     match client.ask(Question::Members).await {
         Ok(Answer::Members(members)) => {
@@ -116,7 +118,7 @@ pub(crate) async fn member_names(client: &Client) -> BTreeMap<u16, String> {
     }
 }
 
-/// The error for an answer of another kind than the question.
+/// The error for an answer that does not match the question.
 pub(crate) fn wrong_answer() -> CliError {
     CliError::new(
         Exit::Error,
@@ -129,6 +131,7 @@ pub(crate) fn wrong_answer() -> CliError {
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let (exit, detail) = match &error {
+            // The node was reached but rejected the credentials, so another endpoint will not help.
             ClientError::Unreachable { .. } if error.is_locked_out() => (Exit::Refused, None),
             ClientError::Unreachable { .. }
             | ClientError::Timeout { .. }

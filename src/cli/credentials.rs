@@ -1,13 +1,15 @@
-//! The credentials that commands show to a node: a token, or everything that the cluster's secret allows.
+//! The credentials that a command presents to a node: a token, or the cluster's secret, which
+//! allows everything.
 //!
-//! Invariant: no error repeats any of them.
+//! Invariant: no error message contains a token or a secret.
 
 use super::args::Common;
 use super::error::CliError;
 use super::input::expand_tilde;
 use crate::security::{Credentials, PrivateFileError, Secrets, Token, read_private, token_in};
 
-/// The variable with a token itself. There is no flag for it, because other users can see command lines.
+/// The environment variable that holds a token. There is no such flag, because other users can see
+/// command lines.
 const TOKEN: &str = "RINGDOVE_TOKEN";
 
 /// The credentials for a cluster that has a secret: a token if there is one, or else the secret.
@@ -21,7 +23,7 @@ pub(crate) fn credentials(common: &Common) -> Result<Option<Credentials>, CliErr
     Ok(common.secret_file.as_ref().map(|_| secrets(common)).transpose()?.map(Credentials::from))
 }
 
-/// The token that was given, if one was.
+/// The token from `--token-file`, or else from the environment; `None` if neither is set.
 pub(crate) fn token(common: &Common) -> Result<Option<Token>, CliError> {
     let given = std::env::var(TOKEN).ok().filter(|token| !token.trim().is_empty());
     let (text, from) = match (&common.token_file, given) {
@@ -36,7 +38,7 @@ pub(crate) fn token(common: &Common) -> Result<Option<Token>, CliError> {
     token.map(Some).map_err(|why| CliError::usage(format!("{from}: {why}"), "give another token"))
 }
 
-/// The secrets in the file that was named.
+/// Reads the secrets from the file that `--secret-file` names.
 pub(crate) fn secrets(common: &Common) -> Result<Secrets, CliError> {
     let Some(path) = &common.secret_file else {
         return Err(CliError::usage(

@@ -1,6 +1,8 @@
-//! An error for people and programs: the event, the state that it leaves, and the next step.
+//! The error type of commands. An error says what happened, what state that leaves, and what to do
+//! next.
 //!
-//! Invariant: every error has all three. Not here: which errors exist; the commands define them.
+//! Invariant: every error has all three parts. Not here: which errors exist; the commands define
+//! them.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind};
@@ -23,15 +25,15 @@ pub(crate) struct CliError(Box<Parts>);
 pub(crate) struct Parts {
     /// The exit code.
     pub exit: Exit,
-    /// The event, without a full stop.
+    /// What happened, without a full stop.
     pub what: String,
-    /// The state that it leaves.
+    /// The state that the failure leaves.
     pub state: String,
     /// The next step. A command to type has a line of its own.
     pub next: String,
     /// The node's own error code, if it sent one.
     pub detail: Option<String>,
-    /// Further lines for people, printed between the event and the state.
+    /// Further lines of the text form, printed between `what` and `state`.
     pub lines: Vec<String>,
 }
 
@@ -57,7 +59,7 @@ impl CliError {
         CliError::new(Exit::Usage, what, "nothing was sent", next)
     }
 
-    /// A failure on this machine: of a file, a pipe.
+    /// A failure on this machine, for example of a file or a pipe.
     pub(crate) fn io(what: impl std::fmt::Display, error: &io::Error, state: &str) -> Self {
         let next = match error.kind() {
             ErrorKind::NotFound | ErrorKind::NotADirectory => {
@@ -77,7 +79,7 @@ impl CliError {
         CliError::new(Exit::Error, format!("{what}: {error}"), state, next)
     }
 
-    /// The text for standard error; with a width, wrapped for a terminal.
+    /// The error as text for standard error, wrapped if a width is given.
     pub(crate) fn text(&self, paint: Paint, width: Option<usize>) -> String {
         let mut text = labelled("error:", &paint.bad("error:"), &self.what, width);
         for line in &self.lines {
@@ -87,7 +89,7 @@ impl CliError {
         text + &labelled("next: ", &paint.bold("next: "), &self.next, width)
     }
 
-    /// The object for standard error under `-o json`.
+    /// The error as a line of JSON, for standard error under `-o json`.
     pub(crate) fn json(&self) -> String {
         #[derive(Serialize)]
         struct Outer<'a> {
@@ -117,18 +119,20 @@ impl CliError {
     }
 }
 
-/// Commands on a line each, with their explanations as comments, so that a whole line can be copied.
+/// Formats commands one to a line, each with its explanation as a shell comment, so that a whole
+/// line can be copied.
 pub(crate) fn explained(commands: &[(String, &str)]) -> String {
     let width = commands.iter().map(|(command, _)| command.chars().count()).max().unwrap_or(0);
     let line = |(command, comment): &(String, &str)| format!("{command:width$}  # {comment}");
     commands.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The text under a label. Commands stay on their lines, so that they can be copied.
+/// Formats `text` behind a label such as `error:`. Lines with commands are not wrapped, so that
+/// they can be copied.
 fn labelled(label: &str, painted: &str, text: &str, width: Option<usize>) -> String {
     let indent = " ".repeat(label.len() + 1);
     let mut all = String::new();
-    // A line that ends in a colon announces commands, also those of other programs.
+    // A line that ends in a colon introduces a command, which may be one of another program.
     let mut announced = false;
     for (index, line) in text.lines().enumerate() {
         let front = if index == 0 { format!("{label} ") } else { indent.clone() };
@@ -140,6 +144,7 @@ fn labelled(label: &str, painted: &str, text: &str, width: Option<usize>) -> Str
         }
         announced = line.ends_with(':');
     }
+    // Colour is added last, because its escape sequences would count towards the width.
     all.replacen(label, painted, 1)
 }
 

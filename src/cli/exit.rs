@@ -1,6 +1,6 @@
 //! The outcomes of a command: the exit codes that scripts rely on.
 //!
-//! Invariant: a number never changes its meaning.
+//! Invariant: an exit code never changes its meaning.
 
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ pub enum Exit {
     NotFound,
     /// The key has several values where one was expected.
     Conflict,
-    /// Too few replicas answered for the requested level. Some replicas may have a write.
+    /// Too few replicas answered for the requested level. A write may have reached some of them.
     LevelNotMet,
     /// No endpoint can be reached.
     Unreachable,
@@ -63,7 +63,7 @@ impl Exit {
         }
     }
 
-    /// The outcome as a name, for programs.
+    /// The outcome as an identifier, for JSON output.
     pub fn code(self) -> &'static str {
         match self {
             Exit::Ok => "ok",

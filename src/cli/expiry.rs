@@ -1,9 +1,10 @@
 //! The expiry of a value that is copied from a file, a directory or another value.
 //!
-//! A write carries a TTL, which a node counts from the moment when it takes the write. So a deadline is turned into a
-//! TTL just before each attempt, by the clock of this machine.
+//! A write carries a TTL, which a node counts from the moment when it accepts the write. So a
+//! deadline is converted to a TTL just before each attempt, by the clock of this machine.
 //!
-//! Invariant: neither waiting nor retrying moves a deadline, and a value whose deadline has passed is not sent.
+//! Invariant: neither waiting nor retrying moves a deadline, and a value whose deadline has passed
+//! is not sent.
 
 use std::time::{Duration, SystemTime};
 
@@ -14,7 +15,7 @@ use crate::wire::{Message, with_ttl};
 pub(crate) enum Expiry {
     /// At this deadline, in milliseconds since 1970.
     At(u64),
-    /// This long after it is written.
+    /// This long after the value is written.
     After(Duration),
 }
 
@@ -44,7 +45,8 @@ impl Expiry {
     }
 }
 
-/// One attempt at a request, with the TTL that is left now; `None` if its value has expired.
+/// The message for one attempt at a request, with the TTL that remains now; `None` if the value has
+/// expired.
 pub(crate) fn attempt(message: &Message, expiry: Option<Expiry>) -> Option<Message> {
     Some(match (message.clone(), expiry) {
         (Message::Put(put), Some(expiry)) => {

@@ -1,6 +1,7 @@
-//! All keys of a bucket, page by page.
+//! Lists keys page by page, for `keys`, `export` and `delete --prefix`.
 //!
-//! Invariant: a page that fails is asked for again, at another endpoint if there is one, so no key is left out or doubled.
+//! Invariant: a page that fails is requested again, at another endpoint if there is one, so no key
+//! is left out or listed twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::client::Client;
 use crate::rt;
 use crate::wire::{Answer, KeyInfo, KeyPage, PROTOCOL_KEYS, Question};
 
-/// The keys of a page.
+/// The most keys in a page.
 pub(super) const PAGE_KEYS: u32 = 2_000;
 /// The number of attempts at a page, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -31,12 +32,13 @@ pub(super) struct KeyPages {
     prefix: Vec<u8>,
     /// The cursor of the next page; `None` at the end.
     next: Option<String>,
-    /// Members without which keys may be missing.
+    /// The members that did not answer, so that keys may be missing.
     missing: BTreeSet<String>,
 }
 
 impl KeyPages {
-    /// The keys that begin with `prefix`, from a cursor on. Without a bucket, those of all buckets.
+    /// Lists the keys that begin with `prefix`, starting at the cursor `from`. Without a bucket, it
+    /// lists the keys of all buckets.
     pub(super) fn new(
         client: &Client,
         bucket: Option<String>,
@@ -55,7 +57,8 @@ impl KeyPages {
         Ok(KeyPages { client, bucket, prefix, next, missing })
     }
 
-    /// The next page, of at most `limit` keys; `None` at the end. It may be empty although there are more.
+    /// The next page, of at most `limit` keys; `None` at the end. A page may be empty although more
+    /// keys follow.
     pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<KeyInfo>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
         let (bucket, prefix) = (self.bucket.clone(), self.prefix.clone());
@@ -79,18 +82,18 @@ impl KeyPages {
         unreachable!("the last attempt returns")
     }
 
-    /// Where the list goes on; `None` at its end.
+    /// The cursor of the next page; `None` at the end of the list.
     pub(super) fn cursor(&self) -> Option<&str> {
         self.next.as_deref()
     }
 
-    /// How much of the ring is listed, for a [`progress`] bar.
+    /// How much of the ring has been listed, as a position of the [`progress`] bar.
     pub(super) fn done(&self) -> u64 {
         let token = self.next.as_deref().map(KeyPage::first_token);
         token.map_or(STEPS, |token| token.map_or(0, |token| token.0 / (u64::MAX / STEPS)))
     }
 
-    /// The error for a list that may lack keys, if it may.
+    /// Fails if the list may lack keys, because some members did not answer.
     pub(super) fn check(&self, state: &str) -> Result<(), CliError> {
         if self.missing.is_empty() {
             return Ok(());
@@ -105,7 +108,7 @@ impl KeyPages {
     }
 }
 
-/// A bar on a terminal, otherwise a hidden one.
+/// A progress bar on a terminal, otherwise a hidden one.
 pub(super) fn progress(output: &Output) -> ProgressBar {
     if !output.progress {
         return ProgressBar::hidden();

@@ -23,7 +23,8 @@ struct Line<'a> {
     message: String,
 }
 
-/// Standard error without secrets and tokens. The log gives it whole lines.
+/// Standard error with secrets and tokens redacted. The logger writes whole lines, so no secret is
+/// split between two writes.
 struct RedactingStderr;
 
 impl Write for RedactingStderr {
@@ -69,9 +70,10 @@ fn levels_and_pattern(filter: &str) -> (&str, Option<Regex>) {
     (levels, pattern.ok())
 }
 
-/// Logs warnings, or the levels in `RINGDOVE_LOG`. With `RINGDOVE_LOG_FORMAT=json` each line is a JSON document.
+/// Installs the logger. It logs warnings and audit events, or the levels in `RINGDOVE_LOG`. With
+/// `RINGDOVE_LOG_FORMAT=json` each line is a JSON document.
 pub(super) fn init(command: &Command) {
-    // The demo cuts and kills on purpose, so the nodes' warnings about it are not useful.
+    // The demo partitions the network and kills nodes on purpose, so warnings about that are noise.
     let standard = format!("warn,{AUDIT_TARGET}=info");
     let unless_said = if matches!(command, Command::Demo(_)) { "off" } else { &standard };
     let filter = std::env::var("RINGDOVE_LOG").unwrap_or_else(|_| unless_said.to_owned());
@@ -94,7 +96,8 @@ pub(super) fn init(command: &Command) {
     }
     let logger = builder.build();
     let level = logger.filter();
-    // This fails only in a program that calls `cli::main` and has a logger already, which then stays.
+    // This fails only in a program that calls `cli::main` and has a logger already, which then
+    // stays.
     if log::set_boxed_logger(Box::new(Filtered { logger, pattern })).is_ok() {
         log::set_max_level(level);
     }

@@ -1,7 +1,8 @@
-//! The output of commands: two streams, their abilities, and the format of answers.
+//! The output of commands: standard output and standard error, what each stream supports, and the
+//! format of answers.
 //!
-//! Invariant: answers go to `out`, all messages about them to `err`; a closed pipe ends the output quietly, any other
-//! failure is reported once at the end.
+//! Invariant: answers go to `out`, and all messages about them to `err`. A closed pipe ends the
+//! output quietly; any other failure is reported once, at the end.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -20,8 +21,9 @@ use super::words::wrapped;
 /// The output of a command.
 pub(crate) struct Output {
     out: Box<dyn Write + Send>,
-    /// The stream for messages; `None` puts them among the answers.
+    /// The stream for messages; with `None` they are written to `out`, among the answers.
     err: Option<Box<dyn Write + Send>>,
+    /// The first error from writing to `out`. Nothing is printed there afterwards.
     failed: Option<io::Error>,
     /// The format of answers.
     pub format: Format,
@@ -31,7 +33,8 @@ pub(crate) struct Output {
     pub paint_err: Paint,
     /// The width of the text in columns.
     pub width: usize,
-    /// The same for errors; `None` does not wrap their lines, for files and programs.
+    /// The width for errors and notes. With `None`, as for files and pipes, their lines are not
+    /// wrapped.
     width_err: Option<usize>,
     /// Whether a raw value is followed by a newline.
     pub newline: bool,
@@ -39,12 +42,12 @@ pub(crate) struct Output {
     pub progress: bool,
     /// Whether `-` may read standard input.
     pub reads_stdin: bool,
-    /// The flags that advised commands need.
+    /// The flags that suggested commands need.
     pub advice: Advice,
 }
 
 impl Output {
-    /// The process's own streams.
+    /// Output to the standard output and standard error of this process.
     pub(crate) fn standard(format: Format) -> Self {
         let (out, err) = (io::stdout(), io::stderr());
         Output {
@@ -63,7 +66,7 @@ impl Output {
         }
     }
 
-    /// One stream for everything, for the demo: messages and answers stay in order.
+    /// Output to a single stream, for the demo, so that messages and answers stay in order.
     pub(crate) fn single(out: Box<dyn Write + Send>, paint: Paint) -> Self {
         Output {
             format: Format::Table,
@@ -90,7 +93,8 @@ impl Output {
         }
     }
 
-    /// Prints an answer that may suggest further commands, and has no keys or values in it.
+    /// Prints an answer, and adds the user's connection flags to the commands that it suggests. The
+    /// answer must contain no keys or values, because they could look like commands.
     pub(crate) fn advise(&mut self, text: &str) {
         match self.format {
             Format::Table => self.print(self.advice.complete(text)),
@@ -98,8 +102,9 @@ impl Output {
         }
     }
 
-    /// Prints a message about the answer.
+    /// Prints a message to standard error, with secrets redacted.
     pub(crate) fn say(&mut self, text: &str) {
+        // Answers are buffered. On a terminal they must appear before the message about them.
         self.flush();
         let text = &*redacted(text);
         match &mut self.err {
@@ -109,7 +114,7 @@ impl Output {
         }
     }
 
-    /// Prints additional information beside the answer.
+    /// Prints a note to standard error: additional information that is no error.
     pub(crate) fn note(&mut self, text: &str) {
         #[derive(Serialize)]
         struct Note<'a> {
@@ -151,12 +156,13 @@ impl Output {
         self.failed.is_some()
     }
 
-    /// Ends the output. Returns the exit code, which changes if something could not be printed. `state` tells
-    /// the user what that leaves.
+    /// Flushes the output and returns the exit code, which becomes an error if something could not
+    /// be printed. `state` tells the user what state such a failure leaves.
     pub(crate) fn end(&mut self, exit: Exit, state: &str) -> Exit {
         self.flush();
         match self.failed.take() {
             None => exit,
+            // The reader has all that it wants, as with `| head`.
             Some(error) if error.kind() == io::ErrorKind::BrokenPipe => exit,
             Some(error) => {
                 self.error(&CliError::io("the output could not be written", &error, state));

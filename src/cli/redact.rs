@@ -1,12 +1,14 @@
-//! Texts without the secrets and tokens that were typed where a file's name or a number belongs.
+//! Redacts secrets and tokens in messages. Users sometimes type one where a file name or a number
+//! belongs, and an error would then repeat it.
 //!
-//! Invariant: everything that is printed to standard error goes through here, so no error has to think of it.
+//! Invariant: everything that is printed to standard error passes through here, so individual
+//! errors need not redact.
 
 use std::borrow::Cow;
 
 use crate::security::{SECRET_PREFIX, TOKEN_PREFIX};
 
-/// The text with `…` in the place of whatever follows the beginning of a secret or token.
+/// Returns `text` with each secret or token cut down to its prefix and `…`.
 pub(super) fn redacted(text: &str) -> Cow<'_, str> {
     let next = |rest: &str| {
         let found = [SECRET_PREFIX, TOKEN_PREFIX].map(|prefix| rest.find(prefix));

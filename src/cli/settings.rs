@@ -1,7 +1,8 @@
-//! The settings of `start`: from flags, environment variables and a file, in this order of precedence.
+//! The settings of `start`: from flags, environment variables and a file, in this order of
+//! precedence.
 //!
-//! Invariant: an unknown setting or an invalid value in a file is an error that names the line; nothing in a file is
-//! ignored. Not here: whether a node can start with the settings (`server`).
+//! Invariant: an unknown setting or an invalid value in a file is an error that names the line;
+//! nothing in a file is ignored. Not here: whether a node can start with the settings (`server`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,9 +16,9 @@ use super::exit::Exit;
 use super::input::{expand_tilde, text_file};
 use crate::server::{DEFAULT_PORT, Fronts, Limits, SyncMode};
 
-/// The interval of syncs with `sync = interval`.
+/// The interval between fsyncs with `sync = interval`.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
-/// The largest file of settings.
+/// The largest configuration file that is accepted.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// All settings of `start`.
@@ -44,13 +45,13 @@ pub(crate) struct Settings {
     pub salvage: bool,
     pub rejoin: bool,
     pub limits: Limits,
-    /// The memory for keys in each shard.
+    /// The limit on the memory for keys in each shard, in bytes.
     pub key_memory: Option<u64>,
-    /// Whether a file was named that sets nothing.
+    /// Whether a configuration file was named that sets nothing.
     pub empty_file: bool,
 }
 
-/// The settings in a file: the flags by their names, and limits.
+/// The contents of a configuration file: settings with the names of the flags, and limits.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
@@ -80,7 +81,7 @@ struct File {
     limits: FileLimits,
 }
 
-/// How much may wait in each shard.
+/// The `[limits]` table of a configuration file. Each limit applies to one shard.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct FileLimits {
@@ -164,7 +165,7 @@ pub(crate) fn data_of(args: &DataArgs) -> Result<PathBuf, CliError> {
     data_directory(args.data.clone(), file.data)
 }
 
-/// Reads the file, and tells whether it sets nothing.
+/// Reads a configuration file. Also returns whether it has only comments and blank lines.
 fn read(path: &Path) -> Result<(File, bool), CliError> {
     let path = &expand_tilde(path)?;
     let text = text_file(path, FILE_BYTES_MAX, "the node did not start")?;
@@ -174,7 +175,8 @@ fn read(path: &Path) -> Result<(File, bool), CliError> {
     Ok((file, is_empty))
 }
 
-/// A character that looks like another one or is invisible, as web pages and word processors insert them.
+/// Describes the first character in `line` that is invisible or looks like another one. Web pages
+/// and word processors insert such characters.
 fn look_alike(line: &str) -> Option<String> {
     let name = |character: char| match character {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => Some("a no-break space"),
@@ -187,7 +189,7 @@ fn look_alike(line: &str) -> Option<String> {
     found.map(|(character, name)| format!("{name} (U+{:04X})", u32::from(character)))
 }
 
-/// The error for an invalid line, which it shows.
+/// The error for an invalid line of a configuration file. The error quotes the line.
 fn invalid_line(path: &Path, text: &str, error: &toml::de::Error) -> CliError {
     let at = error.span().map_or(0, |span| span.start).min(text.len());
     let before = &text.as_bytes()[..at];

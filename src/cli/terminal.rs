@@ -6,7 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// The width of the text when there is no terminal.
 const WIDTH: usize = 100;
 
-/// The width of the terminal. Shells seldom export `COLUMNS`, so it counts only when there is no terminal.
+/// The width of the terminal in columns. Shells seldom export `COLUMNS`, so that variable is used
+/// only when no standard stream is a terminal.
 pub(crate) fn width() -> usize {
     let of = |stream: BorrowedFd<'_>| {
         let size = rustix::termios::tcgetwinsize(stream).ok();

@@ -1,13 +1,15 @@
-//! Room for lines under way: memory does not grow with the file, however slow the oldest line is.
+//! Backpressure on the reader: limits the lines in flight, so that memory does not grow with the
+//! file, however slow the oldest line is.
 //!
-//! Invariant: the lines and bytes that are held stay within the limits, except for one line that is larger than the
-//! limit and for answers that are longer than their requests. Not here: the order of lines with one key (`turns`).
+//! Invariant: the lines and bytes in flight stay within the limits, except for a single line that
+//! is larger than the limit, and for answers that are longer than their requests. Not here: the
+//! order of lines with the same key (`key_locks`).
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
-/// The most lines that are held at once.
+/// The most lines in flight.
 const LINES_MAX: usize = 4096;
-/// The most bytes that they have together.
+/// The most bytes that the lines in flight have together.
 const BYTES_MAX: usize = 64 << 20;
 
 const NOT_POISONED: &str = "nobody panics while holding this lock";
@@ -18,11 +20,11 @@ struct Used {
     bytes: usize,
 }
 
-/// The room that lines under way share.
+/// The budget of lines and bytes that all lines in flight share.
 #[derive(Debug, Clone, Default)]
 pub(super) struct InFlightBudget(Arc<(Mutex<Used>, Condvar)>);
 
-/// A line's part of it, until it is dropped.
+/// One line's part of the budget, which is returned when the permit is dropped.
 #[derive(Debug)]
 pub(super) struct Permit {
     room: InFlightBudget,
@@ -30,9 +32,11 @@ pub(super) struct Permit {
 }
 
 impl InFlightBudget {
-    /// Waits until there is room for a line of this size. Blocks.
+    /// Blocks until the budget allows another line of this size.
     pub(super) fn acquire(&self, bytes: usize) -> Permit {
         let (_, freed) = &*self.0;
+        // With nothing in flight, any line is admitted. Otherwise one above the limit would wait
+        // for ever.
         let full = |used: &mut Used| {
             used.lines > 0 && (used.lines >= LINES_MAX || used.bytes + bytes > BYTES_MAX)
         };
@@ -49,7 +53,7 @@ impl InFlightBudget {
 }
 
 impl Permit {
-    /// Counts an answer that is held with the line.
+    /// Adds the size of an answer that is kept until the line is reported.
     pub(super) fn grow(&mut self, bytes: usize) {
         self.room.used().bytes += bytes;
         self.bytes += bytes;

@@ -1,7 +1,7 @@
-//! Listed keys with all their values: read from as many replicas as it takes, and printed.
+//! Reads and prints each key of an export with all its values.
 //!
-//! A list has every value that any replica has. A quorum may answer without one of them, so the number of values that the list told
-//! is a reason to ask more replicas.
+//! A list of keys counts every value that any replica has, but a quorum read may miss one of them.
+//! So more replicas are asked if a read returns fewer values than were listed.
 
 use async_channel::Sender;
 
@@ -15,7 +15,8 @@ use crate::key::Key;
 use crate::wire::Level;
 
 impl Worker {
-    /// Reads a key until it has as many values as were listed, or all reachable replicas have answered.
+    /// Reads a key until it has as many values as were listed, or all reachable replicas have
+    /// answered.
     pub(super) async fn export(
         &self,
         key: &Key,
@@ -30,7 +31,7 @@ impl Worker {
                 break;
             }
             let more = Level::Count(got.needed.saturating_add(1));
-            // There are no more replicas, or they do not answer.
+            // An error means that there are no more replicas, or that they do not answer.
             let Ok(got) = self.client.get(key).level(more).await else { break };
             how = LineOutcome::Read(Box::new((key.clone(), got)));
         }
@@ -39,7 +40,8 @@ impl Worker {
 }
 
 impl Summary {
-    /// Prints a key with all its values. It may have been deleted since it was listed.
+    /// Prints a key with all its values, unless it was deleted since it was listed. Returns the
+    /// outcome and the message of a problem, if there is one.
     pub(super) fn print_export(
         &mut self,
         read: &(Key, GetResponse),

@@ -1,4 +1,5 @@
-//! A text of lines, from its first byte to its last result.
+//! Runs one bulk command: checks the input, starts the reader and the workers, and collects the
+//! results.
 //!
 //! Not here: the requests (`request`), and their results (`collect`, `report`).
 
@@ -36,7 +37,7 @@ const READ_AHEAD_LINES: usize = 256;
 const IMPORT_FORMAT_ADVICE: &str =
     "import reads what `export` prints; `put --lines` reads other forms";
 
-/// The operation for each line.
+/// A bulk command: the request that each line becomes, and how the lines are read.
 pub(super) struct Job<'a> {
     pub common: &'a Common,
     pub bucket: Option<&'a str>,
@@ -57,19 +58,22 @@ impl Job<'_> {
             LineSource::Path(_) | LineSource::Listed(_) => None,
         };
         let name = if summary.listed { "the list of keys".to_owned() } else { input::name(file) };
-        // Checks the bucket first, so that an invalid one is one error, not one for each line.
+        // The bucket is checked first, so that an invalid one gives one error, not one for each
+        // line.
         Key::new(self.bucket.unwrap_or(DEFAULT_BUCKET), b"k")?;
         let source = Source::open(text, output)?;
         let (lines, to_do) = async_channel::bounded(READ_AHEAD_LINES);
         let (done, ended) = async_channel::bounded(READ_AHEAD_LINES);
         let stop = Arc::new(AtomicBool::new(false));
         let (interrupted, bell) = async_channel::bounded(1);
-        // The demo handles an interrupt for its whole process.
+        // In the demo, where `reads_stdin` is false, an interrupt is handled for the whole process.
         let watch = output.reads_stdin.then(|| {
             rt::spawn(watch_interrupts(Arc::clone(&stop), to_do.clone(), interrupted.clone()))
         });
 
         let form = InputFormat { args: self.lines, wanted: self.wanted() };
+        // Checking a large file takes long, and a pipe may block, so Ctrl-C must be able to end the
+        // wait.
         let looked = {
             let stop = Arc::clone(&stop);
             let look = async { Some(rt::blocking(move || source.preflight(form, &stop)).await) };
@@ -89,6 +93,7 @@ impl Job<'_> {
         let records = source.records(form, &progress);
         let records = records.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
         let records = records.map_err(|flaw| refused(&name, &flaw.what(), AS_SAID))?;
+        // Only writes need locks: of several lines with the same key, the last one must win.
         let turns = (!matches!(self.request, Request::Get { .. } | Request::Export { .. }))
             .then(KeyLocks::default);
         let from = self.lines.from_line.unwrap_or(1);
@@ -117,6 +122,7 @@ impl Job<'_> {
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();
         }
+        // The channel of results closes when its last sender is dropped, which ends `collect`.
         drop((work, done));
 
         let started = Instant::now();
@@ -125,7 +131,7 @@ impl Job<'_> {
         summary.imported = summary.imported.map(|_| imported.get());
         summary.expired_siblings = ttls.expired_siblings.get();
         ttls.notes().iter().for_each(|note| output.note(note));
-        // Lines end in any order, and are reported in the order of the file.
+        // Lines end in any order, but problems are reported in the order of the file.
         summary.problems.sort_by_key(|problem| problem.line);
         summary.seconds = started.elapsed().as_secs_f64();
         summary.interrupted = bell.try_recv().is_ok();
@@ -133,7 +139,8 @@ impl Job<'_> {
             watch.cancel().await;
         }
         if let Some(mut trouble) = stopped {
-            // The reader may be blocked on a pipe; it ends with the process.
+            // The reader is not joined, because it may be blocked on a pipe. It ends with the
+            // process.
             if summary.next_line.is_none() {
                 let sent = count(summary.lines, "line was sent", "lines were sent");
                 trouble.state =
@@ -165,7 +172,8 @@ impl Job<'_> {
         }
     }
 
-    /// The source, unless there is a reason against using it. Doubtful parts are noted.
+    /// Returns the source, or an error if the preflight check objects to it. Prints the check's
+    /// notes, except for reads.
     fn usable(
         &self,
         source: Source,
@@ -207,7 +215,8 @@ fn refused(name: &str, what: &str, next: &str) -> CliError {
     CliError::new(Exit::Usage, format!("{name}, {what}"), NOTHING_SENT, next)
 }
 
-/// Reads lines until the text ends or the channel closes. Those before line `from` are skipped.
+/// Sends lines to the workers until the input ends or the channel closes. Lines before number
+/// `from` are skipped.
 fn read(
     mut records: Records<TextStream>,
     from: u64,

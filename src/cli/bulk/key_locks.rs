@@ -1,25 +1,26 @@
-//! Turns for keys: lines that write the same key are sent one after another, all others at once.
+//! Locks on keys: lines that write the same key are sent one after another, and all others
+//! concurrently.
 //!
-//! Invariant: at most one turn is held per key. Only the one reader of the lines waits for turns, so lines get them in
-//! their order. Not here: the writing (`lines`).
+//! Invariant: at most one line holds the lock of a key. Only the single reader thread waits for
+//! locks, so lines get them in the order of the file. Not here: sending the writes (`request`).
 
 use std::collections::HashSet;
 use std::sync::{Arc, Condvar, Mutex};
 
 const NOT_POISONED: &str = "nobody panics while holding this lock";
 
-/// The keys of lines under way. Another line for one of them has to wait.
+/// The keys of the lines in flight. Another line with one of these keys has to wait.
 #[derive(Clone, Default)]
 pub(crate) struct KeyLocks(Arc<(Mutex<HashSet<Vec<u8>>>, Condvar)>);
 
-/// One key's turn; it ends when this is dropped.
+/// The lock on one key, which is released when the guard is dropped.
 pub(crate) struct KeyGuard {
     turns: KeyLocks,
     key: Vec<u8>,
 }
 
 impl KeyLocks {
-    /// Waits until no earlier line with this key is under way. Blocks.
+    /// Blocks until no earlier line with this key is in flight.
     pub(crate) fn lock(&self, key: &[u8]) -> KeyGuard {
         let (busy, freed) = &*self.0;
         let busy = busy.lock().expect(NOT_POISONED);

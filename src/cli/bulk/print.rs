@@ -8,7 +8,8 @@ use crate::client::GetResponse;
 use crate::key::Key;
 
 impl Summary {
-    /// Prints a key and its value as a line that `put --lines` accepts; otherwise reports why that is impossible.
+    /// Prints a key and its value as a line that `put --lines` accepts. If that is impossible,
+    /// returns the outcome and the message of the problem.
     pub(super) fn print_found(
         &mut self,
         key: &Key,

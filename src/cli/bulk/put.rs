@@ -11,7 +11,8 @@ use crate::key::Key;
 use crate::wire::Level;
 
 impl Worker {
-    /// Writes the values of a line that have not expired. A `ttl` from the command line replaces their own expiries.
+    /// Writes the values of a line that have not expired. A `ttl` from the command line replaces
+    /// their own expiries.
     pub(super) async fn put(
         &self,
         key: &Key,
@@ -30,7 +31,8 @@ impl Worker {
             if strict {
                 put = put.strict();
             }
-            // Siblings become siblings again.
+            // Only the first value of a line replaces anything. The others are written blind, so
+            // that they become its siblings.
             if blind || written > 0 {
                 put = put.blind();
             }

@@ -1,8 +1,8 @@
 //! Writes that a node refuses because its disk is full or has failed.
 //!
-//! The first refusal is reported at once. A refused line is repeated for as long as the command waits for an answer, and
-//! then the whole load stops: every later line would be refused, too. Not here: the sending (`request`), and what the load
-//! leaves (`rest`).
+//! The first refusal is reported at once. A refused line is retried until the command's timeout,
+//! and then the whole load stops, because every later line would be refused, too. Not here: sending
+//! (`request`), and the lines that are left over (`remainder`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,16 +14,16 @@ use crate::wire::FailureCode;
 /// Why a node is read-only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadOnly {
-    /// It takes writes again once there is space.
+    /// The disk is full. The node takes writes again once there is space.
     Full,
-    /// It takes no new keys until there is memory for them.
+    /// The memory for keys is full. The node takes no new keys until some is free.
     KeysFull,
-    /// It takes writes again after a restart.
+    /// The disk has failed. The node takes writes again after a restart.
     Failed,
 }
 
 impl ReadOnly {
-    /// The reason, if this error has one.
+    /// Why the node is read-only; `None` if the error has another cause.
     pub(super) fn of(error: &ClientError) -> Option<Self> {
         let ClientError::Refused(failure) = error else { return None };
         match failure.code {
@@ -42,7 +42,7 @@ impl ReadOnly {
     }
 }
 
-/// The refusals that all lines share.
+/// The handling of such refusals, which all workers share.
 #[derive(Debug, Clone)]
 pub(super) struct Refusals {
     retry_for: Duration,
@@ -50,12 +50,12 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// A line may be refused for this long before the load stops.
+    /// A refused line is retried for `retry_for` before the load stops.
     pub(super) fn new(retry_for: Duration) -> Self {
         Refusals { retry_for, reported: Arc::default() }
     }
 
-    /// The text about the first refusal; `None` for later ones.
+    /// The note to print for the first refusal; `None` for later ones.
     pub(super) fn first(&self, why: ReadOnly) -> Option<String> {
         if self.reported.swap(true, Ordering::Relaxed) {
             return None;
@@ -78,7 +78,7 @@ impl Refusals {
         })
     }
 
-    /// Whether a line that has been refused since then is sent again.
+    /// Whether to retry a line that was first refused at `since`.
     pub(super) fn should_retry(&self, why: ReadOnly, since: Instant) -> bool {
         why != ReadOnly::Failed && since.elapsed() < self.retry_for
     }

@@ -1,6 +1,6 @@
 //! The lines that are left when a load stops because the node is read-only.
 //!
-//! Invariant: every line that may be missing is the first one named here, or a later one.
+//! Invariant: no line before the one that the error names is missing because of the stop.
 
 use super::read_only::ReadOnly;
 use super::report::Summary;
@@ -9,7 +9,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::count;
 
-/// The lines that a load leaves when it stops because the node is read-only.
+/// Tracks the first line that may be missing when a load stops because the node is read-only.
 #[derive(Debug, Default)]
 pub(super) struct Remainder {
     refused: bool,
@@ -23,7 +23,8 @@ impl Remainder {
         self.refused = true;
     }
 
-    /// Notes the outcome of a line. One that waited for space has an unknown outcome, and may be missing.
+    /// Notes the outcome of a line. After a refusal, a line with an unknown outcome may have been
+    /// waiting for disk space, so it may be missing, too.
     pub(super) fn note(&mut self, line: u64, how: &LineOutcome) {
         match how {
             LineOutcome::ReadOnly(why) => self.why = Some(*why),
@@ -34,7 +35,7 @@ impl Remainder {
         self.first = Some(self.first.map_or(line, |first| first.min(line)));
     }
 
-    /// The error that ends the load, if it stopped for this reason.
+    /// The error that ends the load; `None` unless it stopped because the node is read-only.
     pub(super) fn error(&self, summary: &mut Summary) -> Option<CliError> {
         let (why, first) = (self.why?, self.first?);
         summary.next_line = Some(first);
@@ -42,7 +43,7 @@ impl Remainder {
     }
 }
 
-/// The error that ends the load, with the line from which to go on.
+/// The error that ends the load, with the line from which to continue.
 fn error(why: ReadOnly, summary: &Summary, next_line: u64) -> CliError {
     let (what, help, detail) = match why {
         ReadOnly::Full => ("disk is full", "free some space on it", "DiskFull"),

@@ -1,4 +1,5 @@
-//! The source of lines: a file, which is checked completely before its use, or a pipe, checked at its front.
+//! The input of a bulk command. A file is checked completely before any line is sent; of a pipe,
+//! only the first bytes can be checked.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -27,14 +28,14 @@ impl InputFormat {
     }
 }
 
-/// A text that is read piece by piece.
+/// Buffered input that is decoded to UTF-8 while it is read.
 pub(super) type TextStream = BufReader<Reader<Box<dyn Read + Send>>>;
 
 /// A source of lines.
 pub(super) struct Source {
-    /// Its buffer has the bytes that were already read from a pipe.
+    /// The input. For a pipe, the buffer keeps the bytes that the preflight check has looked at.
     text: TextStream,
-    /// The same file opened again, if it can be read twice.
+    /// A second handle of a regular file, from which the lines are read after the check.
     file: Option<File>,
     pub size: Option<u64>,
 }
@@ -88,7 +89,8 @@ impl Source {
                 form.args.format.is_none() && input::has_bare_cr_line_ends(front, form.wanted);
             let end = if returns { b'\r' } else { b'\n' };
             let whole = front.iter().rposition(|byte| *byte == end).map_or(0, |last| last + 1);
-            // A cell may continue behind the bytes that are there.
+            // The buffer may end inside a quoted cell, even after a line end, so rows are not
+            // checked.
             let cells = matches!(form.args.format, Some(LinesFormat::Tsv | LinesFormat::Csv));
             match form.records(&front[..if cells { 0 } else { whole }])? {
                 Ok(mut records) => input::preflight(&mut records, stop)?,
@@ -98,7 +100,7 @@ impl Source {
         Ok((self, survey))
     }
 
-    /// The records from the first one.
+    /// Returns the records, starting again at the first one.
     pub(super) fn records(
         self,
         form: InputFormat,

@@ -1,4 +1,4 @@
-//! Counts what becomes of the TTLs in a load, so that none is dropped or replaced silently.
+//! Counts what happens to the TTLs in a load, so that none is dropped or replaced silently.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,11 +1,11 @@
-//! `export`: every key with all its values and contexts, a line of JSON each.
+//! `export`: prints every key with all its values and contexts, as one line of JSON per key.
 //!
 //! ```text
-//! pages of keys ─▶ pipe ─▶ reads, many at once ─▶ lines, in the order of the ring
+//! pages of keys ─▶ pipe ─▶ concurrent reads ─▶ lines, in the order of the ring
 //! ```
 //!
-//! Invariant: values in conflict stay apart. An export that stops names the cursor from which another one continues; it may
-//! repeat some keys, and leaves out none.
+//! Invariant: siblings stay separate values. An export that stops early names the cursor from which
+//! another one can continue; that may repeat some keys, but leaves out none.
 
 use std::io::{BufWriter, PipeWriter, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +20,7 @@ use crate::cli::{bulk, render};
 use crate::key::Key;
 use crate::rt;
 
-/// The cursor of each page, and the line with which it begins.
+/// For each page, the number of its first line and its cursor.
 type PageCursors = Arc<Mutex<Vec<(u64, String)>>>;
 
 /// Prints all keys with their values.
@@ -50,7 +50,7 @@ pub(crate) async fn export(
     }
     let whole = matches!(ended, Ok(exit) if exit != Exit::Interrupted);
     let ended = match ended {
-        // The list has ended, with or without an error.
+        // All keys were read, so the listing thread has ended, with or without an error.
         Ok(exit) if whole => match listing.join() {
             Ok(listed) => listed.map(|()| exit),
             Err(panic) => std::panic::resume_unwind(panic),
@@ -59,6 +59,7 @@ pub(crate) async fn export(
     };
     if !whole || ended.as_ref().is_err_and(|trouble| trouble.exit != Exit::LevelNotMet) {
         let marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
+        // Continue at the start of the page that has the first key that was not printed.
         if let Some((_, cursor)) = marks.iter().rev().find(|(first, _)| *first <= left) {
             output.note(&format!(
                 "to continue this export, add --from {cursor} and append to its file"

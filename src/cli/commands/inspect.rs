@@ -1,4 +1,4 @@
-//! `inspect`: prints a file of a data directory for people.
+//! `inspect`: prints a file of a data directory in readable form.
 
 use std::io::Read;
 
@@ -10,10 +10,10 @@ use crate::cli::render::json_line;
 use crate::server::describe_note;
 use crate::storage::{Options, dump, is_foreign};
 
-/// Larger than any segment that a node writes.
+/// The most bytes that are read. This is more than any segment that a node writes.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// Prints the file as it is now, whether its node runs or not.
+/// Prints the current contents of the file, whether its node is running or not.
 pub(crate) fn inspect(args: &InspectArgs, output: &mut Output) -> Result<Exit, CliError> {
     let failed = |error| CliError::io(args.file.display(), &error, "nothing was changed");
     let file = std::fs::File::open(&args.file).map_err(failed)?;

@@ -13,7 +13,7 @@ use crate::cli::output::Output;
 
 const SHELLS: [Shell; 5] = [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::Elvish, Shell::PowerShell];
 
-/// Writes the files, and says where they are.
+/// Writes the man pages and completions, and prints where they are.
 pub(crate) fn manual(args: &ManualArgs, output: &mut Output) -> Result<Exit, CliError> {
     write(&args.dir).map_err(|error| {
         CliError::new(

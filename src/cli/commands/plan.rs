@@ -1,4 +1,4 @@
-//! `plan`: the outcome of a ring change before it is made.
+//! `plan`: previews a ring change without making it.
 
 use crate::cli::args::{Common, Format, PlanArgs, PlanChange};
 use crate::cli::connection::{connect, wrong_answer};
@@ -37,8 +37,8 @@ pub(crate) async fn plan(
     Ok(Exit::Ok)
 }
 
-/// The size of one copy of all data in bytes, as the members count it; `None` while there is none. If a member is down,
-/// another replica is counted.
+/// The size of one copy of all data in bytes, as the members count it; `None` while there is no
+/// data. For a member that is down, another replica is counted.
 async fn data_bytes(client: &Client) -> Result<Option<u64>, CliError> {
     match client.ask(Question::Status).await? {
         Answer::Status(status) => Ok((status.bytes > 0).then_some(status.bytes)),
@@ -55,7 +55,8 @@ fn requested_changes(change: &PlanChange) -> Result<Vec<ProposedChange>, CliErro
         PlanChange::Leave(args) => leaves(args),
         PlanChange::Replace { member, with, zone, lost } => vec![ProposedChange::Replace {
             member: member.clone(),
-            // An existing member keeps its zone, and the environment variable may be meant for other plans.
+            // An existing member keeps its zone, and the environment variable may be meant for
+            // other plans.
             zone: zone.clone().filter(|_| with.is_none()),
             with: with.clone(),
             lost: *lost,
@@ -66,7 +67,7 @@ fn requested_changes(change: &PlanChange) -> Result<Vec<ProposedChange>, CliErro
     })
 }
 
-/// The command, or the steps, that carry out a plan.
+/// The text that tells the user how to carry out a plan: one command, or several steps.
 fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
     let apply = |change: &str, lost: bool, words: &[String]| {
         let words = arguments(words);
@@ -86,7 +87,8 @@ fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
     }
 }
 
-/// The last arguments of a command, each after a space.
+/// The positional arguments of a command, quoted and each after a space. `--` comes first if one of
+/// them looks like a flag.
 fn arguments(words: &[String]) -> String {
     let separator = if words.iter().any(|word| word.starts_with('-')) { " --" } else { "" };
     words.iter().fold(separator.to_owned(), |all, word| format!("{all} {}", shell::quote(word)))
@@ -118,7 +120,8 @@ fn join_steps(plan: &PlanInfo, weight: u32) -> String {
     text
 }
 
-/// Joins must be manual meanwhile: otherwise the new node gets a share of its own first, and data move twice.
+/// The steps that replace a member by a node that does not run yet. Joins must be manual meanwhile:
+/// otherwise the new node first gets a share of its own, and data moves twice.
 fn replace_steps(plan: &PlanInfo, member: &str, lost: bool) -> String {
     let lost = if lost { " --lost" } else { "" };
     let replace = format!("ringdove apply replace{lost}{} NEW", arguments(&[member.to_owned()]));

@@ -1,7 +1,8 @@
-//! Rows of cells, as spreadsheets save them: separated by commas, semicolons or tabs, quoted where necessary.
+//! Reads CSV and TSV as spreadsheets save them: cells separated by commas, semicolons or tabs, and
+//! quoted where necessary.
 //!
-//! Invariant: a row is exactly the one that was saved, or an error; an open quote does not swallow the rest of a file,
-//! because a row has a limit.
+//! Invariant: a row is read exactly as it was saved, or is an error. An unclosed quote does not
+//! swallow the rest of a file, because the length of a row is limited.
 
 use std::io::{self, BufRead};
 
@@ -9,7 +10,7 @@ use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
 use crate::text::Lines;
 
-/// A row with more cells than this is not a key and a value.
+/// The most cells that a row may have.
 const CELLS_MAX: usize = 1024;
 
 /// Reads rows.
@@ -30,7 +31,7 @@ impl Cells {
         Cells { reader, most, text: vec![0; 1 << 12], ends: vec![0; 16] }
     }
 
-    /// The next row that is not blank, whose line ends are counted in `lines`.
+    /// Reads the next row that is not blank, and counts its line ends in `lines`.
     pub(super) fn next(
         &mut self,
         source: &mut impl BufRead,
@@ -39,7 +40,8 @@ impl Cells {
         let (mut len, mut cells) = (0, 0);
         loop {
             let input = source.fill_buf()?;
-            // At the end, an added newline tells a complete row from one with an open quote.
+            // At the end of the input, feeding a newline distinguishes a complete row from one with
+            // an unclosed quote.
             let ended = input.is_empty();
             let input = if ended { b"\n" } else { input };
             let (text, ends) = (&mut self.text[len..], &mut self.ends[cells..]);
@@ -80,14 +82,15 @@ impl Cells {
     }
 }
 
-/// The first line of a text that is not blank, without its end.
+/// The first line that is not blank, without its line end.
 pub(super) fn first_line(front: &[u8]) -> &[u8] {
     let mut lines = front.split(|byte| matches!(byte, b'\n' | b'\r'));
     lines.find(|line| !line.trim_ascii().is_empty()).unwrap_or_default()
 }
 
-/// The separator of a CSV file's cells, from its first line: `sep=;` names it, as some spreadsheets do; otherwise it is
-/// the one that occurs. The second number is the length of a line that only names it, without its end.
+/// Detects the separator of a CSV file from its first line. Some spreadsheets name it in a line
+/// like `sep=;`; otherwise it is the one that occurs outside quotes. Also returns the length of the
+/// `sep=` line without its line end, or 0 if there is none.
 pub(super) fn delimiter(front: &[u8]) -> Result<(u8, usize), &'static str> {
     let line = first_line(front);
     if let [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', delimiter] = line

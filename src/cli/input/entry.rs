@@ -1,6 +1,7 @@
 //! A parsed record, or the reason why it cannot be used.
 //!
-//! Invariant: both are the same for every format of the text. Not here: parsing (`records`, `json`).
+//! Invariant: records and errors have the same types for every input format. Not here: parsing
+//! (`records`, `json`).
 
 use crate::cli::expiry::Expiry;
 use crate::text::NotText;
@@ -8,11 +9,12 @@ use crate::text::NotText;
 /// The parts that are needed of each record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    /// Its key.
+    /// Only the key.
     Keys,
-    /// Its key, which must be alone in its line: nothing would tell that a longer one names no key.
+    /// Only the key, and the line must have nothing else. A delete succeeds for any key, so a line
+    /// with a value would silently delete nothing.
     KeysAlone,
-    /// Its key and its values.
+    /// The key and its values.
     Values,
 }
 
@@ -22,13 +24,13 @@ pub(crate) struct Entry {
     /// The bucket, where the record names one.
     pub bucket: Option<String>,
     pub key: Vec<u8>,
-    /// Several if they are siblings, none if the key had no value.
+    /// The values: several if they are siblings, none if the key had no value.
     pub values: Vec<Vec<u8>>,
     /// The writer of each value, where the record names it. Empty in formats that name none.
     pub writers: Vec<Option<String>>,
     /// When each value expires, where the record says so. Empty in formats that cannot say it.
     pub expiries: Vec<Option<Expiry>>,
-    /// How many values a list of keys told, 0 where it did not.
+    /// The number of values according to a list of keys; 0 if the record does not say.
     pub siblings: u16,
 }
 
@@ -38,7 +40,7 @@ impl Entry {
         self.expiries.get(index).copied().flatten()
     }
 
-    /// The size of its key and values.
+    /// The size of the key and the values, in bytes.
     pub(crate) fn len(&self) -> usize {
         self.key.len() + self.values.iter().map(Vec::len).sum::<usize>()
     }
@@ -53,7 +55,7 @@ pub(crate) enum RecordError {
     Field(String),
     /// The text probably has another format.
     WrongFormat(String),
-    /// It is not text.
+    /// The input is not text.
     NotText(NotText),
 }
 

@@ -1,4 +1,5 @@
-//! A record as a line of JSON: the output of `get -o json`, and the same with a single value.
+//! Parses a record from a line of JSON: the output of `get -o json`, or an object with a key and a
+//! single value.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -19,15 +20,16 @@ struct Line<'a> {
     value_base64: Option<String>,
     #[serde(borrow)]
     values: Option<Vec<SiblingJson<'a>>>,
-    /// For each value that has no expiry of its own.
+    /// The deadline of each value that has no expiry of its own.
     #[serde(borrow)]
     expires_at: Option<&'a RawValue>,
     #[serde(borrow)]
     ttl: Option<&'a RawValue>,
-    /// In lists of keys.
+    /// The number of values, in the output of `keys -o json`.
     #[serde(default)]
     siblings: u16,
-    /// Values that did not fit into the answer. Other programs may write the number in another way.
+    /// The number of values that did not fit into the answer. It stays raw, because other programs
+    /// may rewrite it as a float or a string.
     #[serde(borrow)]
     omitted: Option<&'a RawValue>,
 }
@@ -80,7 +82,7 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
                 "not a JSON object that ends in this line: {why}"
             ));
         }
-        // The error's text may contain a part of the value; its column does not.
+        // The parser's message may quote a part of the value, so only the column is reported.
         let column = error.column();
         RecordError::WrongFormat(format!(
             "not a JSON object with a key and a value (column {column})"
@@ -118,7 +120,7 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
     Ok(Some(Entry { bucket, key, values, writers, expiries, siblings }))
 }
 
-/// The text of a string; any other value as it is written.
+/// The contents of a JSON string, or the JSON text of any other value.
 fn bytes(value: &RawValue) -> Vec<u8> {
     match serde_json::from_str::<String>(value.get()) {
         Ok(text) => text.into_bytes(),

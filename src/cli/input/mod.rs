@@ -1,7 +1,7 @@
 //! Text from users: files, pipes and edited drafts, and the records in them.
 //!
-//! An error names the unreadable line and the next step. Not here: encodings and line ends (`crate::text`), and raw
-//! values, which stay byte for byte.
+//! An error names the unreadable line and the next step. Not here: encodings and line ends
+//! (`crate::text`), and raw values, which stay byte for byte.
 
 mod csv;
 mod entry;
@@ -61,7 +61,8 @@ pub(crate) fn name(file: Option<&Path>) -> String {
     file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string())
 }
 
-/// A path whose `~` means the home directory. Shells do not expand it in files, in variables and after `=`.
+/// Replaces a leading `~` by the home directory. Shells do not expand it in files, in variables or
+/// after `=`.
 pub(crate) fn expand_tilde(path: &Path) -> Result<PathBuf, CliError> {
     let mut parts = path.components();
     let first = parts.next().map(|part| part.as_os_str().to_string_lossy().into_owned());

@@ -1,4 +1,5 @@
-//! Checks records before any is used: the text's probable format, and reasons against using it.
+//! Checks the records of the input before any is sent, to find signs that it has another format or
+//! encoding than expected.
 
 use std::io::{self, BufRead};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,20 +11,20 @@ use crate::text::NotText;
 /// The result of the check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Preflight {
-    /// The reason not to use the text, with its line, and the kind of problem.
+    /// Why the input must not be used: a message that names the line, and the kind of problem.
     pub objection: Option<(String, Objection)>,
-    /// Parts that may be meant otherwise, but are used as they are.
+    /// Notes on parts of the input that may be meant differently, but are used as they are.
     pub notes: Vec<String>,
 }
 
 /// The kind of problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Objection {
-    /// Another encoding.
+    /// The input has an unsupported encoding, or is not text.
     NotText(NotText),
-    /// Another format; the text is the next step for the user.
+    /// The input has another format. The string is the advice for the user.
     WrongFormat(&'static str),
-    /// The expected format, with an invalid field in every record.
+    /// The input has the expected format, but every record has an invalid field.
     Fields,
 }
 
@@ -32,7 +33,7 @@ const TITLE_LINES: u64 = 5;
 const AS_IT_IS: &str =
     "name its format with --format tsv, csv or jsonl; --format lines takes each byte as it is";
 
-/// Reads to the end, or until a problem is found.
+/// Reads the records to the end, until there is an objection, or until `stop` is set.
 pub(crate) fn preflight<R: BufRead>(
     records: &mut Records<R>,
     stop: &AtomicBool,
@@ -107,6 +108,7 @@ pub(crate) fn preflight<R: BufRead>(
     ] {
         survey.notes.extend((good > 1 && count == good).then(|| note.to_owned()));
     }
+    // A few invalid records fail one by one later. If none is valid, the format is probably wrong.
     if let (0, Some((line, why, objection))) = (good, first_bad) {
         survey.objection = Some((format!("line {line}: {why}"), objection));
     }
@@ -118,7 +120,7 @@ fn is_header(entry: &Entry) -> bool {
     entry.key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value")
 }
 
-/// What may not be meant as a part of a key that stands alone.
+/// For a line with only a key: a note on a part that may not be meant as a part of the key.
 fn suspicious_part(key: &[u8]) -> Option<&'static str> {
     if key.contains(&b',') {
         Some("the comma is a part of the key; --format csv takes the first cell alone")
@@ -129,7 +131,8 @@ fn suspicious_part(key: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// A quoted value is a JSON text, or a cell that a spreadsheet saved.
+/// Whether a value is in double quotes. It may be a JSON string, or a cell that a spreadsheet
+/// quoted.
 fn is_quoted(entry: &Entry) -> bool {
     entry.values.iter().any(|value| value.starts_with(b"\"") && value.ends_with(b"\""))
 }

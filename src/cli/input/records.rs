@@ -1,13 +1,13 @@
-//! Keys and values in a text, one after another, in each format that people and programs use.
+//! Reads records of keys and values from a text, in any of the supported formats.
 //!
-//! | form | a record |
+//! | format | a record |
 //! |---|---|
 //! | lines | key, tab, value; all other bytes are taken literally |
 //! | tsv, csv | two cells, quoted where necessary |
 //! | jsonl | an object, as `get -o json` prints it, or `{"key": …, "value": …}` |
 //!
-//! Invariant: a record is read as it was meant, or it is an error with its line. Not here: guessing the format of the
-//! whole text (`survey`).
+//! Invariant: a record is read as it was meant, or it is an error that names its line. Not here:
+//! checking the format of the whole text (`preflight`).
 
 use std::io::{self, BufRead};
 
@@ -21,7 +21,7 @@ use crate::text::{LineEnds, Lines, NotText};
 
 /// The longest line: a key, a tab, a value, and the end of a line.
 const LINE_BYTES_MAX: usize = KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX + 1;
-/// The longest line of JSON, where one byte may need six.
+/// The longest line of JSON, where escaping may turn one byte into six.
 const JSON_BYTES_MAX: usize = 8 * LINE_BYTES_MAX;
 
 /// A record, and the line in which it begins.
@@ -32,7 +32,7 @@ pub(crate) struct Record {
 }
 
 enum Syntax {
-    /// Whether signs of another format are errors.
+    /// Plain lines. With `checked`, signs of another format are errors.
     Lines {
         checked: bool,
     },
@@ -55,7 +55,8 @@ pub(crate) struct Records<R> {
 }
 
 impl<R: BufRead> Records<R> {
-    /// Without a format, the text has plain lines, or JSON if its first line is an object with a key.
+    /// Without a `format`, the text is read as plain lines, or as JSON if its first line is an
+    /// object with a key.
     pub(crate) fn new(
         mut source: R,
         format: Option<LinesFormat>,
@@ -165,7 +166,8 @@ impl<R: BufRead> Records<R> {
         }))
     }
 
-    /// Skips the header. After an invalid one, no record could be read as it was meant.
+    /// Skips the header. An invalid header ends the input, because no record could be read as it
+    /// was meant.
     fn header(&mut self, columns: Result<Option<Columns>, RecordError>) -> Parsed {
         (self.skip, self.over) = (false, columns.is_err());
         self.columns = columns?;
@@ -173,7 +175,7 @@ impl<R: BufRead> Records<R> {
     }
 }
 
-/// Checks the header of a text without cells, which has no columns to choose from.
+/// Checks the header of plain lines, in which columns cannot be chosen by name.
 fn plain_header(
     line: &[u8],
     number: u64,
@@ -181,7 +183,7 @@ fn plain_header(
     wanted: Wanted,
 ) -> Result<Option<Columns>, RecordError> {
     if line.trim_ascii().contains(&b'\r') {
-        // All other lines would be skipped as a part of it.
+        // The lines end in CR alone, so all records would be skipped as a part of the header.
         return Err(bare_cr_error(number));
     }
     let names: Vec<&[u8]> = line.split(|byte| *byte == b'\t').collect();
@@ -203,7 +205,8 @@ pub(crate) fn has_bare_cr_line_ends(front: &[u8], wanted: Wanted) -> bool {
     if front.contains(&b'\n') || (records.is_empty() && others.is_empty()) {
         return false;
     }
-    // A single value may have CRs in it, too. Then the text after them does not look like keys and values.
+    // A single value may have CRs in it, too. Then the text after them does not look like keys and
+    // values.
     wanted != Wanted::Values || !first.contains(&b'\t') || records.len() >= others.len()
 }
 

@@ -14,8 +14,9 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// `None` unless the header names all columns that are needed. An error if the first two columns cannot be the key
-    /// and the value either.
+    /// Finds the columns in a header. Returns `None` if it does not name all that are needed, so
+    /// that the first two cells are taken as key and value. That is an error if the header names an
+    /// expiry, which would be lost.
     pub(super) fn named(
         header: &[impl AsRef<[u8]>],
         wanted: Wanted,
@@ -34,7 +35,8 @@ impl Columns {
         }
     }
 
-    /// Whether a line that is split at its first tab has the key and the value that these columns give.
+    /// Whether a line that is split at its first tab has the key and the value that these columns
+    /// give.
     pub(super) fn fit_plain_lines(self) -> bool {
         (self.key, self.value, self.expires_at, self.ttl) == (0, Some(1), None, None)
     }
@@ -56,7 +58,8 @@ impl Columns {
     }
 }
 
-/// The position of a column, whose name may be spelled like `expires_at`, `Expires At` or `expiresAt`.
+/// The position of a column, whose name may be spelled like `expires_at`, `Expires At` or
+/// `expiresAt`.
 fn position(header: &[impl AsRef<[u8]>], name: &str) -> Option<usize> {
     header.iter().position(|cell| {
         let letters = cell.as_ref().iter().filter(|byte| !b" \t_-".contains(byte));

@@ -1,13 +1,13 @@
 //! The fields `expires_at` and `ttl` of a record, in JSON or in the columns of a table.
 //!
-//! Invariant: an expiry is read exactly or refused, never dropped. A bare number is refused, because programs mean
-//! seconds, milliseconds or a Unix time by it.
+//! Invariant: an expiry is read exactly or refused, never dropped. A bare number is refused,
+//! because it could mean seconds, milliseconds or a Unix time.
 
 use super::entry::RecordError;
 use crate::cli::expiry::Expiry;
 use crate::cli::words::{parse_time, parse_ttl};
 
-/// The expiry in the two fields of a record. A field that is missing is empty.
+/// Parses the two expiry fields of a record. A missing field is passed as an empty string.
 pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, RecordError> {
     let expiry = match (expires_at.trim(), ttl.trim()) {
         // Redis gives -1 as the TTL of a key that has none.
@@ -18,7 +18,7 @@ pub(super) fn expiry(expires_at: &str, ttl: &str) -> Result<Option<Expiry>, Reco
         ("", ttl) => {
             parse_ttl(ttl).map(Expiry::After).map_err(|why| format!("invalid `ttl`: {why}"))
         }
-        // Unlike a TTL, a deadline is still right when the file is old.
+        // The deadline takes precedence: unlike a TTL, it is still right when the file is old.
         (time, _) => parse_time(time).map(Expiry::At).ok_or_else(|| {
             format!("invalid `expires_at`: {time:?}; write it like 2030-01-31T12:00:00Z")
         }),

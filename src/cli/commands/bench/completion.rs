@@ -1,4 +1,4 @@
-//! How a request ended.
+//! The outcome of one request of a benchmark.
 
 use std::time::Instant;
 
@@ -9,11 +9,11 @@ use crate::wire::{self, Failure, FailureCode, Message, PutReply};
 pub(super) enum Outcome {
     /// A read was answered with this many values.
     Read(usize),
-    /// A write is done at its level.
+    /// A write was acknowledged at its level.
     Written,
     /// A node refused the request, which had no effect.
     Refused(Failure),
-    /// A node answered, and the request has no regular result, for this reason.
+    /// A node answered with neither a result nor a refusal, for this reason.
     Unclear(String),
     /// No answer came in time.
     TimedOut,
@@ -24,17 +24,17 @@ pub(super) enum Outcome {
 /// A request that ended.
 pub(super) struct Completion {
     pub request: Request,
-    /// The connection that had it.
+    /// The index of the connection on which the request was sent.
     pub link: usize,
-    /// When it was sent.
+    /// When the request was sent.
     pub sent: Instant,
-    /// When it ended.
+    /// When the request ended.
     pub at: Instant,
     pub outcome: Outcome,
 }
 
 impl Outcome {
-    /// The outcome that an answer tells.
+    /// The outcome that a node's answer stands for.
     pub(super) fn of(answer: Message) -> Self {
         match answer {
             Message::GetReply(reply) => {
@@ -51,7 +51,8 @@ impl Outcome {
         }
     }
 
-    /// Whether a node refused the request because it is not ready. Another one can take it, because it had no effect.
+    /// Whether a node refused the request because it is not ready. The request had no effect, so it
+    /// can be sent to another node.
     pub(super) fn is_not_ready(&self) -> bool {
         matches!(self, Outcome::Refused(Failure { code: FailureCode::NotReady, .. }))
     }

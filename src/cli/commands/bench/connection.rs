@@ -1,8 +1,9 @@
-//! One connection of a benchmark, cheap for its client: requests are encoded into one buffer, which is written once a
-//! round, and all answers of a read are taken from where they lie.
+//! One connection of a benchmark, built to cost the client little CPU time. Requests are encoded
+//! into one buffer, which is written once per round, and all answers of a read are decoded straight
+//! from the receive buffer.
 //!
-//! Invariant: every request that was asked ends once: answered, late, or lost with the connection. Not here: which request
-//! goes where (`links`).
+//! Invariant: every request ends exactly once: it is answered, times out, or is lost with the
+//! connection. Not here: which connection gets a request (`links`).
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -17,12 +18,13 @@ use super::requests::Request;
 use crate::security::{Credentials, Received, Tls, receive, send};
 use crate::wire::{self, Credential, Greeting, Hello, Message, WireError};
 
-/// Bytes that wait to be sent before the connection takes no further requests.
+/// With this many unsent bytes, the connection takes no further requests.
 const UNSENT_BYTES_MAX: usize = 256 * 1024;
-/// A node that sent nothing for so long, while requests wait, gets no more of them if another node can take them.
+/// A node that has sent nothing for this long while requests are in flight gets no further ones,
+/// unless no other node can take them.
 const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a client asks.
+/// A message that awaits an answer.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Outgoing {
     /// A request that is measured.
@@ -41,20 +43,21 @@ pub(super) struct Response {
     pub message: Message,
 }
 
-/// A connection, open or not.
+/// A connection to a node, in any stage from closed to open.
 pub(super) struct Connection {
     stage: Stage,
-    /// Its TLS, if the cluster has a secret.
+    /// The TLS session, if the cluster has a secret.
     tls: Option<Box<Tls>>,
     out: Vec<u8>,
     written: usize,
     unread: BytesMut,
-    /// The requests under way, by ascending ID, with the times when they were asked. The first one still waits.
+    /// The requests in flight by ascending ID, each with the time when it was enqueued. An entry is
+    /// `None` once its request has ended; the first entry never is.
     waiting: VecDeque<Option<(Outgoing, Instant)>>,
-    /// The ID of the first.
+    /// The request ID of the first entry of `waiting`.
     first: u64,
     last_received: Instant,
-    /// It takes no requests before.
+    /// The connection takes no requests before this time.
     paused_until: Instant,
 }
 
@@ -64,14 +67,14 @@ enum Stage {
     Open(TcpStream),
 }
 
-/// What a connection can take.
+/// Whether a connection can take another request, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Readiness {
-    /// Nothing now.
+    /// The connection is not open, is paused, or has a full send buffer.
     No,
-    /// Requests, but the node is silent.
+    /// The connection can take requests, but its node has stopped answering.
     Silent,
-    /// Requests.
+    /// The connection can take requests.
     Yes,
 }
 
@@ -90,7 +93,8 @@ impl Connection {
         }
     }
 
-    /// Begins to open it. Its node must be greeted before it takes requests.
+    /// Starts to connect, and enqueues the hello. The connection takes requests once the node has
+    /// answered the hello.
     pub(super) fn dial(
         &mut self,
         addr: SocketAddr,
@@ -117,7 +121,7 @@ impl Connection {
         matches!(self.stage, Stage::Closed)
     }
 
-    /// Whether it takes another request now.
+    /// Whether the connection can take another request now.
     pub(super) fn readiness(&self, now: Instant) -> Readiness {
         if !self.is_open()
             || self.out.len() - self.written >= UNSENT_BYTES_MAX
@@ -134,12 +138,12 @@ impl Connection {
         }
     }
 
-    /// Gives it no requests before this moment.
+    /// Makes the connection take no requests before `until`.
     pub(super) fn pause_until(&mut self, until: Instant) {
         self.paused_until = until;
     }
 
-    /// Adds a request to the next write. `encode` gets its ID.
+    /// Adds a request to the next write. `encode` is called with the request's ID.
     pub(super) fn enqueue(
         &mut self,
         asked: Outgoing,
@@ -161,7 +165,7 @@ impl Connection {
                 Ok(written) => self.written += written,
                 Err(error) => match error.kind() {
                     ErrorKind::Interrupted => {}
-                    // It is not connected yet.
+                    // The socket is full or still connecting. The poll reports when it is writable.
                     ErrorKind::WouldBlock | ErrorKind::NotConnected => return Ok(()),
                     _ => return Err(error.to_string()),
                 },
@@ -172,7 +176,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads waiting bytes, and takes the answers out of them. `to_end` also reads the end of the connection.
+    /// Reads what the socket holds, and passes each answer to `answered`. With `to_end`, it reads
+    /// on until the socket would block or reports the end of the connection.
     pub(super) fn read(
         &mut self,
         bytes: &mut [u8],
@@ -197,7 +202,8 @@ impl Connection {
             self.last_received = Instant::now();
             self.unread.extend_from_slice(&bytes[..received.len]);
             self.take_frames(&mut answered)?;
-            // The socket had no more than this, and reports what comes later.
+            // The socket is drained, and the poll reports new data, so another read would be
+            // wasted.
             if !received.more && !to_end {
                 return Ok(());
             }
@@ -231,7 +237,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Ends a request. `None` when it was late.
+    /// Removes the request with this ID. Returns `None` if it has already timed out.
     fn end(&mut self, id: u64) -> Option<(Outgoing, Instant)> {
         let at = usize::try_from(id.checked_sub(self.first)?).ok()?;
         let ended = self.waiting.get_mut(at)?.take();
@@ -246,19 +252,19 @@ impl Connection {
         }
     }
 
-    /// Ends the first request if it was sent before `limit`.
+    /// Removes and returns the oldest request if it was sent before `limit`.
     pub(super) fn take_timed_out(&mut self, limit: Instant) -> Option<(Outgoing, Instant)> {
         let late = self.waiting.front_mut()?.take_if(|(_, sent)| *sent < limit);
         self.drop_ended();
         late
     }
 
-    /// Whether the node has sent anything since.
+    /// Whether the node has sent anything after `moment`.
     pub(super) fn has_received_since(&self, moment: Instant) -> bool {
         self.last_received > moment
     }
 
-    /// Closes it, and gives back the requests that were under way.
+    /// Closes the connection, and returns the requests that were in flight.
     pub(super) fn close(
         &mut self,
         now: Instant,

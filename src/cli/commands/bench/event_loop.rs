@@ -1,7 +1,7 @@
-//! The loop of a benchmark: one thread, one poll.
+//! The event loop of a benchmark: one thread and one poll.
 //!
-//! Each round sends all requests that are due, each connection in one write, and then takes all answers that have come. So
-//! requests are batched by themselves when there are many.
+//! Each round sends all requests that are due, with one write per connection, and then reads all
+//! answers that have arrived. So batches grow with the load, without a timer.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,10 +14,10 @@ use super::schedule::Schedule;
 use super::stats::Stats;
 use super::timer::thread_time;
 
-/// The pause of a node that is not ready.
+/// How long a connection gets no requests after its node answered that it is not ready.
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// A benchmark under way.
+/// A running benchmark.
 pub(super) struct EventLoop {
     pub links: Links,
     pub requests: Requests,
@@ -30,9 +30,9 @@ pub(super) struct EventLoop {
 /// What a benchmark measured.
 pub(super) struct Results {
     pub tally: Stats,
-    /// The time of the requests that count.
+    /// The length of the measured period, without the warm-up.
     pub took: Duration,
-    /// The processor time of the client for one request; `None` where the system does not say.
+    /// The client's CPU time per request; `None` if the system does not report it.
     pub client: Option<Duration>,
 }
 
@@ -55,7 +55,8 @@ impl EventLoop {
                 break;
             }
             if ended.is_empty() {
-                // Requests that wait for a node are sent when one has news.
+                // Requests that wait for a node can be sent only after an event on a socket. A
+                // timer that is already due would make this a busy loop.
                 let wakes = self.pace.next_wakeup().filter(|_| waiting.is_empty());
                 self.links.wait(wakes, &mut ended)?;
             }
@@ -69,7 +70,7 @@ impl EventLoop {
         Ok(Results { tally: self.tally, took, client: spent.map(|spent| spent / all.max(1)) })
     }
 
-    /// Sends all requests that are due, as far as nodes can take them. Returns their number.
+    /// Sends all requests that are due, as far as nodes can take them. Returns how many were sent.
     fn send(&mut self, waiting: &mut VecDeque<Request>, now: Instant) -> usize {
         let mut sent = 0;
         while let Some(request) = waiting.pop_front().or_else(|| self.next(now)) {
@@ -99,6 +100,8 @@ impl EventLoop {
     fn end(&mut self, ended: Completion, waiting: &mut VecDeque<Request>) {
         if ended.outcome.is_not_ready() {
             self.links.pause_until(ended.link, ended.at + NOT_READY_BACKOFF);
+            // The request had no effect, so another node can take it. It keeps its due time, so the
+            // detour counts as latency.
             return waiting.push_back(ended.request);
         }
         let at = ended.at;

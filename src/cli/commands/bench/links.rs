@@ -1,10 +1,10 @@
-//! All connections of a benchmark: which one takes a request, and what became of it.
+//! All connections of a benchmark: chooses one for each request, and collects the outcomes.
 //!
-//! A request goes to the replica of its key that will probably answer first. Nodes that are unreachable, not ready or silent
-//! are left out while others can take requests.
+//! A request goes to the replica of its key that will probably answer first. Nodes that are
+//! unreachable, not ready or silent are skipped as long as others can take requests.
 //!
-//! Invariant: every request that was sent ends once, in an [`Ended`]. Not here: opening connections (`upkeep`), and which
-//! replica is the quickest (`quickest`).
+//! Invariant: every request that was sent ends in exactly one [`Completion`]. Not here: opening
+//! connections (`maintenance`), and which replica is the fastest (`selector`).
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -24,8 +24,9 @@ use crate::wire::{Hello, RingInfo};
 
 /// The time between two attempts to reach a node.
 pub(super) const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
-/// How many connections of a node are looked at for one request. Under overload most are full, and a look at hundreds would
-/// cost more than the request. The next request begins with others.
+/// How many connections of a node are considered for one request. Under overload most are full, and
+/// checking hundreds would cost more than the request. The next request starts at other
+/// connections.
 const CANDIDATES_MAX: usize = 8;
 /// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
@@ -34,13 +35,14 @@ const TIMER: Token = Token(usize::MAX);
 /// A connection and its node.
 pub(super) struct Link {
     pub connection: Connection,
-    /// The place of the node in [`Routes::nodes`].
+    /// The index of the node in [`Routes::nodes`].
     pub node: usize,
-    /// How often it was dialled since it was last open.
+    /// The number of attempts to connect since the connection was last open.
     pub tries: usize,
-    /// When it was dialled, or when it will be.
+    /// For a closed connection, the time of the next attempt to connect. During the handshake, the
+    /// time at which the attempt is given up.
     pub dial_at: Instant,
-    /// Why it was closed last.
+    /// The reason why the connection was last closed.
     pub why: String,
 }
 
@@ -50,15 +52,15 @@ pub(super) struct Links {
     timer: Timer,
     pub(super) routes: Routes,
     pub(super) links: Vec<Link>,
-    /// The connections of each node.
+    /// For each node, the indices of its connections in `links`.
     pub(super) by_node: Vec<Vec<usize>>,
-    /// How quick the nodes are.
+    /// The latency estimates by which a node is chosen.
     pub(super) quickest: NodeSelector,
-    /// Connections to be written.
+    /// The connections that may have bytes to write.
     pub(super) dirty: Vec<usize>,
     pub(super) hello: Hello,
     pub(super) credentials: Option<Credentials>,
-    /// How long a node may take to let the client in, and to answer a request.
+    /// How long a node may take to complete the handshake, and to answer a request.
     pub(super) connect_timeout: (Duration, Duration),
     pub(super) connections: usize,
     turn: usize,
@@ -69,7 +71,8 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Connections to all nodes of the routes: at least one to each, and so many in all. None is open yet.
+    /// Creates `connections` connections, spread over the nodes of `routes`, but at least one to
+    /// each node. None is open yet.
     pub(super) fn new(
         routes: Routes,
         connections: usize,
@@ -102,10 +105,12 @@ impl Links {
         Ok(links)
     }
 
-    /// The connection for a request about this slot; `None` while none can take it.
+    /// Chooses the connection for a request to this slot; `None` while no connection can take it.
     pub(super) fn choose(&mut self, slot: Slot, now: Instant) -> Option<usize> {
         self.turn = self.turn.wrapping_add(1);
         let (replicas, members) = (self.routes.replicas(slot), &self.routes.members);
+        // Any member can forward a request. That costs a hop, but less than waiting for a replica
+        // that has stopped answering.
         let ways = [
             (replicas, Readiness::Yes),
             (members, Readiness::Yes),
@@ -115,7 +120,8 @@ impl Links {
         ways.into_iter().find_map(|(nodes, least)| self.pick(nodes, least, now))
     }
 
-    /// A connection to the quickest of these nodes. The connections of each take turns.
+    /// Chooses a connection to the fastest of these nodes. The connections of a node are used
+    /// round-robin.
     fn pick(&self, nodes: &[usize], least: Readiness, now: Instant) -> Option<usize> {
         let fits = |link: &usize| self.links[*link].connection.readiness(now) >= least;
         let link = |node: usize| {
@@ -142,12 +148,12 @@ impl Links {
         self.dirty.push(link);
     }
 
-    /// Gives a connection no requests before a moment.
+    /// Makes a connection take no requests before `until`.
     pub(super) fn pause_until(&mut self, link: usize, until: Instant) {
         self.links[link].connection.pause_until(until);
     }
 
-    /// Writes what was added, each connection once.
+    /// Writes the enqueued requests, with one write per connection.
     pub(super) fn write(&mut self, ended: &mut Vec<Completion>) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.sort_unstable();
@@ -160,7 +166,8 @@ impl Links {
         self.dirty = dirty;
     }
 
-    /// Waits for news from nodes, or until a moment, and reads all answers that have come.
+    /// Waits for events on the sockets, at most until `until`, and reads all answers that have
+    /// arrived.
     pub(super) fn wait(
         &mut self,
         until: Option<Instant>,
@@ -220,12 +227,12 @@ impl Links {
         }
     }
 
-    /// Closes a connection. The requests under way on it are lost.
+    /// Closes a connection, and ends its requests in flight as disconnected.
     pub(super) fn close(&mut self, at: usize, why: &str, ended: &mut Vec<Completion>) {
         let now = Instant::now();
         let link = &mut self.links[at];
         let node = &self.routes.nodes[link.node];
-        // The other addresses of a name are tried at once.
+        // A host name may have several addresses. Pause only after all of them have been tried.
         let pause = if link.tries.is_multiple_of(node.addrs.len()) {
             RECONNECT_INTERVAL
         } else {

@@ -1,7 +1,7 @@
-//! Keeps the connections of a benchmark open, whatever operators do to the nodes.
+//! Keeps the connections of a benchmark open while nodes stop, restart, join and leave.
 //!
-//! A closed connection is tried again each second, late requests are ended, and the ring is asked for, so that new members
-//! get their part.
+//! A closed connection is retried every second, requests that have timed out are ended, and the
+//! ring is polled so that new members get their share of the requests.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::links::{Link, Links, RECONNECT_INTERVAL};
 use crate::ring::{Epoch, Slot, Token as KeyToken};
 use crate::wire::{self, Answer, Frame, Message, Question};
 
-/// The interval at which late requests are ended.
+/// The interval at which requests are checked for timeouts.
 const TIMEOUT_SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Links {
@@ -39,7 +39,8 @@ impl Links {
         }
     }
 
-    /// Opens the connections. Waits for nodes that are said to be up, within their patience.
+    /// Opens the connections. Waits for the nodes that are reported as up, at most for the connect
+    /// timeout.
     pub(super) fn open(&mut self) -> io::Result<()> {
         let end = Instant::now() + self.connect_timeout.0;
         let mut none = Vec::new();
@@ -58,7 +59,8 @@ impl Links {
         node.up && !link.connection.is_open() && !has_failed
     }
 
-    /// Name, address and reason of each member without an open connection, and how many members have one.
+    /// Returns the name, address and last error of each member without an open connection, and the
+    /// number of members that have one.
     pub(super) fn unreachable(&self) -> (Vec<(String, String, String)>, usize) {
         let is_open = |link: &usize| self.links[*link].connection.is_open();
         let (open, closed): (Vec<usize>, Vec<usize>) =
@@ -72,7 +74,8 @@ impl Links {
         (closed.into_iter().map(told).collect(), open.len())
     }
 
-    /// Does what is done at intervals: ends late requests, opens closed connections, and asks for the ring.
+    /// Does the periodic work: ends requests that have timed out, reopens closed connections, and
+    /// asks for the ring.
     pub(super) fn maintain(&mut self, now: Instant, ended: &mut Vec<Completion>) {
         if now < self.swept + TIMEOUT_SWEEP_INTERVAL {
             return;
@@ -107,7 +110,8 @@ impl Links {
         }
     }
 
-    /// Dials the nodes whose time has come, and gives up those that do not let the client in.
+    /// Starts the connection attempts that are due, and gives up those whose handshake has timed
+    /// out.
     fn dial(&mut self, now: Instant) {
         for at in 0..self.links.len() {
             let link = &mut self.links[at];
@@ -135,7 +139,8 @@ impl Links {
         }
     }
 
-    /// Asks a node for the ring. The members come last, because they tell the addresses of all that are in the ring.
+    /// Asks a node for the ring and the members. The members are asked for second, so that the
+    /// answer has the addresses of all nodes in that ring.
     fn ask_for_ring(&mut self, now: Instant) {
         let Some(at) =
             self.links.iter().position(|link| link.connection.readiness(now) == Readiness::Yes)
@@ -154,7 +159,7 @@ impl Links {
         self.dirty.push(at);
     }
 
-    /// Follows the ring.
+    /// Handles an answer to `ask_for_ring`, and updates the routes once both answers have arrived.
     pub(super) fn update_from_ring(&mut self, answer: Message) {
         match answer {
             Message::Answer(Answer::Ring(ring)) => self.ring = Some(ring),

@@ -1,9 +1,11 @@
 //! `bench`: measures reads and writes, with percentiles of the latency that a client sees.
 //!
-//! `pace` says when requests are due, `requests` makes them, `links` sends them to the `quickest` of the `routes` that the
-//! ring gives, and `drive` is the loop around them. `tally` counts the ends, and `report` prints them.
+//! `schedule` says when requests are due, and `requests` generates them. `links` sends each to a
+//! node that `routes` offers and `selector` considers the fastest. `event_loop` drives all of
+//! these, `stats` counts the outcomes, and `report` prints them.
 //!
-//! Invariant: the client costs little beside the nodes: one thread, one poll, no task per request.
+//! Invariant: the client costs little CPU time compared with the nodes: it has one thread, one
+//! poll, and no task per request.
 
 mod completion;
 mod connection;
@@ -41,10 +43,10 @@ use crate::wire::{Answer, Hello, Purpose, Question};
 
 /// The longest wait for a node to accept this client.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Added to the time that a node may take, so that its own report of a time-out still arrives.
+/// Added to the timeout of a request, so that the node's own timeout error still arrives.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
 
-/// Measures, and prints the results.
+/// Runs the benchmark, and prints the results.
 pub(crate) async fn bench(
     common: &Common,
     args: &BenchArgs,
@@ -90,7 +92,8 @@ pub(crate) async fn bench(
     report::report(args, nodes, &results, output)
 }
 
-/// Asks for the ring, unless all requests go to the endpoints.
+/// Finds the nodes that get requests: the members of the ring, or with `--endpoints-only` the
+/// endpoints.
 async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, CliError> {
     let client = connect(common).await?;
     if args.endpoints_only {
@@ -104,7 +107,8 @@ async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, CliError> {
     }
 }
 
-/// Tells which nodes are left out. Returns the number of those that take part, which must not be 0.
+/// Prints a note for each unreachable node. Returns the number of reachable ones; it is an error if
+/// there are none.
 fn report_unreachable(links: &Links, output: &mut Output) -> Result<usize, CliError> {
     let (unreachable, reached) = links.unreachable();
     let told = |(name, addr, why): &(String, String, String)| format!("{name} at {addr} ({why})");

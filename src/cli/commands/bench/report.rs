@@ -14,7 +14,7 @@ use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::words::{count, grouped};
 
-/// Percentiles in microseconds.
+/// The count, rate and latency percentiles of one kind of request. Times are in microseconds.
 #[derive(Debug, Serialize)]
 struct Latencies {
     count: u64,
@@ -56,7 +56,7 @@ impl Latencies {
     }
 }
 
-/// The fields are added to, and keep their meaning.
+/// The results as JSON. Later releases may add fields, but existing ones keep their meaning.
 #[derive(Debug, Serialize)]
 struct Report {
     seconds: f64,

@@ -1,4 +1,4 @@
-//! The requests of a benchmark: which key, read or write, and their bytes.
+//! Generates the requests of a benchmark: chooses the key and the operation, and encodes the frame.
 //!
 //! Invariant: the same seed gives the same keys in the same order, however fast the nodes answer.
 
@@ -19,13 +19,13 @@ use crate::wire::{self, Basis, Frame, Get, Message, Put, WireError};
 /// One request, from the moment when it is due.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Request {
-    /// Its latency counts from here.
+    /// When the request was due. Its latency is measured from this time, not from when it was sent.
     pub due: Instant,
-    /// Whether it is a read.
+    /// Whether the request is a read.
     pub reads: bool,
-    /// Whether it counts: those of the warm-up do not.
+    /// Whether the request is measured. Requests of the warm-up are not.
     pub counts: bool,
-    /// The number of its key.
+    /// The number of the request's key.
     key: u64,
 }
 
@@ -35,7 +35,7 @@ enum KeyDistribution {
     Zipfian(Zipf<f64>),
 }
 
-/// Makes requests.
+/// The generator of requests.
 pub(super) struct Requests {
     args: BenchArgs,
     random: ChaCha8Rng,
@@ -43,7 +43,7 @@ pub(super) struct Requests {
     value: Bytes,
     writer: String,
     timeout_ms: u32,
-    /// The text of the key in hand.
+    /// A reusable buffer for the text of a key.
     text: String,
 }
 
@@ -73,7 +73,7 @@ impl Requests {
     pub(super) fn next(&mut self, due: Instant, counts: bool) -> Request {
         let key = match &self.choice {
             KeyDistribution::Uniform => self.random.random_range(0..self.args.keys),
-            // Its numbers begin at 1, and rounding may give one beyond the last.
+            // Samples start at 1, and rounding may give one beyond the last key.
             KeyDistribution::Zipfian(zipf) => {
                 (zipf.sample(&mut self.random) as u64).clamp(1, self.args.keys) - 1
             }
@@ -81,7 +81,7 @@ impl Requests {
         Request { due, reads: self.random.random_bool(self.args.read_share), counts, key }
     }
 
-    /// The key of a request, and its token.
+    /// The key of a request, and its position in the ring.
     pub(super) fn key(&mut self, request: &Request) -> (Key, Token) {
         self.text.clear();
         write!(self.text, "key-{:010}", request.key).expect("a string takes any text");
@@ -110,7 +110,8 @@ impl Requests {
                 basis: Basis::Overwrite,
                 level: self.args.write.write_level,
                 strict: self.args.write.strict,
-                // Not from the seed: two runs must not write under the same IDs.
+                // Not derived from the seed: nodes would take the writes of a second run for
+                // retries.
                 operation: rand::random(),
                 again: false,
                 writer: self.writer.clone(),
@@ -123,7 +124,7 @@ impl Requests {
     }
 }
 
-/// A duration as it is sent: whole milliseconds, at least one.
+/// A duration as the protocol carries it: whole milliseconds, at least one.
 pub(super) fn millis(wait: Duration) -> u32 {
     u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1)
 }

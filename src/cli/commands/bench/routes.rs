@@ -1,6 +1,6 @@
-//! The nodes of a benchmark, and which of them have a key.
+//! The nodes of a benchmark, and which of them are the replicas of a slot.
 //!
-//! Invariant: a node keeps its place in the list, whether or not it is still a member.
+//! Invariant: a node keeps its index in the list, even when it is no longer a member.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -12,11 +12,11 @@ use crate::wire::{MemberInfo, RingInfo};
 /// A node that requests may be sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Node {
-    /// Its name for people.
+    /// The node's name in messages.
     pub name: String,
-    /// Its addresses: several only if a name has them.
+    /// The node's addresses. There are several only if an endpoint's host name resolves to several.
     pub addrs: Vec<SocketAddr>,
-    /// Whether it was up when the nodes were asked last.
+    /// Whether the node was up when the routes were last updated.
     pub up: bool,
 }
 
@@ -24,16 +24,16 @@ pub(super) struct Node {
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     pub nodes: Vec<Node>,
-    /// The places of all nodes that are members now.
+    /// The indices in `nodes` of the current members.
     pub members: Vec<usize>,
-    /// The first slot of each partition, and the places of its replicas.
+    /// The first slot of each partition, and the indices of its replicas.
     partitions: Vec<(u16, Vec<usize>)>,
-    /// The ring that this comes from; `None` without one.
+    /// The epoch of the ring that the routes come from; `None` if they come from endpoints.
     epoch: Option<u32>,
 }
 
 impl Routes {
-    /// Every request goes to any of these endpoints.
+    /// Routes by which any request may go to any of these endpoints.
     pub(super) fn to_endpoints(endpoints: &[String]) -> Result<Self, CliError> {
         let mut nodes = Vec::new();
         for endpoint in endpoints.iter().map(|endpoint| with_port(endpoint)) {
@@ -49,7 +49,7 @@ impl Routes {
         Ok(Routes { nodes, partitions: vec![(0, members.clone())], members, epoch: None })
     }
 
-    /// Each request goes to a replica of its key.
+    /// Routes by which each request goes to a replica of its key.
     pub(super) fn to_replicas(ring: &RingInfo, members: &[MemberInfo]) -> Self {
         let mut routes = Routes::default();
         routes.update_from_ring(ring, members);
@@ -61,7 +61,7 @@ impl Routes {
         self.epoch.is_some()
     }
 
-    /// Takes over the present ring.
+    /// Updates the routes, unless they already come from a ring with this epoch.
     pub(super) fn update_from_ring(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
         if self.epoch == Some(ring.epoch) {
             return;
@@ -91,7 +91,7 @@ impl Routes {
             .collect();
     }
 
-    /// The places of the replicas of a slot.
+    /// The indices in `nodes` of the replicas of a slot.
     pub(super) fn replicas(&self, slot: Slot) -> &[usize] {
         let after = self.partitions.partition_point(|(first, _)| *first <= slot.number());
         self.partitions.get(after.wrapping_sub(1)).map_or(&[], |(_, replicas)| replicas)

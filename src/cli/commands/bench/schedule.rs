@@ -1,19 +1,21 @@
-//! When the next request is due.
+//! The schedule of a benchmark: when the next request is due.
 //!
-//! A closed loop keeps a number of requests under way, and the next is due when one has ended: a slow answer delays later
-//! requests. An open loop has one due at fixed times, whatever the answers do.
+//! A closed loop keeps a fixed number of requests in flight, and the next is due when one has
+//! ended, so a slow answer delays later requests. In an open loop, requests are due at fixed times
+//! regardless of the answers, which avoids coordinated omission.
 //!
-//! Invariant: the number of due requests of an open loop follows from its rate and its duration alone.
+//! Invariant: the number of requests of an open loop depends only on its rate and its duration.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The pause after a failed request, so that a node that refuses at once is not asked in a busy loop.
+/// The pause after a failed request, so that a node that refuses at once is not asked in a busy
+/// loop.
 const FAILURE_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The times at which requests are due.
 pub(super) struct Schedule {
-    /// Requests that are due before do not count.
+    /// The end of the warm-up. Requests that are due earlier are not measured.
     from: Instant,
     until: Instant,
     model: LoadModel,
@@ -21,15 +23,16 @@ pub(super) struct Schedule {
 
 enum LoadModel {
     Closed {
-        /// How many more requests may be under way.
+        /// How many more requests may be in flight.
         free: u32,
-        /// When others may be, after failures.
+        /// For each recent failure, the time at which another request may take its place.
         backing_off: VecDeque<Instant>,
     },
     Open {
         start: Instant,
         rate: u64,
-        /// How many were due so far, of `all`, of which `warm` do not count.
+        /// The number of requests that were due so far. There are `all` in total, and the first
+        /// `warm` are the warm-up.
         next: u64,
         warm: u64,
         all: u64,
@@ -37,7 +40,7 @@ enum LoadModel {
 }
 
 impl Schedule {
-    /// Keeps this many requests under way.
+    /// A closed loop that keeps `places` requests in flight.
     pub(super) fn closed_loop(
         start: Instant,
         warm: Duration,
@@ -48,7 +51,7 @@ impl Schedule {
         Schedule { from: start + warm, until: start + warm + length, model }
     }
 
-    /// Has this many requests due in a second.
+    /// An open loop with `rate` requests per second.
     pub(super) fn open_loop(start: Instant, warm: Duration, length: Duration, rate: u64) -> Self {
         let within = |time: Duration| {
             let number = (u128::from(rate) * time.as_nanos()).div_ceil(NANOS);
@@ -60,7 +63,7 @@ impl Schedule {
         Schedule { from: start + warm, until: start + warm + length, model }
     }
 
-    /// The moment when the next request is due, if it has come, and whether the request counts.
+    /// Takes the next request if it is due. Returns its due time, and whether it is measured.
     pub(super) fn next(&mut self, now: Instant) -> Option<(Instant, bool)> {
         match &mut self.model {
             LoadModel::Closed { free, backing_off } => {
@@ -85,7 +88,7 @@ impl Schedule {
         }
     }
 
-    /// A request has ended.
+    /// Notes that a request has ended.
     pub(super) fn ended(&mut self, now: Instant, failed: bool) {
         if let LoadModel::Closed { free, backing_off } = &mut self.model {
             match failed {
@@ -95,7 +98,7 @@ impl Schedule {
         }
     }
 
-    /// When a request may be due without news from a node.
+    /// The next time at which a request becomes due without an answer from a node.
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
         match &self.model {
             LoadModel::Closed { backing_off, .. } => backing_off.front().copied(),
@@ -113,7 +116,8 @@ impl Schedule {
         }
     }
 
-    /// The time that is measured: up to the last answer if that came after the end.
+    /// The length of the measured period. It extends to the `last` answer if that came after the
+    /// scheduled end.
     pub(super) fn took(&self, last: Option<Instant>) -> Duration {
         last.map_or(self.until, |last| last.max(self.until)) - self.from
     }
@@ -121,7 +125,7 @@ impl Schedule {
 
 const NANOS: u128 = 1_000_000_000;
 
-/// When the request of this number is due, after the start.
+/// The time after the start at which the request with this number is due.
 fn offset(number: u64, rate: u64) -> Duration {
     let nanos = u128::from(number) * NANOS / u128::from(rate);
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -140,7 +144,7 @@ mod tests {
         assert_eq!(pace.next(start), Some((start, false)));
         assert_eq!(pace.next(start), None, "the next is due a millisecond later");
         assert_eq!(pace.next_wakeup(), Some(start + SECOND / 1_000));
-        // Nobody looked for a long time: all are due, each from its own moment.
+        // After a long stall all requests are due, each with its original due time.
         let late = start + SECOND * 9;
         let due: Vec<_> = std::iter::from_fn(|| pace.next(late)).collect();
         assert_eq!(due.len(), 1_499);

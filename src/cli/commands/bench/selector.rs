@@ -1,31 +1,35 @@
-//! Which of several nodes will probably answer a request first.
+//! Latency-aware choice of the node that will probably answer a request first.
 //!
-//! A node's usual wait, times the requests that it has yet to answer, tells how long one more would take there. So a node that
-//! pauses, is slow or refuses requests gets few of them, and a node that is as quick as the others gets as many. Now and
-//! then a request goes to the next node in turn, because only an answer can show that a node has become quicker.
+//! A node's mean latency, multiplied by its requests in flight, estimates how long one more request
+//! would take there. So a node that pauses, is slow or refuses requests gets few of them, and
+//! equally fast nodes get equal shares. An occasional probe goes to the next node round-robin,
+//! because only an answer can show that a node has become faster.
 //!
-//! The usual wait is squared, because a node that is slower than the others, as while it catches up, has far longer waits now
-//! and then. A node that was unreachable begins as a slow one, and gets its part back over a few seconds if it is quick.
+//! The mean latency is squared, because a node that is slower than the others, as while it catches
+//! up, has a far longer tail. A node that was unreachable starts as a slow one, and regains its
+//! share over a few seconds if it is fast.
 //!
-//! The usual wait is a mean over time, not over answers: a node that stands still for a while gives few answers then, and a
-//! request that comes at that moment waits all the same. It changes slowly, because an estimate that one long wait changes
-//! much would send nearly all requests to one node after another.
+//! The mean is weighted by time, not by answers: a node that stalls gives few answers meanwhile,
+//! yet every request that arrives during the stall waits. The mean changes slowly, because an
+//! estimate that reacts strongly to one slow answer would send nearly all requests to one node
+//! after another.
 //!
-//! Invariant: the order depends on what was told here and on nothing else. Not here: which nodes have a key (`routes`), and
-//! which can take requests at all (`links`).
+//! Invariant: the choice depends only on the events that were reported here. Not here: which nodes
+//! are replicas of a key (`routes`), and which can take requests at all (`links`).
 
 use std::time::{Duration, Instant};
 
-/// One request of so many goes to the next node in turn.
+/// One in this many requests is a probe, which goes to the next node round-robin.
 const PROBE_EVERY: usize = 128;
-/// The mean is over about so long.
+/// The approximate time over which latency is averaged.
 const AVERAGING_WINDOW: Duration = Duration::from_millis(500);
-/// One answer stands for at most so long: a node that was not asked has not stood still.
+/// The longest time that one answer is weighted with. A longer gap between answers may only mean
+/// that the node got no requests.
 const SAMPLE_WEIGHT_MAX: Duration = Duration::from_millis(100);
-/// A refusal comes quickly, but it is no answer: it counts as one that took so long.
+/// The latency that a refusal counts as. Refusals are fast, and would otherwise attract requests.
 const REFUSAL_PENALTY: Duration = Duration::from_millis(100);
 
-/// What a client knows of its nodes.
+/// The latency estimates of all nodes, by their indices.
 #[derive(Debug, Default)]
 pub(super) struct NodeSelector {
     nodes: Vec<Node>,
@@ -33,26 +37,27 @@ pub(super) struct NodeSelector {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Node {
-    /// Requests that it has yet to answer.
+    /// The requests that the node has not answered yet.
     in_flight: usize,
-    /// The usual wait for an answer, in seconds.
+    /// The moving average of the node's latency, in seconds.
     mean_latency: f64,
     /// When the last answer came.
     answered: Option<Instant>,
 }
 
 impl NodeSelector {
-    /// Adds a node, which gets the next number.
+    /// Adds a node, which gets the next index.
     pub(super) fn add(&mut self) {
         self.nodes.push(Node::default());
     }
 
-    /// A node was asked.
+    /// Notes that a request was sent to a node.
     pub(super) fn asked(&mut self, node: usize) {
         self.nodes[node].in_flight += 1;
     }
 
-    /// A node answered after so long. The answer stands for the time since the one before.
+    /// Notes an answer with the latency `after`. It is weighted by the time since the node's
+    /// previous answer.
     pub(super) fn answered(&mut self, node: usize, after: Duration, now: Instant) {
         let node = &mut self.nodes[node];
         node.in_flight -= 1;
@@ -64,19 +69,20 @@ impl NodeSelector {
         node.answered = node.answered.max(Some(now));
     }
 
-    /// A node refused a request, or it was lost there.
+    /// Notes that a node refused a request, or that a request to it was lost.
     pub(super) fn failed(&mut self, node: usize, now: Instant) {
         self.answered(node, REFUSAL_PENALTY, now);
     }
 
-    /// A connection to a node broke, or could not be opened.
+    /// Notes that a connection to a node broke, or could not be opened.
     pub(super) fn lost(&mut self, node: usize, now: Instant) {
         let node = &mut self.nodes[node];
         (node.mean_latency, node.answered) =
             (node.mean_latency.max(REFUSAL_PENALTY.as_secs_f64()), Some(now));
     }
 
-    /// The node, of those with something that fits, that will probably answer first. Equal ones take turns.
+    /// Chooses the fastest of the nodes for which `fitting` returns something, and returns that
+    /// result. Ties are broken round-robin by `turn`.
     pub(super) fn fastest<T>(
         &self,
         nodes: &[usize],
@@ -105,15 +111,15 @@ mod tests {
     const NODES: [usize; 3] = [0, 1, 2];
     const MS: Duration = Duration::from_millis(1);
 
-    /// Sends a request each 100 µs for so many. Node 1 answers at its own times, the others after 2 ms. Returns how many
-    /// requests each node got.
+    /// Sends `count` requests, one every 100 µs. Node 1 answers at the time that `slow` returns,
+    /// the others after 2 ms. Returns how many requests each node got.
     fn send(
         quickest: &mut NodeSelector,
         count: u32,
         slow: impl Fn(Duration) -> Duration,
     ) -> [usize; 3] {
         let (mut got, mut due) = ([0; 3], Vec::new());
-        // Later than every answer before.
+        // The run starts after all answers of earlier runs.
         let nodes = quickest.nodes.iter();
         let began = nodes.filter_map(|node| node.answered).max().unwrap_or_else(Instant::now);
         for turn in 0..count {
@@ -147,7 +153,7 @@ mod tests {
         let mut quickest = three();
         let even = send(&mut quickest, 10_000, |now| now + MS * 2);
         assert!(even.iter().all(|got| (3_000..3_700).contains(got)), "{even:?}");
-        // It stands still in every other 50 ms.
+        // Node 1 stalls for 50 ms of every 100 ms.
         let pauses = |now: Duration| {
             let end = now + MS * 2;
             let (phase, part) = (end.as_millis() / 50, end.as_micros() % 50_000);

@@ -1,6 +1,7 @@
-//! What became of the requests.
+//! The statistics of a benchmark: latency histograms, and counts of outcomes.
 //!
-//! Invariant: every request that was due and counts is in exactly one of the counts, or in a histogram.
+//! Invariant: every measured request ends up in exactly one of the two histograms, `unknown` and
+//! `failed`.
 
 use std::time::{Duration, Instant};
 
@@ -13,24 +14,25 @@ use crate::cli::exit::Exit;
 use crate::client::{ClientError, Unknown};
 use crate::wire::FailureCode;
 
-/// A request that is sent so much after it was due was held up by the client, or found no connection.
+/// A request that is sent more than this after its due time counts as late: the client held it up,
+/// or no connection could take it.
 const SEND_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The results so far.
 pub(super) struct Stats {
-    /// Microseconds of accepted reads, from the moment when they were due.
+    /// The latencies of successful reads in microseconds, measured from their due times.
     pub reads: Histogram<u64>,
-    /// The same of writes.
+    /// The latencies of successful writes in microseconds, measured from their due times.
     pub writes: Histogram<u64>,
     pub due: u64,
     pub sent_late: u64,
-    /// Due, but not sent before their time was over.
+    /// Requests that timed out before they could be sent.
     pub unsent: u64,
     pub not_found: u64,
     pub conflicts: u64,
     pub unknown: u64,
     pub overloaded: u64,
-    /// All that had no effect, with the unsent and the overloaded.
+    /// All requests that had no effect, including `unsent` and `overloaded`.
     pub failed: u64,
     /// The error of the first failed request.
     pub error: Option<CliError>,
@@ -61,12 +63,12 @@ impl Stats {
         }
     }
 
-    /// A request is due.
+    /// Counts a request that has become due.
     pub(super) fn due(&mut self, request: &Request) {
         self.due += u64::from(request.counts);
     }
 
-    /// A request's time is over before a node could take it.
+    /// Counts a request that timed out before a node could take it.
     pub(super) fn unsent(&mut self, request: &Request) {
         if request.counts {
             self.unsent += 1;
@@ -79,7 +81,7 @@ impl Stats {
         }
     }
 
-    /// A request has ended. Returns whether it was accepted.
+    /// Counts a request that has ended. Returns whether it succeeded.
     pub(super) fn end(&mut self, ended: Completion) -> bool {
         let Completion { request, sent, at, outcome, .. } = ended;
         let is_accepted = matches!(outcome, Outcome::Read(_) | Outcome::Written);
@@ -102,6 +104,7 @@ impl Stats {
                 self.overloaded += u64::from(failure.code == FailureCode::Overloaded);
                 self.fail(ClientError::Refused(failure));
             }
+            // Without an answer a read has simply failed, but a write may have been applied.
             Outcome::TimedOut if request.reads => {
                 self.fail(ClientError::Timeout { after: self.timeout });
             }
@@ -117,7 +120,7 @@ impl Stats {
         is_accepted
     }
 
-    /// A write may or may not have happened.
+    /// Counts a write that may or may not have been applied.
     fn count_unknown(&mut self, why: String) {
         self.unknown += 1;
         let unknown = Unknown { operation: 0, why, reply: None, repeatable: false };

@@ -1,4 +1,4 @@
-//! Wakes a poll at a moment, more exactly than its own time limit, which has whole milliseconds.
+//! Wakes a poll at an exact time. The poll's own timeout has a resolution of only one millisecond.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -8,11 +8,11 @@ use mio::{Registry, Token};
 /// The longest time that a poll waits, because some work is done at intervals.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// On Linux a timer of the system, which the poll watches. Elsewhere the limit of the poll itself has to do.
+/// On Linux, a timerfd that the poll watches. Other systems use the poll's own timeout.
 pub(super) struct Timer {
     #[cfg(target_os = "linux")]
     fd: std::os::fd::OwnedFd,
-    /// The moment that it is set to.
+    /// The time for which the timer is armed.
     #[cfg(target_os = "linux")]
     set: Option<Instant>,
 }
@@ -30,7 +30,7 @@ impl Timer {
         Ok(Timer { fd, set: None })
     }
 
-    /// Sets the moment, and returns the limit for the poll.
+    /// Arms the timer for `wakes`, and returns the timeout for the poll.
     pub(super) fn set(&mut self, wakes: Option<Instant>, now: Instant) -> io::Result<Duration> {
         use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
         let wait = wakes.map_or(WAIT_MAX, |wakes| wakes.saturating_duration_since(now));
@@ -55,14 +55,14 @@ impl Timer {
         Ok(Timer {})
     }
 
-    /// Returns the limit for the poll.
+    /// Returns the timeout for the poll.
     pub(super) fn set(&mut self, wakes: Option<Instant>, now: Instant) -> io::Result<Duration> {
         let wait = wakes.map_or(WAIT_MAX, |wakes| wakes.saturating_duration_since(now));
         Ok(wait.min(WAIT_MAX))
     }
 }
 
-/// The processor time of the calling thread; `None` where the system does not say.
+/// The CPU time of the calling thread; `None` if the system does not report it.
 pub(super) fn thread_time() -> Option<Duration> {
     #[cfg(unix)]
     {

@@ -1,6 +1,7 @@
-//! `delete --prefix`: counts the keys first, and deletes those that it has counted.
+//! `delete --prefix`: lists and counts the keys first, and then deletes exactly those.
 //!
-//! Invariant: nothing is deleted before a person or `--yes` agrees. A key that is written after the count stays.
+//! Invariant: nothing is deleted before the user confirms, at the prompt or with `--yes`. A key
+//! that is created after the count stays.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -18,7 +19,7 @@ use crate::cli::words::count;
 use crate::key::Key;
 use crate::shell;
 
-/// Deletes all keys of a bucket that begin alike.
+/// Deletes all keys of a bucket that begin with `prefix`.
 pub(crate) async fn delete_prefix(
     common: &Common,
     args: &DeleteArgs,
@@ -71,7 +72,7 @@ async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), C
     Ok((rewound.map_err(|error| no_space(&error))?, found))
 }
 
-/// Asks whether to go on.
+/// Asks the user to confirm. Without a terminal to ask on, it fails and advises `--yes`.
 fn confirm(found: &str, output: &mut Output) -> Result<(), CliError> {
     let refused = |what: String, next: &str| {
         Err(CliError::new(Exit::Usage, what, "nothing was deleted", next))

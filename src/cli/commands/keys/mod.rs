@@ -1,8 +1,9 @@
 //! `keys`: lists the keys of a bucket, or of all buckets.
 //!
-//! Nodes list keys in the order of the ring, a page at a time. Sorting them is the work of the command.
+//! Nodes list keys in the order of the ring, a page at a time. This command sorts them.
 //!
-//! Invariant: memory does not grow with the number of keys. A list that may lack keys says so, and ends with an exit code of its own.
+//! Invariant: memory does not grow with the number of keys. If a list may lack keys, the command
+//! says so and ends with a distinct exit code.
 
 mod sorter;
 
@@ -19,7 +20,7 @@ use crate::key::Key;
 use crate::shell;
 use crate::wire::KeyInfo;
 
-/// Prints the keys of a bucket, or of all.
+/// Prints the keys of a bucket, or of all buckets.
 pub(crate) async fn keys(
     common: &Common,
     args: &KeysArgs,
@@ -48,7 +49,7 @@ pub(crate) async fn keys(
     Ok(Exit::Ok)
 }
 
-/// Prints keys as they come.
+/// Prints keys page by page, in the order of the ring.
 async fn unsorted(
     pages: &mut KeyPages,
     most: Option<u64>,
@@ -75,7 +76,7 @@ async fn unsorted(
     Ok(())
 }
 
-/// Prints keys by bucket and key, once all are there.
+/// Prints keys sorted by bucket and key, once all pages have arrived.
 async fn sorted(
     pages: &mut KeyPages,
     args: &KeysArgs,
@@ -83,7 +84,7 @@ async fn sorted(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let most = args.most.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
-    // One more tells whether there are more.
+    // One extra key shows whether the limit cut the list short.
     let mut sorter = Sorter::new(most.saturating_add(1));
     let after = args.after.as_ref().map(|after| key_bytes(args.encoding, after.as_encoded_bytes()));
     let after = after.transpose()?;
@@ -115,10 +116,10 @@ async fn sorted(
     Ok(())
 }
 
-/// Prints keys so that `--lines` of other commands reads them.
+/// Prints keys in a form that `--lines` of other commands can read.
 struct Printer {
     json: bool,
-    /// Keys that were not printed because they are no lines of text.
+    /// The number of keys that were not printed, because they cannot be written as a line of text.
     odd: u64,
 }
 

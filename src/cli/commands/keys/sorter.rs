@@ -1,7 +1,8 @@
-//! Sorts more keys than fit into memory: sorted runs in temporary files, which are merged.
+//! An external merge sort for keys: sorted runs are written to temporary files, and then merged.
 //!
-//! Invariant: at most [`ROOM`] bytes of keys are in memory, and at most [`WAYS`] files of each level are open. The files have no
-//! names, so they go with the process.
+//! Invariant: at most [`MEMORY_BYTES_MAX`] bytes of keys are in memory, and at most
+//! [`MERGE_FAN_IN`] files of each level are open. The files have no names, so they disappear with
+//! the process.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,27 +13,28 @@ use crate::wire::KeyInfo;
 
 /// The memory for keys, in bytes.
 const MEMORY_BYTES_MAX: usize = 32 << 20;
-/// Bytes counted for a key besides its own.
+/// The bytes that are counted for each key in addition to its length.
 const OVERHEAD: usize = 48;
-/// So many files become one.
+/// The number of runs that are merged into one run of the next level.
 const MERGE_FAN_IN: usize = 32;
 
-/// A key as it is sorted: its bucket, a zero byte, which no bucket has, and the key; and how many values it has.
+/// A sort key, and the key's number of values. The sort key is the bucket, a zero byte (which no
+/// bucket name contains), and the key.
 type Item = (Box<[u8]>, u16);
 
-/// Keys that are being collected.
+/// Collects keys, and returns them in order.
 pub(super) struct Sorter {
-    /// Only the first ones are wanted.
+    /// Only this many of the smallest keys are wanted.
     most: usize,
     memory_limit: usize,
     items: Vec<Item>,
     bytes: usize,
-    /// Files of sorted keys. Each of a level has about as many as a whole level below it.
+    /// The sorted runs by level. Each run is about as large as a full level below it.
     levels: Vec<Vec<File>>,
 }
 
 impl Sorter {
-    /// Sorts keys, and gives the first `most` of them.
+    /// A sorter that returns only the `most` smallest keys.
     pub(super) fn new(most: usize) -> Self {
         Sorter {
             most,
@@ -52,7 +54,7 @@ impl Sorter {
             return Ok(());
         }
         self.sort();
-        // A few wanted keys never need a file.
+        // Sorting has dropped all keys beyond `most`. If few are left, no file is needed.
         if self.bytes <= self.memory_limit / 2 {
             return Ok(());
         }
@@ -80,7 +82,7 @@ impl Sorter {
         self.add_run(level + 1, merged)
     }
 
-    /// All keys, by bucket and key.
+    /// Returns the keys, sorted by bucket and key.
     pub(super) fn sorted(mut self) -> io::Result<impl Iterator<Item = io::Result<KeyInfo>>> {
         self.sort();
         let runs = self.levels.into_iter().flatten().collect();
@@ -95,7 +97,7 @@ fn line((order, siblings): Item) -> io::Result<KeyInfo> {
     Ok(KeyInfo { bucket, key: order[end + 1..].to_vec(), siblings })
 }
 
-/// Writes sorted keys into a file, and goes back to its beginning.
+/// Writes sorted keys into a temporary file, and rewinds it.
 fn write_run(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
     let mut file = BufWriter::new(tempfile::tempfile()?);
     for item in items {
@@ -122,7 +124,7 @@ fn read(file: &mut BufReader<File>) -> io::Result<Option<Item>> {
     Ok(Some((order.into(), u16::from_le_bytes(siblings))))
 }
 
-/// Several sorted runs as one.
+/// A k-way merge of sorted runs.
 struct Merged {
     /// The next key of each run, with the run's number.
     next: BinaryHeap<Reverse<(Item, usize)>>,
@@ -163,7 +165,7 @@ mod tests {
     use super::*;
 
     fn line(number: u32) -> KeyInfo {
-        // Bytes below those of buckets, and keys that begin alike.
+        // Some keys have bytes that sort below those of bucket names, and some share a prefix.
         let key =
             number.wrapping_mul(0x9e37_79b9).to_be_bytes()[..1 + number as usize % 4].to_vec();
         let bucket = ["a", "a-b", "b"][number as usize % 3].to_owned();

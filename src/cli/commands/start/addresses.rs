@@ -11,8 +11,9 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::rt;
 
-/// How often an advertised name is looked up again before the start fails, and the pause before each attempt.
-/// Container platforms publish a name only after its container has started, and name servers cache that it was missing.
+/// How many times an advertised name is looked up again before the start fails, and the pause
+/// before each attempt. Container platforms publish a name only after its container has started,
+/// and name servers cache the negative answer.
 const RETRIES: u32 = 60;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -21,12 +22,13 @@ pub(super) fn name_in(setting: &str) -> Option<String> {
     Some(with_port(setting)).filter(|text| text.parse::<SocketAddr>().is_err())
 }
 
-/// The first address of `--listen`.
+/// Resolves `--listen` to its first address.
 pub(super) fn listen(text: &str) -> Result<SocketAddr, CliError> {
     look_up(text).map_err(|why| unusable("listen on", text, &why))
 }
 
-/// The first address of `--advertise`. Blocks while its name is unknown, and says so once through `tell`.
+/// Resolves `--advertise` to its first address. Blocks while the name is unknown, and reports that
+/// once through `tell`.
 pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, CliError> {
     let mut tell = Some(tell);
     let found = resolve_with_retries(text, look_up, |why| {
@@ -41,10 +43,11 @@ pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAdd
     found.map_err(|why| unusable("advertise", text, &why))
 }
 
-/// Waits until the node is reached at `addr`, or at the address that its advertised name has by then, and returns that.
+/// Waits until the node accepts connections at `addr`, or at the address that its advertised name
+/// has by then. Returns the address that worked.
 pub(super) async fn wait_until_reachable(mut addr: SocketAddr, name: Option<String>) -> SocketAddr {
     let Some(name) = name else { return addr };
-    // The name may have had the node's previous address at the start.
+    // When the node started, the name may still have resolved to its previous address.
     while rt::connect(addr, RETRY_INTERVAL).await.is_err() {
         rt::sleep(RETRY_INTERVAL).await;
         addr =
@@ -73,7 +76,8 @@ fn resolve_with_retries(
     look_up(text)
 }
 
-/// Whether a setting has a valid port and a host that a name server could know. Waiting mends no typing error.
+/// Whether a setting has a valid port and a host that a name server could know. Otherwise it is a
+/// typing error, and waiting does not help.
 fn could_resolve(text: &str) -> bool {
     let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     with_port(text).rsplit_once(':').is_some_and(|(host, port)| {
@@ -101,7 +105,7 @@ fn unusable(purpose: &str, text: &str, why: &io::Error) -> CliError {
 mod tests {
     use super::*;
 
-    /// Whether a setting resolves when its first look-ups fail, and how often the start waited.
+    /// Whether a setting resolves when its first lookups fail, and how many times the start waited.
     fn resolves(text: &str, mut failures: u32) -> (bool, u32) {
         let look_up = |_: &str| {
             let fails = failures > 0;

@@ -28,7 +28,8 @@ use crate::wire::{Answer, Question};
 
 /// The interval at which the node is polled until it serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a node with a damaged log waits for the other replicas, which may be starting after the same power cut.
+/// How long a node with a damaged log waits for the other replicas, which may be starting after the
+/// same power cut.
 const REPLICA_WAIT: Duration = Duration::from_secs(60);
 
 /// Runs a node until the process is asked to stop. Blocks.
@@ -37,11 +38,13 @@ pub(crate) fn start(
     args: &StartArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    // SIGHUP must not end a node that still loads its data. Should this fail, so does `run_until_signal`.
+    // SIGHUP must not end a node that is still loading its data. If listening fails here, it also
+    // fails in `run_until_signal`, which reports it.
     let _hangups = rt::Hangups::listen();
     let settings = Settings::of(common, args)?;
     let config = config_of(&settings, output)?;
-    // Printed first: reading a long log takes a while, and if it fails, this tells where the settings are.
+    // Printed first: reading a long log takes a while, and if it fails, this tells where the
+    // settings are.
     if let Some(file) = &args.config {
         report_event(output, "config", None, &format!("settings from {}", file.display()));
         if settings.empty_file {
@@ -108,7 +111,8 @@ pub(crate) fn start(
     }
 }
 
-/// A node that was asked to stop finishes its requests under way; a Ctrl-C during that ends the process.
+/// Ends the process on a Ctrl-C that follows a request to stop. Otherwise a stopping node first
+/// finishes its requests in flight.
 async fn exit_on_second_interrupt() {
     let Ok(mut signals) = rt::StopSignals::listen() else { return };
     let mut asked = false;
@@ -165,7 +169,8 @@ fn options_of(settings: &Settings) -> NodeOptions {
     }
 }
 
-/// The names by which HTTP clients may call the node: those in its addresses, and further ones.
+/// The host names by which HTTP clients may call the node: those in its addresses, and those in
+/// `--hosts`.
 fn names(settings: &Settings) -> Vec<String> {
     let addresses = settings.advertise.iter().chain([&settings.listen]);
     let hosts = addresses.map(|address| match with_port(address).rsplit_once(':') {
@@ -193,6 +198,7 @@ fn describe_fsync(sync: SyncMode) -> String {
 
 fn start_error(error: &StartError, settings: &Settings) -> CliError {
     let (exit, next) = match error {
+        // The restore-detection file may be on another disk than the one that this advice names.
         _ if is_disk_full(error) && !matches!(error, StartError::Page { .. }) => (
             Exit::Error,
             format!("free space on the disk of {}, then start again", settings.data.display()),
@@ -254,9 +260,10 @@ fn is_disk_full(error: &StartError) -> bool {
     })
 }
 
-/// Reports which members the node waits for, and when it serves.
+/// Polls the node, and reports which members it is waiting for, until it serves requests.
 ///
-/// It uses the secrets that the node has read, because a pipe cannot be read a second time.
+/// `credentials` gives the secrets that the node has already read, because the secret file may be a
+/// pipe, which cannot be read twice.
 async fn report_startup(
     mut common: Common,
     credentials: impl Fn() -> Option<Credentials>,
