@@ -139,23 +139,40 @@ impl World {
 
     fn settle(&mut self) {
         let deadline = self.cluster.now + QUIET_WITHIN;
-        let mut why = String::new();
+        let (mut checker, mut why) = ("convergence", String::new());
         while self.cluster.now < deadline && self.cluster.goes_on() {
             let until = self.cluster.now + QUIET_EVERY;
             self.run_until(until, |_| false);
-            match self.restlessness() {
+            match self.unsettled() {
                 None => return,
-                Some(reason) => why = reason,
+                Some(found) => (checker, why) = found,
             }
         }
         if self.cluster.goes_on() {
-            let named = ["unclosed", "unmoved"].into_iter().find(|name| why.starts_with(name));
-            let checker = named.unwrap_or("convergence");
             self.cluster.violate(checker, format!("not quiet after {QUIET_WITHIN:?}: {why}"));
         }
     }
 
-    fn restlessness(&self) -> Option<String> {
+    /// Why the cluster has not settled yet, with the name of the checker that reports it.
+    fn unsettled(&self) -> Option<(&'static str, String)> {
+        if let Some(why) = self.activity() {
+            return Some(("convergence", why));
+        }
+        let dumps = self.cluster.dumps();
+        if let Some(why) = difference(&dumps) {
+            return Some(("convergence", why));
+        }
+        let cluster = &self.cluster;
+        if cluster.mix.closing.is_some()
+            && let Some(why) = unclosed(&cluster.ring, &cluster.nodes, &cluster.history, &dumps)
+        {
+            return Some(("unclosed", why));
+        }
+        cluster.unmoved().map(|why| ("unmoved", why))
+    }
+
+    /// Work that a client or a node has not finished yet, if there is any.
+    fn activity(&self) -> Option<String> {
         if !self.clients.idle() {
             return Some("a client waits".to_owned());
         }
@@ -180,11 +197,7 @@ impl World {
                 }
             }
         }
-        let dumps = self.cluster.dumps();
-        let closes = self.cluster.mix.closing.is_some();
-        let unclosed =
-            || unclosed(&self.cluster.ring, &self.cluster.nodes, &self.cluster.history, &dumps);
-        difference(&dumps).or_else(|| closes.then(unclosed)?).or_else(|| self.cluster.unmoved())
+        None
     }
 
     /// Lets the cluster clean up.
