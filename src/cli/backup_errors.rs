@@ -25,7 +25,7 @@ pub(super) enum BackupOperation {
 }
 
 impl BackupOperation {
-    /// The state that it leaves then.
+    /// The state that the command leaves when it fails.
     fn state(self) -> &'static str {
         match self {
             BackupOperation::BackUp => "no backup was made",
@@ -36,7 +36,7 @@ impl BackupOperation {
     }
 }
 
-/// Lists the damage of a backup that was to be used outside its cluster, and returns the error.
+/// Prints the damage of a backup that was to be detached or imported, and returns the error.
 pub(super) fn unusable(
     checked: &CheckReport,
     backup: &Path,
@@ -44,7 +44,7 @@ pub(super) fn unusable(
     output: &mut Output,
 ) -> CliError {
     print_check(checked, backup, output);
-    // The way through --salvage is not advised here, because it leads into the backup's own cluster.
+    // --salvage is not advised here, because a salvaged node rejoins the backup's own cluster.
     let next = "use another backup, or copy this one again from its source";
     CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
 }
@@ -61,7 +61,7 @@ pub(super) fn print_check(checked: &CheckReport, dir: &Path, output: &mut Output
     }
 }
 
-/// The error for a directory with damage, which was to be restored to `data` if that is named.
+/// The error for a damaged directory. `data` is the target of a restore, and `None` for `verify`.
 pub(super) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&Path>) -> CliError {
     let only_logs = checked.damage.iter().all(|damage| damage.file.ends_with(".seg"));
     let has_manifest = dir.join(MANIFEST).exists();
@@ -88,7 +88,7 @@ pub(super) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&Path>) ->
     CliError::new(Exit::Error, has_damage(checked, dir), doing.state(), next)
 }
 
-/// How to get what is readable out of a damaged backup.
+/// The advice on how to recover the readable data of a damaged backup.
 fn salvage_advice(backup: &Path, data: Option<&Path>) -> String {
     let Some(data) = data else {
         return "or keep all readable data: copy this backup to an empty data directory, and start the node with \

@@ -4,9 +4,10 @@
 //! commands share: the connection, input formats, output, errors, exit codes and settings. Answers
 //! are formatted by `render`.
 //!
-//! Invariant: a command prints its answer to standard output and everything else to standard error, and ends with one
-//! of the exit codes in [`Exit`]. Every error has the event, the state that it leaves, and the next step. Not here:
-//! anything that a program could not do through [`crate::client`].
+//! Invariant: a command prints its answer to standard output and everything else to standard error,
+//! and ends with one of the exit codes in [`Exit`]. Every error says what happened, what state that
+//! leaves, and what to do next. Not here: anything that a program could not do through
+//! [`crate::client`].
 
 mod advice;
 mod args;
@@ -77,11 +78,13 @@ fn state_if_output_fails(command: &Command) -> &'static str {
 
 /// Reports an invalid command line, or prints the help.
 fn usage(error: &clap::Error) -> Exit {
+    // Parsing has failed, so the output format must be guessed from the raw arguments.
     let json = |arg: &str| matches!(arg, "-ojson" | "json" | "--output=json" | "-o=json");
     let wants_json = std::env::args_os().any(|arg| json(&arg.to_string_lossy()))
         || std::env::var("RINGDOVE_OUTPUT").is_ok_and(|value| value == "json");
     if error.use_stderr() && wants_json {
-        // The first paragraph is enough; the names of missing arguments have lines of their own.
+        // The first paragraph is the error itself. It spans several lines if it lists missing
+        // arguments.
         let text = error.render().to_string();
         let what: Vec<&str> =
             text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();

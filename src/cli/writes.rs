@@ -76,7 +76,7 @@ pub(crate) fn note_conflict(key: &Key, done: &PutResponse, output: &mut Output) 
     }
 }
 
-/// The error for a write that is done, but did not reach every replica in time.
+/// The error for a write that succeeded at its level, but did not reach every replica in time.
 fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> CliError {
     let NotStable { done, after, lacking, why } = unstable;
     let wait = humantime::format_duration(*after);
@@ -106,7 +106,7 @@ fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> CliError {
     error
 }
 
-/// The places where a write is on disk: `on disk at 1 replica + 1 fallback (2 required)`.
+/// Describes the acknowledgements of a write: `on disk at 1 replica + 1 fallback (2 required)`.
 fn acks(done: &PutResponse) -> String {
     let replicas = count(done.owners.into(), "replica", "replicas");
     let places = match (done.owners, done.fallbacks) {
@@ -119,7 +119,7 @@ fn acks(done: &PutResponse) -> String {
     format!("on disk at {places} ({} required)", done.needed)
 }
 
-/// A write without an answer.
+/// The response that is printed for a write that got no answer.
 fn unknown_outcome(operation: u128) -> PutResponse {
     PutResponse {
         outcome: Outcome::Unknown,

@@ -1,4 +1,5 @@
-//! The results of lines as they come: counted, printed in order, and shown as progress.
+//! Collects the results of lines as they arrive: counts them, prints them in order, and shows
+//! progress.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::rt;
 
-/// After the first Ctrl-C, lines under way may finish; the second ends the process.
+/// Handles Ctrl-C: after the first, the lines in flight may finish; the second ends the process.
 pub(super) async fn watch_interrupts(
     stop: Arc<AtomicBool>,
     to_do: Receiver<Line>,
@@ -35,7 +36,8 @@ pub(super) async fn watch_interrupts(
     }
 }
 
-/// Counts results as they come, and prints those of reads in the lines' order.
+/// Counts results as they arrive, and prints those of reads in the order of the lines. Returns the
+/// error that stopped the command, if any.
 pub(super) async fn collect(
     news: &Receiver<WorkerEvent>,
     output: &mut Output,
@@ -74,7 +76,7 @@ pub(super) async fn collect(
             expected += 1;
             tell(next, output);
         }
-        // Flushes when no more results wait, so that the reader has all answers so far.
+        // A program that feeds keys through a pipe may wait for these answers before it sends more.
         if news.is_empty() {
             output.flush();
         }

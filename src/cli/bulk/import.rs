@@ -1,10 +1,11 @@
-//! A key from another cluster, or from an earlier time, with all its values.
+//! Imports one key with all its values, from an export or a backup.
 //!
-//! A value that has expired since is left out, and counted. Each other one is written beside those that the key has, unless it is one of
-//! them already. So nothing is replaced, and a second import of the same lines changes nothing.
+//! A value that has expired meanwhile is left out, and counted. Every other value is written as a
+//! sibling of those that the key has, unless it is one of them already. So nothing is replaced, and
+//! a second import of the same lines changes nothing.
 //!
-//! The writes are new ones. Under its old operation ID a value that was deleted since would stay deleted, because a node that
-//! remembers the ID takes the write for a repeated one.
+//! The writes get new operation IDs. With its original ID, a value that was deleted meanwhile would
+//! stay deleted, because a node that remembers the ID takes the write for a retry.
 
 use async_channel::Sender;
 
@@ -15,8 +16,8 @@ use crate::cli::input::Entry;
 use crate::key::Key;
 use crate::wire::{Level, Message};
 
-/// Deadlines that differ by less count as the same. Each copy of a value moves its deadline by the time that the write
-/// took, and by the difference of two clocks.
+/// Deadlines that differ by less than this count as the same. Copying a value shifts its deadline
+/// by the duration of the write, and by the skew between two clocks.
 const SAME_DEADLINE_MS: u64 = 5_000;
 
 impl Worker {
@@ -46,7 +47,8 @@ impl Worker {
             live.iter().map(|index| entry.values[*index].as_slice()),
             there.iter().map(|value| value.bytes.as_ref()),
         );
-        // Values of an import that was interrupted do not count as others.
+        // A key that has only values of this line is not skipped, so an interrupted import can be
+        // completed.
         if skip_existing && (others || got.omitted > 0) {
             return LineOutcome::Skipped;
         }
@@ -89,8 +91,9 @@ impl Worker {
     }
 }
 
-/// For each value of a line, the index of the same value among those of the key; and whether the key has any that the
-/// line lacks. Equal values are counted: two of them are two writes.
+/// Returns, for each value of a line, the index of an equal value among those of the key, and
+/// whether the key has any that the line lacks. Each value is matched at most once, because two
+/// equal values are two writes.
 fn compared<'a>(
     line: impl Iterator<Item = &'a [u8]>,
     there: impl Iterator<Item = &'a [u8]>,

@@ -1,15 +1,18 @@
-//! Many keys through one connection, pipelined: `--lines` of `put`, `get` and `delete`, and also `import`, `export` and
-//! `delete --prefix`.
+//! Bulk commands, which pipeline many keys through one connection: `--lines` of `put`, `get` and
+//! `delete`, and also `import`, `export` and `delete --prefix`.
 //!
 //! ```text
 //! reader thread ─▶ lines (bounded) ─▶ workers, one request each ─▶ results ─▶ counting, printing
 //! ```
 //!
-//! Invariant: every line is counted once, with its known outcome; a failed line stops no other. Lines with the same key
-//! are written one after another, so the last wins. `put` accepts the output of `get`; a value that cannot be a line is
-//! reported. A text in another format is refused before anything is sent. The rest is skipped only when no endpoint can
-//! be reached, when the node is read-only, when the command is interrupted, or when its output is closed; the summary
-//! says so.
+//! Invariants:
+//!
+//! - Every line is counted once, with its known outcome, and a failed line stops no other.
+//! - Lines with the same key are written one after another, so the last one wins.
+//! - `put` accepts the output of `get`. A value that cannot be printed as a line is reported.
+//! - Input in another format is refused before anything is sent.
+//! - Lines stay unsent only if no endpoint can be reached, the node is read-only, the command is
+//!   interrupted, or its output is closed. The summary says so.
 
 mod backpressure;
 mod collect;
@@ -48,11 +51,11 @@ const AS_SAID: &str = "correct the file, or name its form with --format";
 pub(crate) enum LineSource<'a> {
     /// A file, or standard input for `-`.
     Path(&'a Path),
-    /// Keys that were listed, as lines of JSON.
+    /// Lines of JSON that the command itself generates, from a list of keys or from a backup.
     Listed(Box<dyn Read + Send>),
 }
 
-/// Writes one key and its value a line.
+/// `put --lines`: writes the key and value of each line.
 pub(crate) async fn put(
     common: &Common,
     args: &PutArgs,
@@ -66,7 +69,7 @@ pub(crate) async fn put(
     change(&job, LineSource::Path(path), Summary::of_writes(), output).await
 }
 
-/// Deletes one key a line.
+/// `delete --lines` and `delete --prefix`: deletes the key of each line.
 pub(crate) async fn delete(
     common: &Common,
     args: &DeleteArgs,
@@ -83,7 +86,7 @@ pub(crate) async fn delete(
     change(&job, text, Summary::of_deletes(listed), output).await
 }
 
-/// Writes one key with all its values a line.
+/// `import`: writes the key of each line with all its values.
 pub(crate) async fn import(
     common: &Common,
     args: &ImportArgs,
@@ -118,7 +121,7 @@ async fn change(
     Ok(summary.exit())
 }
 
-/// Reads one key a line, and prints key<TAB>value in the same order.
+/// `get --lines`: reads the key of each line, and prints `key<TAB>value` in the same order.
 pub(crate) async fn get(
     common: &Common,
     args: &GetArgs,
@@ -151,7 +154,8 @@ pub(crate) async fn get(
     Ok(exit)
 }
 
-/// Reads listed keys, and prints each with all its values. Returns the first line that was not printed, too.
+/// `export`: reads the listed keys, and prints each with all its values. Also returns the number of
+/// the first line that was not printed.
 pub(crate) async fn export(
     common: &Common,
     args: &ExportArgs,
@@ -173,7 +177,7 @@ pub(crate) async fn export(
     (ended.map(|()| summary.exit()), summary.first_unsent())
 }
 
-/// Lines of JSON, all of them.
+/// The arguments that read JSON lines, from the first one.
 fn of_json(in_flight: u16) -> LinesArgs {
     LinesArgs { format: Some(LinesFormat::Jsonl), skip_header: false, from_line: None, in_flight }
 }

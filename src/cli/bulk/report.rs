@@ -1,4 +1,5 @@
-//! The results of lines: counts, problems, and the values that were read.
+//! The summary of a bulk command: counts the outcomes, keeps the first problems, and prints the
+//! values that were read.
 
 use serde::Serialize;
 
@@ -34,7 +35,7 @@ pub(super) struct Summary {
     /// Lines that name a key without a value.
     #[serde(skip_serializing_if = "is_zero")]
     pub without_value: u64,
-    /// Values of an import that are in the cluster, as the import of a directory counts them.
+    /// For an import, the number of values (not lines) that are now in the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub imported: Option<u64>,
     /// Keys that have all values of their line already.
@@ -49,10 +50,10 @@ pub(super) struct Summary {
     /// Expired values that were left out of other lines.
     #[serde(skip_serializing_if = "is_zero")]
     pub expired_siblings: u64,
-    /// Values that expire, and were printed in a format that cannot say so.
+    /// Values that have a TTL, but were printed in a format that cannot show it.
     #[serde(skip)]
     pub without_ttl: u64,
-    /// Whether the rest of the lines was not sent.
+    /// Whether an interrupt left the remaining lines unsent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
     /// After a load that stopped because a node is read-only: the first line that may be missing.
@@ -61,17 +62,18 @@ pub(super) struct Summary {
     pub seconds: f64,
     /// The first failed lines.
     pub problems: Vec<Problem>,
-    /// Whether the lines are listed keys, and no lines that a user knows.
+    /// Whether the command generated the lines itself, so that their numbers mean nothing to the
+    /// user.
     #[serde(skip)]
     pub listed: bool,
-    /// The last line with a result, and the first one that was left.
+    /// The highest line number with a result, and the lowest one that was not sent.
     #[serde(skip)]
     reached: (u64, Option<u64>),
 }
 
 #[derive(Debug, Serialize)]
 pub(super) struct Problem {
-    /// Absent for listed keys, which the message names.
+    /// The line number. It is absent for generated lines, whose message names the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line: Option<u64>,
     outcome: &'static str,
@@ -104,17 +106,17 @@ impl Summary {
         Summary { exported: Some(0), listed: true, ..Summary::default() }
     }
 
-    /// Whether results are printed, in the order of the lines.
+    /// Whether this is a summary of reads, whose results are printed in the order of the lines.
     pub(super) fn prints(&self) -> bool {
         self.found.is_some() || self.exported.is_some()
     }
 
-    /// The first line that was left.
+    /// The number of the first line that was not sent.
     pub(super) fn first_unsent(&self) -> u64 {
         self.reached.1.unwrap_or(self.reached.0 + 1)
     }
 
-    /// How many lines changed a key, and in which way.
+    /// How many lines changed a key, and the verb for that: `written` or `deleted`.
     pub(super) fn changed(&self) -> (u64, &'static str) {
         match self.deleted {
             Some(deleted) => (deleted, "deleted"),
@@ -200,7 +202,9 @@ impl Summary {
         }
     }
 
-    /// Counts an outcome, and prints the values read. A line that was left is not counted. Returns an error after which no further line can succeed.
+    /// Counts the outcome of a line, and prints the values of a read. A line that was not sent is
+    /// not counted. Returns the text of a problem to report, and the error after which no further
+    /// line can succeed.
     pub(super) fn add(
         &mut self,
         line: u64,
@@ -281,7 +285,7 @@ impl Summary {
         self.reached.1 = Some(self.reached.1.map_or(line, |first| first.min(line)));
     }
 
-    /// Keeps the first problems, and returns the text for one.
+    /// Records a problem, and returns its text. Returns `None` once enough have been reported.
     fn problem(
         &mut self,
         line: u64,

@@ -1,4 +1,5 @@
-//! The requests of one line: sent, retried where that may help, and their outcome.
+//! The workers of a bulk command: they send the requests of each line, retry where that may help,
+//! and report the outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,20 +27,20 @@ const BACKOFF_MAX: Duration = Duration::from_millis(800);
 
 /// A line as it was read.
 pub(super) struct Line {
-    /// Its number in the file, from 1.
+    /// The line's number in the file, from 1.
     pub number: u64,
-    /// Its place among the lines that are not empty, from 0.
+    /// The line's position among the lines that go to workers, from 0 and without gaps.
     pub position: u64,
     pub entry: Result<Entry, RecordError>,
-    /// Held until the line has its answer; only writes take turns.
+    /// The lock on the key, held until the line has its answer. Reads take no lock.
     pub key_guard: Option<KeyGuard>,
-    /// Held until the line is reported.
+    /// The line's part of the in-flight budget, held until the line is reported.
     pub permit: Permit,
 }
 
 /// What the workers report.
 pub(super) enum WorkerEvent {
-    /// The first refusal of a node that is read-only, as a sentence.
+    /// The note about the first refusal by a read-only node.
     ReadOnly(String),
     Ended(LineResult),
 }
@@ -75,7 +76,7 @@ pub(super) enum LineOutcome {
     NotSent,
 }
 
-/// The data that every worker needs.
+/// A worker, which handles one line at a time. All workers are clones of one.
 #[derive(Clone)]
 pub(super) struct Worker {
     pub client: Client,
@@ -84,7 +85,7 @@ pub(super) struct Worker {
     pub stop: Arc<AtomicBool>,
     pub request: Request,
     pub refusals: Refusals,
-    /// Whether problems name the key, because the user does not know the line.
+    /// Whether problems name the key, because line numbers mean nothing to the user.
     pub named: bool,
     pub ttls: Arc<Ttls>,
     /// Values of an import that are in the cluster.
@@ -115,7 +116,8 @@ impl Worker {
             match &outcome {
                 LineOutcome::Unreachable(_) | LineOutcome::ReadOnly(_) => {
                     self.stop.store(true, Ordering::Relaxed);
-                    // The reader may wait for more input; the lines that it has read are still received.
+                    // The reader may be blocked on its input, and so never close the channel. Lines
+                    // that are already queued are still received, and reported as not sent.
                     lines.close();
                 }
                 LineOutcome::Read(read) => {
@@ -191,7 +193,7 @@ impl Worker {
         let mut pause = FIRST_BACKOFF;
         let mut refused: Option<Instant> = None;
         for attempt in 1.. {
-            // The same message has the same operation ID, so a repeated write is never shown twice.
+            // Every attempt has the same operation ID, so a retried write never shows twice.
             let Some(mut message) = expiry::attempt(&message, expiry) else {
                 return LineOutcome::Expired;
             };
@@ -201,7 +203,7 @@ impl Worker {
             let answer = self.client.submit(message).await;
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
                 if let Some(said) = self.refusals.first(why) {
-                    // If nobody receives it, the command has ended.
+                    // Sending fails only if the command has ended.
                     let _ = done.send(WorkerEvent::ReadOnly(said)).await;
                 }
                 let since = *refused.get_or_insert_with(Instant::now);

@@ -39,7 +39,7 @@ pub(crate) async fn abort(common: &Common, output: &mut Output) -> Result<Exit, 
     change(common, String::new(), vec![ProposedChange::Abort], None, output).await
 }
 
-/// Continues without a majority.
+/// `force-epoch`: forces a new ring when a majority of the members is gone for good.
 pub(crate) async fn force(
     common: &Common,
     args: &ForceArgs,

@@ -1,6 +1,7 @@
-//! `backup`, `verify` and `restore`: the commands about copies of a data directory.
+//! `backup`, `verify` and `restore`: the commands about backups of a data directory.
 //!
-//! They work on files alone; no node is asked. Not here: the copies themselves (`server`, `storage`).
+//! These commands work on files alone, and connect to no node. Not here: copying and checking the
+//! files (`server`, `storage`).
 
 use std::path::Path;
 
@@ -38,7 +39,7 @@ pub(crate) fn verify(args: &VerifyArgs, output: &mut Output) -> Result<Exit, Cli
     Err(damaged(&checked, &dir, None))
 }
 
-/// Puts a backup into a new data directory.
+/// Restores a backup into a new data directory.
 pub(crate) fn restore(args: &RestoreArgs, output: &mut Output) -> Result<Exit, CliError> {
     let (data, backup) = (data_of(&args.data)?, expand_tilde(&args.backup)?);
     if args.detach {
@@ -68,7 +69,7 @@ fn still_revoked(data: &Path) -> Result<Vec<String>, CliError> {
     Ok(numbers.into_iter().map(number_text).collect())
 }
 
-/// Puts a backup into a new data directory, as a separate cluster.
+/// Restores a backup into a new data directory, as a separate cluster.
 fn detach(backup: &Path, data: &Path, output: &mut Output) -> Result<Exit, CliError> {
     let restored = server::restore_detached(backup, data);
     let (checked, restored) = restored.map_err(|why| failed(&why, BackupOperation::Restore))?;

@@ -12,7 +12,7 @@ use crate::client::{Client, GetResponse};
 use crate::key::Key;
 use crate::wire::Source;
 
-/// Reads a key.
+/// Reads one key, or many with `--lines`.
 pub(crate) async fn get(
     common: &Common,
     args: &GetArgs,
@@ -54,7 +54,7 @@ pub(crate) async fn get(
     Ok(Exit::Ok)
 }
 
-/// The error for a key with several values where one was expected. It lists them.
+/// The error for a key with several values where one was expected. The error lists the values.
 async fn conflict(client: &Client, key: &Key, got: &GetResponse, output: &Output) -> CliError {
     let all = got.values.len() + usize::from(got.omitted);
     let mut error = CliError::new(

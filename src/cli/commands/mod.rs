@@ -44,7 +44,7 @@ pub(super) fn run(
     }
 }
 
-/// The commands that ask a node, shared by the demo's prompt and the command line.
+/// Runs any command but `start` and `demo`. The demo's prompt calls this, too.
 async fn dispatch(
     common: &Common,
     command: &Command,

@@ -8,7 +8,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::writes::{note_conflict, value_of, write};
 
-/// Writes a key, or many.
+/// Writes one key, or many with `--lines`.
 pub(crate) async fn put(
     common: &Common,
     args: &PutArgs,

@@ -23,7 +23,7 @@ use crate::security::{
 };
 use crate::wire::ProposedChange;
 
-/// `secret`
+/// Runs `secret new` or `secret certificate`.
 pub(crate) fn secret(
     common: &Common,
     args: &SecretArgs,
@@ -54,7 +54,7 @@ pub(crate) fn secret(
     Ok(Exit::Ok)
 }
 
-/// `token`
+/// Runs `token new`, `token revoke` or `token show`.
 pub(crate) async fn tokens(
     common: &Common,
     args: &TokenArgs,
@@ -146,8 +146,8 @@ fn about(grant: &Grant, token: &Token) -> String {
     format!("Token {number}: role {} for {buckets}, {until}, with secret {secret}.\n", grant.role)
 }
 
-/// Makes the file that the shell has opened for standard output readable for its owner alone, unless it is
-/// private already: a node may read it through its group.
+/// If standard output is a file that others can read, makes it readable by its owner alone. A file
+/// that counts as private already keeps its mode, because a node may read it through its group.
 fn keep_private() {
     let out = std::io::stdout();
     #[cfg(unix)]

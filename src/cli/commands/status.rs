@@ -32,8 +32,8 @@ pub(crate) async fn status(
     Ok(if degraded { Exit::Degraded } else { Exit::Ok })
 }
 
-/// Asks one endpoint after the other until each has reported the same healthy cluster, or until the time is over.
-/// Returns the last answer.
+/// Polls one endpoint after the other until each has reported the same healthy cluster, or until
+/// the deadline. Returns the last answer.
 async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliError> {
     let mut left = common.endpoint.iter();
     let mut first: Option<(&String, String)> = None;
@@ -61,7 +61,7 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliE
                 continue;
             }
             Ok(_) | Err(_) if Instant::now() >= until => return answer,
-            // One of two clusters may still join the other.
+            // One of two clusters may still join the other, so start again at the first endpoint.
             Ok(status) if first.as_ref().is_some_and(|(_, id)| *id != status.cluster_id) => {
                 left = common.endpoint.iter();
                 (first, next) = (None, left.next());
@@ -72,7 +72,8 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliE
     }
 }
 
-/// Whether a replica that was added or restored has yet to catch up, so that the cluster cannot do without another one.
+/// Whether a replica that was added or restored is still catching up, so that the cluster could not
+/// survive the loss of a member.
 fn is_catching_up(status: &Status) -> bool {
     let could_do_without = status.members >= 3 && status.copies >= 3;
     could_do_without && status.survives == 0 && !status.moves.is_empty()

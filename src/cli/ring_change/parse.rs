@@ -1,19 +1,20 @@
-//! Changes of the ring as they are typed, for `plan` and `apply` alike.
+//! Converts command-line arguments to ring changes, for both `plan` and `apply`.
 //!
-//! Invariant: the same arguments mean the same change in both. Not here: which arguments exist (`args`).
+//! Invariant: the same arguments mean the same change in both. Not here: which arguments exist
+//! (`args`).
 
 use crate::cli::args::{LeaveArgs, WeightArgs, ZoneArgs};
 use crate::cli::error::CliError;
 use crate::cli::render;
 use crate::wire::ProposedChange;
 
-/// Members that will leave.
+/// The changes that remove the named members.
 pub(crate) fn leaves(args: &LeaveArgs) -> Vec<ProposedChange> {
     let leave = |member: &String| ProposedChange::Leave { member: member.clone(), lost: args.lost };
     args.members.iter().map(leave).collect()
 }
 
-/// New weights for members.
+/// The changes that give members new weights.
 pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<ProposedChange>, CliError> {
     let weight = |(member, weight): (&str, &str)| match weight.parse() {
         Ok(weight) if weight > 0 => {
@@ -27,14 +28,14 @@ pub(crate) fn weights(args: &WeightArgs) -> Result<Vec<ProposedChange>, CliError
     pairs(&args.weights, "weight", "n1=2 n2=3")?.into_iter().map(weight).collect()
 }
 
-/// New zones for members.
+/// The changes that move members to other zones.
 pub(crate) fn zones(args: &ZoneArgs) -> Result<Vec<ProposedChange>, CliError> {
     let pairs = pairs(&args.zones, "zone", "n1=attic n2=cellar")?.into_iter();
     let zone = |(member, zone): (&str, &str)| (member.to_owned(), zone.to_owned());
     Ok(pairs.map(zone).map(|(member, zone)| ProposedChange::Zone { member, zone }).collect())
 }
 
-/// `NODE VALUE` for one member, or `NODE=VALUE` for each.
+/// Parses `NODE VALUE` for one member, or `NODE=VALUE` for each of several.
 fn pairs<'a>(
     words: &'a [String],
     what: &str,
@@ -54,7 +55,7 @@ fn pairs<'a>(
     words.iter().map(pair).collect()
 }
 
-/// The ring's part of a plan's ID, if the plan is for these changes.
+/// The part of a plan ID that identifies the ring. It is an error if the plan is for other changes.
 pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Result<&'a str, CliError> {
     render::basis_of(id, changes).ok_or_else(|| {
         CliError::usage(

@@ -1,7 +1,7 @@
 //! Sends a ring change to the cluster, prints the outcome, and follows the rebalancing.
 //!
-//! Invariant: a change is sent once, and is printed as decided only if it was decided. Progress goes
-//! to standard error, as bars on a terminal.
+//! Invariant: a change is sent once, and is printed as decided only if it was decided. Progress
+//! goes to standard error, as bars on a terminal.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +50,8 @@ pub(crate) async fn ask(client: &Client, question: Question) -> Result<ChangeOut
     }
 }
 
-/// Prints the outcome of a change; `asked` is the first of the changes, or `None` for a forced epoch.
+/// Prints the outcome of a change; `asked` is the first of the changes, or `None` for a forced
+/// epoch.
 pub(crate) fn print(asked: Option<&ProposedChange>, changed: &ChangeOutcome, output: &mut Output) {
     output.advise(&match output.format {
         Format::Table => render::changed_text(asked, changed),
@@ -59,7 +60,8 @@ pub(crate) fn print(asked: Option<&ProposedChange>, changed: &ChangeOutcome, out
     output.flush();
 }
 
-/// The given endpoints, then all members: the asked node may be the one that leaves.
+/// Adds the addresses of all members to the endpoints, because the node that was asked may be the
+/// one that leaves.
 async fn with_members(common: &Common, client: &Client) -> Common {
     let mut common = common.clone();
     if let Ok(Answer::Members(members)) = client.ask(Question::Members).await {
@@ -78,7 +80,7 @@ async fn follow_progress(
 ) -> Exit {
     let (mut all, mut drawn, mut moved) = (RemainingWork::default(), 0, false);
     loop {
-        // The node may be restarting.
+        // An error is not final, because the node may be restarting.
         let ring = match client.ask(Question::Ring).await {
             Ok(Answer::Ring(ring)) => Some(ring),
             Ok(_) | Err(_) => None,
@@ -117,7 +119,7 @@ async fn follow_progress(
     }
 }
 
-/// Whether no member is leaving any more.
+/// Whether the node answers, and reports no member as leaving.
 async fn no_member_is_leaving(client: &Client) -> bool {
     match client.ask(Question::Members).await {
         Ok(Answer::Members(members)) => members.iter().all(|member| !member.state.ends_with('L')),
@@ -125,7 +127,8 @@ async fn no_member_is_leaving(client: &Client) -> bool {
     }
 }
 
-/// The status of the asked node, if it has left the cluster: whether it can be stopped.
+/// If the node that was asked has left the cluster, its status line, which says whether it can be
+/// stopped.
 async fn has_left(asked: &Client) -> Option<String> {
     match asked.ask(Question::Status).await {
         Ok(Answer::Status(status)) if status.cluster_id.is_empty() => {
@@ -135,7 +138,7 @@ async fn has_left(asked: &Client) -> Option<String> {
     }
 }
 
-/// Draws the bars over the earlier ones. Returns the number of lines.
+/// Draws the progress bars over the previous ones. Returns the number of lines drawn.
 fn draw(
     all: &RemainingWork,
     ahead: &RemainingWork,

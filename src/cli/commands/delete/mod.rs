@@ -11,7 +11,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::writes::{note_conflict, write};
 
-/// Deletes a key, or many.
+/// Deletes one key, or many with `--lines` or `--prefix`.
 pub(crate) async fn delete(
     common: &Common,
     args: &DeleteArgs,

@@ -1,8 +1,9 @@
-//! `demo`: a whole cluster in this process, with a prompt to cut its network, heal it and watch it.
+//! `demo`: a whole cluster in this process, with a prompt to partition its network, heal it and
+//! watch it.
 //!
-//! The nodes are the same as those of `start`, with their own sockets on loopback; only a switch between them can drop
-//! messages. Every command of the command line works here, and goes to the current node, or to the one named with `@b`
-//! or `--on b`.
+//! The nodes are the same as those of `start`, with their own sockets on loopback, except that a
+//! simulated switch between them can drop messages. Every command of the command line works here,
+//! and goes to the current node, or to the one named with `@b` or `--on b`.
 //!
 //! Invariant: no input ends the session by mistake, and at its end nothing is left behind.
 
@@ -48,7 +49,7 @@ Every command of the command line, with or without the word ringdove:
   quit                   end the demo and remove its data
 ";
 
-/// A demo under way.
+/// A running demo.
 pub(crate) struct Session {
     nodes: Nodes,
     /// The node that gets the commands.
@@ -84,7 +85,7 @@ pub(crate) fn demo(
     Ok(if args.strict && session.failures > 0 { Exit::Error } else { Exit::Ok })
 }
 
-/// This client's name, unless one was given.
+/// The writer name of the demo's requests: `demo`, unless the user gave another.
 fn writer(common: &Common) -> String {
     if common.writer == "cli" { "demo".to_owned() } else { common.writer.clone() }
 }
@@ -115,7 +116,7 @@ impl Session {
         }
     }
 
-    /// Runs one line; a break ends the session.
+    /// Runs one line. Returns `Break` if it ends the session.
     fn line(&mut self, line: &str) -> std::ops::ControlFlow<()> {
         if self.echo {
             let prompt = format!("{}> ", self.nodes.name(self.current));

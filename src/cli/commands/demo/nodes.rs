@@ -1,8 +1,8 @@
-//! The demo's nodes: started, cut from each other, killed and restarted.
+//! Starts, partitions, kills and restarts the demo's nodes.
 //!
-//! Invariant: after every change to the network or a node, this waits until the nodes themselves have noticed, so that
-//! the next command finds the cluster in the expected state. It polls the nodes, within a time limit, and never waits
-//! for a fixed time.
+//! Invariant: after every change to the network or to a node, the demo waits until the nodes
+//! themselves have noticed it, so that the next command finds the cluster in the expected state. It
+//! polls the nodes, within a time limit, and never waits for a fixed time.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -22,13 +22,13 @@ use crate::wire::{Answer, MemberInfo, Question};
 
 /// The time that the nodes have to notice a change.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Small, so that many nodes start at once on any disk.
+/// The size of log segments. It is small, so that many nodes start quickly on any disk.
 const SEGMENT_BYTES: u32 = 8 << 20;
-/// Tries to remove a directory to which running nodes still write.
+/// The number of attempts to remove a directory to which running nodes still write.
 const REMOVE_ATTEMPTS: usize = 5;
 /// The interval at which nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Tries to find a set of free ports, because another process may take one in between.
+/// The number of attempts to find free ports. Another process may take one before a node binds it.
 const PORT_TRIES: usize = 5;
 
 /// The nodes, their directory, and the switch between them.
@@ -251,7 +251,7 @@ impl Nodes {
         Ok(format!("split: {}. Each side has noticed, and goes on alone.\n", groups.join(" | ")))
     }
 
-    /// Joins all groups, and waits until the hints for unreachable replicas are delivered.
+    /// Reconnects all groups. If all members run, also waits until hinted handoff is complete.
     pub(super) fn heal(&mut self) -> Result<String, CliError> {
         self.links.heal();
         self.groups = vec![(0..self.instances.len()).collect()];
@@ -293,7 +293,7 @@ impl Nodes {
         Ok(format!("{name} is back, with the data on its disk.\n"))
     }
 
-    /// Whether every running member has noticed exactly the running members of its group.
+    /// Whether every running member considers exactly the running members of its group to be up.
     fn has_converged(&self) -> bool {
         let members = self.members();
         self.groups.iter().all(|group| {
@@ -305,7 +305,8 @@ impl Nodes {
         })
     }
 
-    /// The nodes in the newest ring: the demo does not wait for nodes that left. All while there is no ring.
+    /// The nodes in the newest ring, or all nodes while there is no ring. The demo does not wait
+    /// for nodes that have left.
     fn members(&self) -> BTreeSet<usize> {
         let all = 0..self.instances.len();
         let epoch = |at: &usize| match self.ask(*at, Question::Status) {
@@ -324,8 +325,8 @@ impl Nodes {
         }
     }
 
-    /// Whether a node counts exactly these members as up, and has their answers to a question: heartbeats resume sooner
-    /// than the data connections.
+    /// Whether a node considers exactly these members to be up, and gets their answers to a status
+    /// request. Both are checked, because heartbeats resume sooner than the data connections.
     fn reaches_exactly(&self, at: usize, names: &BTreeSet<String>, all: usize) -> bool {
         let Some(Answer::Members(members)) = self.ask(at, Question::Members) else { return false };
         let up = |member: &&MemberInfo| member.state.starts_with('U');
@@ -339,7 +340,8 @@ impl Nodes {
             && !status.missing.iter().any(|name| names.contains(name))
     }
 
-    /// The number of hints that wait at any member; one member is asked. `None` if some members did not answer.
+    /// The number of pending hints in the whole cluster, according to node `at`. `None` if some
+    /// members did not answer.
     fn hints(&self, at: usize) -> Option<u64> {
         match self.ask(at, Question::Status)? {
             Answer::Status(status) if status.missing.is_empty() => Some(status.hints_pending),
@@ -378,6 +380,7 @@ impl Nodes {
 
 /// Addresses on loopback that are free for TCP and UDP now.
 fn free_addrs(count: usize) -> Result<Vec<SocketAddr>, CliError> {
+    // The sockets stay open until the end, so that no port is chosen twice.
     let mut held = Vec::new();
     let mut addrs = Vec::new();
     for _ in 0..count * 32 {

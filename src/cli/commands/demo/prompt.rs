@@ -1,4 +1,4 @@
-//! The source of the demo's lines: an editor on a terminal, plain lines from anything else.
+//! The input of the demo: a line editor on a terminal, and plain lines from a file or pipe.
 
 use std::io::{BufReader, Stdin};
 
@@ -80,7 +80,7 @@ fn failed(error: &ReadlineError) -> CliError {
     CliError::io("the terminal cannot be read", &error, "everything before was done")
 }
 
-/// Completes the first word.
+/// Tab completion for the first word of a line.
 pub(super) struct Completion {
     words: Vec<String>,
 }

@@ -1,7 +1,8 @@
 //! `demo --tour`: creates a conflict and resolves it, in a minute.
 //!
-//! Invariant: every command has an expected outcome, and the tour fails on any other: so its text matches the store's
-//! behaviour. It waits for conditions and for its reader, never for a fixed time.
+//! Invariant: every command has an expected outcome, and the tour fails on any other, so its text
+//! always matches the store's behaviour. It waits for conditions and for the user, never for a
+//! fixed time.
 
 use std::io::BufRead;
 
@@ -128,8 +129,8 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
     ]
 }
 
-/// A key with exactly one replica on the left side, and that replica: so the two sides differ in the requests that they
-/// can answer. The choice of the key depends on the nodes' random IDs.
+/// Finds a key with exactly one replica on the left side, so that only the right side has a quorum.
+/// Returns the key and that replica. Which key qualifies depends on the nodes' random IDs.
 fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), CliError> {
     let addr = session.nodes.addr(0).to_string();
     rt::block_on(async {
@@ -157,7 +158,7 @@ fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String)
     })
 }
 
-/// Types a line for the reader, and fails if its outcome is not the expected one.
+/// Shows and runs a line as if the user had typed it. Fails if the outcome is not the expected one.
 fn run(session: &mut Session, line: &str, expected: Exit) -> Result<(), CliError> {
     let prompt = format!("{}> ", session.nodes.name(session.current));
     let prompt = session.output.paint.dim(&prompt);
@@ -181,7 +182,7 @@ fn run(session: &mut Session, line: &str, expected: Exit) -> Result<(), CliError
     ))
 }
 
-/// On a terminal, waits until the reader presses Enter.
+/// On a terminal, waits until the user presses Enter.
 fn pause(session: &mut Session, terminal: bool) {
     if !terminal {
         return;

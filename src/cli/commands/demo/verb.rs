@@ -16,7 +16,7 @@ pub(super) enum Verb {
     Quit,
     Nodes,
     Heal,
-    /// Groups of names.
+    /// `split`, with the names of the nodes in each group.
     Split(Vec<Vec<String>>),
     Kill(String),
     Restart(String),
@@ -69,7 +69,7 @@ impl Verb {
     }
 }
 
-/// `a,b | c,d,e`: groups separated by `|`, names by commas or blanks.
+/// Parses `a,b | c,d,e`: groups are separated by `|`, and names by commas or blanks.
 fn split(rest: &str) -> Result<Verb, CliError> {
     let names = |group: &str| -> Vec<String> {
         let names = group.split([',', ' ', '\t']).map(str::trim).filter(|name| !name.is_empty());
@@ -83,7 +83,7 @@ fn split(rest: &str) -> Result<Verb, CliError> {
     Ok(Verb::Split(groups))
 }
 
-/// Extracts `@b` or `--on b`.
+/// Parses an ordinary command, and takes the target node `@b` or `--on b` out of its words.
 fn ask(words: Vec<String>) -> Result<Verb, CliError> {
     let (mut on, mut kept) = (None, Vec::with_capacity(words.len()));
     let mut words = words.into_iter();

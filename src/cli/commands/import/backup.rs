@@ -1,10 +1,11 @@
-//! `import` of a backup: its keys take the same way into a cluster as the lines of an export.
+//! `import` of a backup: its keys take the same path into a cluster as the lines of an export.
 //!
 //! ```text
-//! backup ─▶ a line of JSON for each key ─▶ pipe ─▶ `lines::import`
+//! backup ─▶ a line of JSON for each key ─▶ pipe ─▶ `bulk::import`
 //! ```
 //!
-//! So siblings stay siblings, TTLs go on, expired values are left out, and a second import doubles nothing.
+//! So siblings stay siblings, values keep their deadlines, expired values are left out, and a
+//! second import duplicates nothing.
 //!
 //! Invariant: the backup is checked before anything is sent, and is not changed.
 
@@ -60,7 +61,7 @@ pub(super) async fn import_backup(
 fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), BackupError> {
     let mut pipe = BufWriter::new(pipe);
     read_entries(backup, shards, |key, entry| {
-        // Expired values are among them, so that the import counts them.
+        // Expired values are included, so that the import counts them.
         let values = as_shown(entry.values().to_vec(), entry.renewals());
         if values.is_empty() {
             return ControlFlow::Continue(());

@@ -1,10 +1,12 @@
-//! `import` of a data directory: writes its values to a cluster.
+//! `import`: writes the values of a data directory to a cluster. Files go to `bulk`, and backups to
+//! `backup`.
 //!
-//! A node that ran alone joins a cluster with an empty directory; this brings the data of its old one. Each value is
-//! written as a concurrent one, so it replaces nothing, and with the operation ID of its first write, so repeated
-//! imports never duplicate it.
+//! A node that ran alone joins a cluster with an empty directory, and this command brings over the
+//! data of its old one. Each value is written blind, so it replaces nothing, and with the operation
+//! ID of its first write, so a repeated import does not duplicate it.
 //!
-//! Invariant: the old directory is not changed. Not here: deletes, which a node that ran alone never had to send.
+//! Invariant: the old directory is not changed. Not here: deletes. A node that ran alone has no
+//! other replica that would need them.
 
 mod backup;
 
@@ -32,7 +34,7 @@ use crate::server::{is_backup, ran_alone};
 use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
 use crate::wire::{Basis, Message};
 
-/// The number of writes in progress at once, and of values read ahead.
+/// The number of writes in flight, and of values read ahead.
 const IN_FLIGHT: usize = 16;
 /// The number of attempts at a write that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -56,7 +58,7 @@ struct Summary {
     problems: Vec<String>,
 }
 
-/// Writes every value of a directory, or of a file.
+/// Writes every value of a data directory, a backup or a file.
 pub(crate) async fn import(
     common: &Common,
     args: &ImportArgs,
@@ -207,7 +209,7 @@ async fn write(client: Client, values: Receiver<StoredValue>, level: WriteArgs) 
     summary
 }
 
-/// What became of a value that did not fail.
+/// The outcome of a value that did not fail.
 enum Imported {
     Written,
     Expired,

@@ -1,11 +1,11 @@
-//! The value from which all siblings were made, if any node still has it.
+//! Finds the common ancestor of siblings, if any node still has it.
 //!
-//! A replaced value is dropped, so usually no node has it. But a replica that was down when the value was replaced may
-//! still have it, or a hint for such a replica. Then `explain` shows it, completely if it is short, and shows that
-//! every sibling's writer had seen it.
+//! A replaced value is dropped, so usually no node has it. But it may remain on a replica that was
+//! down when it was replaced, or in a hint for such a replica. Then `explain` returns the value,
+//! completely if it is short, and shows that the writer of every sibling had seen it.
 //!
-//! Invariant: an ancestor is a value that every sibling's context covers, and that no writer of another such value had
-//! seen. If several values qualify, there is no ancestor.
+//! Invariant: the ancestor is the latest value that every sibling's context covers: no writer of
+//! another such value had seen it. If several values qualify, there is no ancestor.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::wire::{Explanation, ValueInfo};
 /// The result of the search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ancestor {
-    /// A node has it: the member's name, the value's dot and bytes.
+    /// The member named `by` has the ancestor, and returned all of it.
     Held { by: String, shown: Box<ValueInfo> },
-    /// A node has it, but it is longer than the part of values that is shown.
+    /// A member has the ancestor, but it is longer than the preview that `explain` returns.
     TooLong { by: String, len: u64 },
-    /// No member that answered has it.
+    /// No member that answered has the ancestor, or it is ambiguous.
     Nowhere,
 }
 
@@ -28,7 +28,8 @@ pub(super) fn ancestor(explanation: &Explanation, siblings: &[String]) -> Ancest
     for replica in &explanation.replicas {
         let hinted = replica.hints.iter().flat_map(|hint| &hint.values);
         for value in replica.values.iter().chain(hinted) {
-            // Prefers the most complete copy: one that could not be read is shown without its details.
+            // Prefers the most complete copy: one that could not be read is shown without its
+            // details.
             let more = |other: &ValueInfo| {
                 (value.saw.len(), value.head.len()) > (other.saw.len(), other.head.len())
             };

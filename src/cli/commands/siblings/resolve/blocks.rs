@@ -1,4 +1,5 @@
-//! The text that `--edit` opens: siblings side by side, in the format of merge tools.
+//! The text that `--edit` opens: the siblings between conflict markers, in the format of merge
+//! tools.
 //!
 //! The common beginning and end of all siblings appear once. The differing part is in one block:
 //!
@@ -10,9 +11,9 @@
 //! >>>>>>> #3 written by cyd via n3 at …
 //! ```
 //!
-//! Invariant: leaving one side of the block, and no marker, gives that sibling again; a line of a sibling is never
-//! taken for a marker, because markers are longer than any similar run in it. Not here: the file and the editor
-//! (`editor`).
+//! Invariant: keeping one side of the block, and removing the markers, gives that sibling again. A
+//! line of a sibling is never taken for a marker, because markers are longer than any run of the
+//! same characters at the start of a line. Not here: the file and the editor (`editor`).
 
 use std::borrow::Cow;
 
@@ -25,17 +26,18 @@ pub(super) struct Side<'a> {
 
 /// The characters of markers.
 const MARKS: [char; 4] = ['<', '|', '=', '>'];
-/// The least length of a marker, as in every merge tool.
+/// The minimum length of a marker, as in other merge tools.
 const MARK_LEN: usize = 7;
 
-/// Siblings as they are edited.
+/// The siblings as one text with conflict markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Blocks {
     /// The initial text of the file.
     pub text: String,
     /// The length of the markers.
     mark: usize,
-    /// Whether the newline that editors add at the end is not part of the value.
+    /// Whether no sibling ends in a newline, so that the one which editors add is not part of the
+    /// value.
     bare_end: bool,
 }
 
@@ -53,7 +55,8 @@ pub(super) enum Edited {
 }
 
 impl Blocks {
-    /// Puts two or more siblings side by side, with their common ancestor in between, if it is known.
+    /// Puts two or more siblings side by side, with their common ancestor in between, if it is
+    /// known.
     pub(super) fn of(sides: &[Side<'_>], base: Option<Side<'_>>) -> Blocks {
         let texts = || sides.iter().chain(&base).map(|side| side.text);
         let longest = texts().flat_map(str::lines).map(run_at_front).max().unwrap_or(0);

@@ -1,7 +1,7 @@
 //! The editor that `--edit` opens, and the file it opens.
 //!
-//! Invariant: a file is removed only when it has no work of the user in it, or when that was written to the store. Not
-//! here: its contents (`blocks`).
+//! Invariant: a file is removed only if it has none of the user's work, or if that was written to
+//! the store. Not here: the contents of the file (`blocks`).
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -27,12 +27,12 @@ pub(super) fn editor() -> Result<String, CliError> {
 #[derive(Debug)]
 pub(super) struct Draft {
     path: PathBuf,
-    /// Whether this command made it, and may remove it.
+    /// Whether this command created the file, and so may remove it.
     made: bool,
 }
 
 impl Draft {
-    /// Creates it with this text.
+    /// Creates a draft with this text.
     pub(super) fn new(key: &Key, text: &str) -> Result<Draft, CliError> {
         let name: String = String::from_utf8_lossy(key.key())
             .chars()
@@ -52,28 +52,29 @@ impl Draft {
         }
     }
 
-    /// One that an earlier command left.
+    /// A draft that an earlier command left behind.
     pub(super) fn existing(path: PathBuf) -> Draft {
         Draft { path, made: false }
     }
 
-    /// Lets the user edit it. The editor may be a command with arguments.
+    /// Opens the draft in the editor, which may be a shell command with arguments.
     pub(super) fn edit(&self, editor: &str) -> io::Result<ExitStatus> {
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("{editor} \"$1\"")).arg("sh").arg(&self.path).status()
     }
 
-    /// Its present contents.
+    /// The current contents of the file.
     pub(super) fn read(&self) -> io::Result<Vec<u8>> {
         fs::read(&self.path)
     }
 
-    /// Its path.
+    /// The path of the file.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Removes it, when it has nothing that the user would miss.
+    /// Removes the file if this command created it. Call this only when the user would miss
+    /// nothing.
     pub(super) fn remove(self) {
         if self.made
             && let Err(error) = fs::remove_file(&self.path)

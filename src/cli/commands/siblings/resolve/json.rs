@@ -1,10 +1,11 @@
-//! JSON without loss: nothing is rounded or dropped when it is read.
+//! A lossless JSON value: nothing is rounded or dropped when it is parsed.
 //!
-//! A merge writes back the data that it read, so it must not lose any: numbers keep their digits as text, and an object
-//! that names a member twice is refused, because one of the two would be lost. `1` and `1.0` are different here.
+//! A merge writes back the data that it read, so it must not lose any: numbers keep their digits as
+//! text, and an object that names a member twice is refused, because one of the two would be lost.
+//! `1` and `1.0` are different here.
 //!
-//! Invariant: writing a value that was read gives the same value to every reader of JSON. Not here: the merge
-//! (`union`).
+//! Invariant: writing a value that was read gives the same value to every reader of JSON. Not here:
+//! the merge (`union`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,16 +23,16 @@ const DEPTH_MAX: usize = 128;
 pub(super) enum Json {
     Null,
     Bool(bool),
-    /// Its digits, as they were written.
+    /// A number, as the text that was parsed.
     Number(String),
     Text(String),
     List(Vec<Json>),
-    /// Its members by name.
+    /// An object, with its members by name.
     Object(BTreeMap<String, Json>),
 }
 
 impl Json {
-    /// Reads one value. The error is for people.
+    /// Parses one value. The error is a message for the user.
     pub(super) fn read(bytes: &[u8]) -> Result<Json, String> {
         let text = text::decode(bytes).map_err(|why| why.to_string())?;
         Json::of(&text, 0)
@@ -72,7 +73,7 @@ impl Json {
 }
 
 impl fmt::Display for Json {
-    /// On one line, with members sorted by name.
+    /// Writes the value on one line, with members sorted by name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Json::Null => f.write_str("null"),

@@ -1,10 +1,12 @@
 //! `siblings resolve`: replaces conflicting values by one.
 //!
-//! The new value is picked, typed, merged (`union`) or edited (`blocks`, `editor`). Merging and editing look for the
-//! common ancestor (`ancestor`) before they read, because a read repairs the very replica that may still have it.
+//! The new value is picked, typed, merged (`union`) or edited (`blocks`, `editor`). Merging and
+//! editing look for the common ancestor (`ancestor`) before they read, because a read repairs the
+//! very replica that may still have it.
 //!
-//! Invariant: the write replaces exactly the values that were read, so a value that came meanwhile stays and is
-//! reported. If merging fails or the text is not edited, nothing is written.
+//! Invariant: the write replaces exactly the values that were read, so a value that is written
+//! meanwhile stays, and is reported. If merging fails or the text is not edited, nothing is
+//! written.
 
 mod ancestor;
 mod blocks;
@@ -57,6 +59,7 @@ pub(super) async fn resolve(
     };
     let client = connect(common).await?;
     let merges = args.merge.is_some() || args.edit;
+    // This must precede the read, whose read repair would replace the ancestor on a stale replica.
     let explanation = if merges && given.is_none() { explained(&client, &key).await } else { None };
     let got = client.get(&key).level(args.read.read_level).await?;
     if got.is_missing() {
@@ -116,7 +119,7 @@ pub(super) async fn resolve(
     match (write(&key, request, None, output, "resolved").await, draft) {
         (Err(mut error), draft) => {
             if error.detail.as_deref() == Some("unknown") {
-                // This command takes no --retry. It reads the values again instead.
+                // This command has no --retry, because it reads the values again each time.
                 let show = key_command("siblings show", &key, "");
                 error.next = format!("see whether it is resolved:\n{show}");
             }
@@ -135,7 +138,8 @@ pub(super) async fn resolve(
     }
 }
 
-/// The error when the new value would inherit a deadline that has passed, as after a long time in the editor.
+/// The error when the new value would inherit a deadline that has passed, as after a long time in
+/// the editor.
 fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> CliError {
     let at = words::time(expiry.deadline());
     let next = match draft {
@@ -191,7 +195,7 @@ struct Base {
     bytes: Bytes,
 }
 
-/// Each member's data for the key; `None` if no member answers.
+/// Asks what each member holds of the key; `None` if that fails.
 async fn explained(client: &Client, key: &Key) -> Option<Explanation> {
     let question = Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
     match client.ask(question).await {
@@ -200,7 +204,7 @@ async fn explained(client: &Client, key: &Key) -> Option<Explanation> {
     }
 }
 
-/// The common ancestor, if a node still has it; otherwise notes that the merge works without it.
+/// The common ancestor, if a node still has it. Prints a note about the result either way.
 fn known_base(
     explanation: Option<&Explanation>,
     shown: &NumberedValues,
@@ -239,7 +243,7 @@ fn base_of(path: &Path) -> Result<String, CliError> {
     text::decode_keeping_line_ends(&bytes).map_err(|why| not_text(Some(path), &why, state))
 }
 
-/// The text that an editor saved.
+/// Decodes the text that an editor saved.
 fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
     text::decode_keeping_line_ends(saved).or_else(|why| {
         // The siblings themselves may be in a format such as RTF, which an editor shows as text.
@@ -249,7 +253,8 @@ fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
     })
 }
 
-/// The text of a file with LF for its line ends, which editors change. If a sibling has a CR, they are data and stay.
+/// Converts the line ends of a file to LF, because editors change them. If a sibling contains a CR,
+/// line ends are data, and stay as they are.
 fn with_line_ends_of(shown: &NumberedValues, text: String) -> String {
     let are_data = shown.values.iter().any(|value| value.bytes.contains(&b'\r'));
     if are_data { text } else { text::with_line_feeds(&text) }
@@ -281,7 +286,7 @@ fn merged(key: &Key, shown: &NumberedValues, base: Option<&Base>) -> Result<Byte
     if bytes.len() > VALUE_BYTES_MAX { Err(too_large_to_merge(key)) } else { Ok(bytes) }
 }
 
-/// The error that lists the places where siblings differ, with each one's value.
+/// The error that lists the paths at which the siblings conflict, with each sibling's value there.
 fn conflicts(key: &Key, found: &[Conflict]) -> CliError {
     let places = count(found.len() as u64, "place", "places");
     let mut error = CliError::new(

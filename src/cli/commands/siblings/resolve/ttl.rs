@@ -1,7 +1,7 @@
 //! The TTL of the value that replaces siblings.
 //!
-//! Invariant: a picked value keeps its deadline. A value that is made from all siblings lives as long as the last of
-//! them would have. The command says so whenever a sibling had a TTL.
+//! Invariant: a picked value keeps its deadline. A value that is made from all siblings expires
+//! when the last of them would have. The command prints a note whenever a sibling had a TTL.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(super) fn note(siblings: &[LiveValue], picked: bool, deadline: Option<u64>) 
     })
 }
 
-/// The flags about the TTL, for an advised command that continues this one.
+/// The TTL flags of this command, to be repeated in a suggested command that continues it.
 pub(super) fn flags(args: &ResolveArgs) -> String {
     let typed = |ttl: Duration| humantime::format_duration(ttl).to_string().replace(' ', "");
     match args.ttl {

@@ -1,24 +1,25 @@
-//! The union of JSON siblings: a change by only one of them is taken, equal parts stay, and different changes of the
-//! same part are reported as conflicts.
+//! Merges JSON siblings. A change by only one of them is taken, equal parts stay, and different
+//! changes to the same part are reported as conflicts.
 //!
-//! With a common ancestor it is a three-way merge: a member that some siblings changed, all in the same way, or
-//! removed, takes that change. Without one, a removal cannot be told from an addition, so everything that any sibling
-//! has is kept. Lists are united element by element, in the order of the siblings, each element once.
+//! With a common ancestor it is a three-way merge: a member that some siblings changed, all in the
+//! same way, or removed, takes that change. Without one, a removal cannot be told from an addition,
+//! so everything that any sibling has is kept. Lists are united element by element, in the order of
+//! the siblings, each element once.
 //!
-//! Invariant: the order of the siblings does not change the resulting members, elements and conflicts; the union of
-//! equal siblings is the same value. Every number, string, boolean and null in the result is from a sibling. Not here:
-//! reading and writing JSON (`json`).
+//! Invariant: the order of the siblings does not change the resulting members, elements and
+//! conflicts; the union of equal siblings is the same value. Every number, string, boolean and null
+//! in the result is from a sibling. Not here: reading and writing JSON (`json`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::json::{Json, quoted};
 
-/// A place where siblings differ and there is no rule to choose between them.
+/// A path at which siblings differ, and no rule chooses between them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Conflict {
-    /// Its path: `$.price`, `$.lines["a b"]`.
+    /// The path, like `$.price` or `$.lines["a b"]`.
     pub path: String,
-    /// The values of the siblings that changed it, by index; `None` where it is removed.
+    /// The index and value of each sibling that changed this path; `None` if it removed the value.
     pub sides: Vec<(usize, Option<Json>)>,
 }
 
@@ -34,10 +35,10 @@ pub(super) fn union(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<
     }
 }
 
-/// One sibling at a place: its index, and its value if it has one.
+/// One sibling at a path: its index, and its value there if it has one.
 type Side<'a> = (usize, Option<&'a Json>);
 
-/// The ancestor's value at a place.
+/// The ancestor's value at a path.
 #[derive(Debug, Clone, Copy)]
 enum Base<'a> {
     /// There is no ancestor.
@@ -52,7 +53,7 @@ struct Merge {
 }
 
 impl Merge {
-    /// The merged value for this place; `None` if there is none, or when there is a conflict.
+    /// The merged value at the current path; `None` if there is none, or if there is a conflict.
     fn value(&mut self, base: Base<'_>, sides: &[Side<'_>]) -> Option<Json> {
         let changed: Vec<Side<'_>> = match base {
             Base::Known(base) => sides.iter().copied().filter(|(_, side)| *side != base).collect(),
@@ -80,7 +81,7 @@ impl Merge {
         }
     }
 
-    /// Objects are merged member by member.
+    /// Merges objects member by member.
     fn object(&mut self, base: Base<'_>, sides: &[Side<'_>]) -> Json {
         let mut names: BTreeSet<&String> = BTreeSet::new();
         for (_, side) in sides {
@@ -125,7 +126,7 @@ fn items(value: Option<&Json>) -> &[Json] {
     }
 }
 
-/// Unites lists; an element of the ancestor that some sibling removed is removed.
+/// The union of lists, without the elements of the ancestor that any sibling removed.
 fn list(base: Base<'_>, sides: &[Side<'_>]) -> Json {
     let before: BTreeSet<&Json> = match base {
         Base::Known(base) => items(base).iter().collect(),
@@ -239,7 +240,7 @@ mod tests {
         })
     }
 
-    /// The same with the elements of every list in one order.
+    /// The value with the elements of every list sorted.
     fn sorted(value: &Json) -> Json {
         match value {
             Json::List(items) => {
