@@ -13,7 +13,7 @@ use crate::storage::{BackupSummary, CheckReport, Damage, Origin};
 /// The most keys that are listed for a damaged place.
 const KEYS_SHOWN: usize = 10;
 
-/// The origin of a backup, for programs.
+/// The origin of a backup, as JSON.
 #[derive(Serialize)]
 struct Source<'a> {
     node: &'a str,
@@ -29,22 +29,22 @@ impl<'a> Source<'a> {
     }
 }
 
-/// The name of the node, or its ID.
+/// The name of the node, or its ID if it has no name.
 fn node_label(origin: &Origin) -> &str {
     if origin.name.is_empty() { &origin.node } else { &origin.name }
 }
 
-/// The command that puts a backup back.
+/// The command that restores a backup.
 fn restore_command(dir: &Path, data: &Path) -> String {
     format!("ringdove restore {} --data {}", shell::path(dir), shell::path(data))
 }
 
-/// What it means that files are linked.
+/// Explains what it means that a backup shares hard-linked files with its node.
 const HARD_LINK_NOTE: &str = "\
 Linked files are shared with the node. They keep what it deletes, and its space, until the backup is removed.
 ";
 
-/// A finished backup of the directory `data`.
+/// The report on a finished backup of the directory `data`, as text.
 pub(crate) fn backed_up_text(done: &BackupSummary, data: &Path) -> String {
     let BackupSummary { dir, manifest, linked, copied } = done;
     let shares = if *linked > 0 { HARD_LINK_NOTE } else { "" };
@@ -58,7 +58,7 @@ pub(crate) fn backed_up_text(done: &BackupSummary, data: &Path) -> String {
     )
 }
 
-/// The same for programs.
+/// The report on a finished backup of the directory `data`, as JSON.
 pub(crate) fn backed_up_json(done: &BackupSummary, data: &Path) -> String {
     #[derive(Serialize)]
     struct Done<'a> {
@@ -77,12 +77,12 @@ pub(crate) fn backed_up_json(done: &BackupSummary, data: &Path) -> String {
     })
 }
 
-/// What a check of a data directory cannot tell.
+/// Explains what `verify` cannot detect in a directory without a manifest.
 const NO_MANIFEST: &str = "\
 It is a data directory and has no manifest, so a copy that lacks only writes since the node last started or stopped would pass, too.
 ";
 
-/// What a check found.
+/// The findings of `verify`, as text.
 pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
     let mut text = String::new();
     for Damage { file, offset, why, keys } in &checked.damage {
@@ -111,18 +111,18 @@ pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
     text
 }
 
-/// A damaged place, for programs.
+/// A damaged place, as JSON.
 #[derive(Serialize)]
 struct DamageJson<'a> {
     file: &'a str,
     offset: u64,
     why: &'a str,
     key_count: usize,
-    /// The first of them.
+    /// The first few of the affected keys.
     keys: Vec<Name<'a>>,
 }
 
-/// A key; one that is not text is `key_base64`.
+/// A key as JSON. A key that is not UTF-8 is in `key_base64`.
 #[derive(Serialize)]
 struct Name<'a> {
     bucket: &'a str,
@@ -147,7 +147,7 @@ impl<'a> DamageJson<'a> {
     }
 }
 
-/// What a check found, for programs.
+/// The findings of `verify`, as JSON.
 pub(crate) fn checked_json(checked: &CheckReport, dir: &Path) -> String {
     #[derive(Serialize)]
     struct Found<'a> {
@@ -166,8 +166,8 @@ pub(crate) fn checked_json(checked: &CheckReport, dir: &Path) -> String {
     })
 }
 
-/// Says which revocations a restore undoes, and which it keeps. A backup does not tell whether its
-/// cluster has a secret.
+/// Says which token revocations a restore undoes, and which it keeps. The text is conditional,
+/// because a backup does not record whether its cluster has a secret.
 fn revocations_text(checked: &CheckReport, revoked: &[String], when: &str) -> String {
     let made = checked.manifest.as_ref().map(|manifest| time(manifest.origin.time));
     let kept = match revoked {
@@ -180,7 +180,8 @@ fn revocations_text(checked: &CheckReport, revoked: &[String], when: &str) -> St
     )
 }
 
-/// A restored backup. `revoked` has the numbers of the tokens that it lists as revoked.
+/// The report on a restored backup, as text. `revoked` has the numbers of the tokens that the
+/// backup lists as revoked.
 pub(crate) fn restored_text(
     checked: &CheckReport,
     data: &Path,
@@ -199,7 +200,7 @@ pub(crate) fn restored_text(
     )
 }
 
-/// The fields of a restored backup.
+/// The JSON fields that every restore reports.
 #[derive(Serialize)]
 struct Restored<'a> {
     data: String,
@@ -222,7 +223,7 @@ impl<'a> Restored<'a> {
     }
 }
 
-/// A restored backup, for programs.
+/// The report on a restored backup, as JSON.
 pub(crate) fn restored_json(
     checked: &CheckReport,
     data: &Path,
@@ -232,7 +233,8 @@ pub(crate) fn restored_json(
     json_line(&Restored::of(checked, data, written, revoked))
 }
 
-/// Says which keys of its cluster a backup may lack. Empty if its node was a full replica of all keys.
+/// Says which keys of its cluster a backup may lack. The text is empty if its node was an
+/// up-to-date replica of all keys.
 pub(crate) fn coverage_text(share: f64, catching_up: bool) -> String {
     let mut text = String::new();
     if share < 1.0 {
@@ -264,12 +266,13 @@ pub(crate) struct Detached<'a> {
 }
 
 impl Detached<'_> {
-    /// The command that starts it beside any other node.
+    /// The command that starts the restored node on a free port, so that it can run beside any
+    /// other node.
     fn start_command(&self) -> String {
         format!("ringdove start --data {} --listen 127.0.0.1:0", shell::path(self.data))
     }
 
-    /// For people.
+    /// The report as text.
     pub(crate) fn text(&self) -> String {
         let origin = self.checked.manifest.as_ref().map(|manifest| &manifest.origin);
         let node = origin.map_or("the node", node_label);
@@ -285,7 +288,7 @@ impl Detached<'_> {
         )
     }
 
-    /// For programs.
+    /// The report as JSON.
     pub(crate) fn json(&self) -> String {
         #[derive(Serialize)]
         struct Fields<'a> {

@@ -2,10 +2,11 @@
 
 use super::words::wrapped;
 
-/// Rows of cells in columns as wide as their widest cell, two blanks between them. Columns whose
-/// index is in `right` are set flush right. Nothing follows the last cell of a row.
+/// Aligns rows of cells in columns that are as wide as their widest cell, with two blanks between
+/// them. Columns whose index is in `right` are right-aligned. No line has trailing blanks.
 ///
-/// `paint` gets the row, the column and the padded cell, so that colour does not disturb widths.
+/// `paint` is called with the row index, the column index and the cell. Widths are measured before
+/// that, so colour does not disturb them.
 pub(crate) fn columns(
     rows: &[Vec<String>],
     right: &[usize],
@@ -37,7 +38,8 @@ pub(crate) fn columns(
     text
 }
 
-/// The same rows for a terminal of this width: a last cell that is too long continues below itself.
+/// Fits rows to a terminal of this width: a last cell that is too long is wrapped onto further
+/// rows.
 pub(crate) fn folded(rows: &[Vec<String>], width: usize) -> Vec<Vec<String>> {
     let mut fitting = Vec::with_capacity(rows.len());
     for row in rows {
@@ -59,7 +61,7 @@ pub(crate) fn folded(rows: &[Vec<String>], width: usize) -> Vec<Vec<String>> {
     fitting
 }
 
-/// Columns without colour.
+/// Aligns rows like [`columns`], without colour.
 pub(crate) fn plain_columns(rows: &[Vec<String>], right: &[usize]) -> String {
     columns(rows, right, |_, _, cell| cell.to_owned())
 }

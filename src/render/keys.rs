@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::{JsonBytes, json_line};
 use crate::wire::{KeyInfo, KeyPage};
 
-/// `{bucket, key, siblings}`; a key that is not text is `key_base64`.
+/// A listed key as `{bucket, key, siblings}`. A key that is not UTF-8 is in `key_base64`.
 #[derive(Serialize)]
 pub(super) struct KeyJson<'a> {
     bucket: &'a str,
@@ -31,7 +31,7 @@ pub(crate) fn key_json(line: &KeyInfo) -> String {
     json_line(&KeyJson::new(&line.bucket, &line.key, line.siblings))
 }
 
-/// A key on one line; odd bytes are escaped.
+/// A key as text on one line. Control characters and bytes that are not UTF-8 are escaped.
 pub(crate) fn key_text(key: &[u8]) -> String {
     match std::str::from_utf8(key) {
         Ok(text) if !text.contains(char::is_control) => text.to_owned(),
@@ -39,7 +39,8 @@ pub(crate) fn key_text(key: &[u8]) -> String {
     }
 }
 
-/// `{keys: [{bucket, key, siblings}], next, missing}`; `next` is empty when there are no more.
+/// A page of keys as `{keys: [{bucket, key, siblings}], next, missing}`. `next` is empty on the
+/// last page.
 pub(crate) fn key_page_json(page: &KeyPage) -> String {
     #[derive(Serialize)]
     struct Page<'a> {

@@ -7,7 +7,7 @@ use super::paint::Paint;
 use super::words::{ago, wrapped};
 use crate::wire::MemberInfo;
 
-/// The column of the weights.
+/// The index of the column with the weights.
 const WEIGHT: usize = 4;
 
 /// One row per member, with its two-letter state; the leader is marked.

@@ -1,9 +1,9 @@
-//! Answers as text and as JSON: pure functions from the answer's type.
+//! Renders answers as text and as JSON, with pure functions.
 //!
-//! The `ringdove` command and the HTTP front share them.
+//! The `ringdove` command and the HTTP front share these functions.
 //!
-//! Invariant: nothing here waits, reads a clock or looks at the terminal, so that golden tests show exactly the output
-//! that users see. Not here: asking.
+//! Invariant: nothing here waits, reads a clock or looks at the terminal, so golden tests show
+//! exactly the output that users see. Not here: sending requests.
 
 mod backup;
 pub(crate) mod columns;
@@ -47,7 +47,7 @@ pub(crate) fn json_line(answer: &impl serde::Serialize) -> String {
     text
 }
 
-/// Bytes in JSON: text as a string, everything else as base64 under another name.
+/// Bytes in JSON: UTF-8 becomes a string, and anything else base64 in a field with another name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum JsonBytes {
     Text(String),

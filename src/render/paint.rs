@@ -1,6 +1,7 @@
-//! Colour, or none.
+//! Optional colour for terminal output.
 //!
-//! Invariant: colour only repeats the meaning of the words; a pipe, `NO_COLOR` and `TERM=dumb` get none.
+//! Invariant: colour only repeats the meaning of the words; a pipe, `NO_COLOR` and `TERM=dumb` get
+//! none.
 
 use std::io::IsTerminal;
 
@@ -9,14 +10,14 @@ use anstyle::{AnsiColor, Style};
 /// Whether text may have colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Paint {
-    /// Text alone.
+    /// No colour.
     Plain,
     /// ANSI colours.
     Ansi,
 }
 
 impl Paint {
-    /// The choice for this stream.
+    /// Chooses colour if the stream is a terminal and the environment allows it.
     pub(crate) fn suits(stream: &impl IsTerminal) -> Self {
         let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
             || std::env::var_os("TERM").is_some_and(|value| value == "dumb");
@@ -50,7 +51,8 @@ impl Paint {
         self.with(AnsiColor::Red.on_default().bold(), text)
     }
 
-    /// One of several colours, always the same for the same number, to tell lines apart.
+    /// Paints text in one of several colours, always the same for the same `index`, to tell items
+    /// apart.
     pub(crate) fn nth(self, index: usize, text: &str) -> String {
         const COLORS: [AnsiColor; 6] = [
             AnsiColor::Cyan,

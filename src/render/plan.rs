@@ -9,7 +9,7 @@ use super::words::{count, grouped, members, size, wrapped};
 use crate::ring::SLOTS;
 use crate::wire::{PlanInfo, PlannedMember};
 
-/// How many bytes a second a member copies or sends, if nothing else is known.
+/// The assumed rate at which a member copies or sends data, in bytes per second.
 pub(crate) const COPY_RATE: u64 = 50_000_000;
 /// The most members and links that are listed: the busiest ones.
 const LISTED: usize = 20;
@@ -21,7 +21,7 @@ pub(crate) struct Volume {
     pub per_second: u64,
 }
 
-/// The outcome of a change, and the command for it.
+/// A plan as text. `does` is the closing advice on how to apply it.
 pub(crate) fn plan_text(
     plan: &PlanInfo,
     id: &str,
@@ -70,11 +70,11 @@ struct PlanJson<'a> {
     plan: &'a PlanInfo,
     /// The argument of `apply --plan`.
     id: &'a str,
-    /// The size of one copy of all data in bytes; `null` while there are none.
+    /// The size of one copy of all data in bytes; `null` while there is no data.
     bytes: Option<u64>,
     /// The number of bytes that are copied.
     bytes_copied: Option<u64>,
-    /// The least time that this takes.
+    /// A lower bound on the time that the change takes.
     seconds: Option<u64>,
 }
 
@@ -85,18 +85,19 @@ pub(crate) fn plan_json(plan: &PlanInfo, id: &str, volume: Volume) -> String {
     json_line(&PlanJson { plan, id, bytes, bytes_copied, seconds: seconds(plan, volume) })
 }
 
-/// The number of slots that are copied in all.
+/// The total number of slots that are copied.
 fn copied(plan: &PlanInfo) -> u32 {
     plan.links.iter().map(|link| link.slots).sum()
 }
 
-/// The least time, which the busiest member needs for copying or sending.
+/// A lower bound on the duration: the time that the busiest member needs to copy or send its data.
 fn seconds(plan: &PlanInfo, volume: Volume) -> Option<u64> {
     let busiest = plan.members.iter().map(|m| m.copies.max(m.sends)).max().unwrap_or(0);
     volume.bytes.map(|bytes| bytes_of(busiest, bytes).div_ceil(volume.per_second.max(1)))
 }
 
-/// Slots as an amount for people: bytes where those are known, else a part of one copy of all data.
+/// Formats a number of slots: as bytes if the size of the data is known, otherwise as a percentage
+/// of one full copy.
 fn amount(slots: u32, volume: Volume) -> String {
     match volume.bytes {
         _ if slots == 0 => "-".to_owned(),
@@ -128,7 +129,7 @@ fn row(member: &PlannedMember, volume: Volume) -> Vec<String> {
     ]
 }
 
-/// The data that moves between members, the most first.
+/// One line for each pair of members between which data moves, the largest amount first.
 fn links(plan: &PlanInfo, volume: Volume) -> String {
     let mut links: Vec<_> = plan.links.iter().collect();
     links.sort_by(|a, b| b.slots.cmp(&a.slots).then((&a.to, &a.from).cmp(&(&b.to, &b.from))));
@@ -222,7 +223,8 @@ fn down_members_warning(plan: &PlanInfo) -> Option<String> {
     })
 }
 
-/// The effect of a further failure during the change, and the reason.
+/// Says whether the affected partitions tolerate a further failure during the change, and if not,
+/// why.
 fn risk(plan: &PlanInfo) -> Option<String> {
     if plan.rows == 0 {
         return None;

@@ -1,6 +1,6 @@
-//! The ID of a plan, by which the change is later made as it was planned.
+//! Plan IDs, with which `apply --plan` makes a change exactly as it was planned.
 //!
-//! Invariant: it names the ring that the plan was made from, and the changes, whatever their order.
+//! Invariant: an ID identifies the ring that the plan was made from, and the changes, in any order.
 
 use std::hash::Hasher;
 
@@ -9,12 +9,13 @@ use siphasher::sip::SipHasher24;
 use crate::pack::pack;
 use crate::wire::ProposedChange;
 
-/// The ID of a plan: the ring's part, which tells the ring that it was made from, and a mark of its changes.
+/// The ID of a plan: `basis`, which identifies the ring that it was made from, and a hash of its
+/// changes.
 pub(crate) fn plan_id(basis: &str, changes: &[ProposedChange]) -> String {
     format!("{basis}-{}", changes_hash(changes))
 }
 
-/// The ring's part of a plan's ID; `None` if the plan is for other changes.
+/// The part of a plan ID that identifies the ring; `None` if the plan is for other changes.
 pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Option<&'a str> {
     match id.split_once('-') {
         Some((basis, planned)) => (planned == changes_hash(changes)).then_some(basis),

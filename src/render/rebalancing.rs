@@ -10,10 +10,11 @@ use crate::wire::{ChangeOutcome, PartitionInfo, ProposedChange, RingInfo};
 
 /// The width of a bar in characters.
 const BAR: usize = 30;
-/// The most members that are drawn: those with most slots ahead.
+/// The most members that get a bar. Those with the most slots to move are chosen.
 const MEMBERS: usize = 20;
 
-/// The outcome of a change, and the state now. `asked` is the change; `None` when an epoch was forced.
+/// The outcome of a ring change, and the resulting state. `asked` is the change, or `None` if an
+/// epoch was forced.
 pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutcome) -> String {
     let (done, was_so) = change_texts(asked);
     let so = if changed.changed {
@@ -31,7 +32,7 @@ pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutco
     format!("{so} {}{paused}\n", partition_effects(pauses, aborts, changed))
 }
 
-/// The text for a change, and the text for a request that changed nothing.
+/// Two texts for a request: one if it changed the ring, and one if it changed nothing.
 fn change_texts(asked: Option<&ProposedChange>) -> (&'static str, &'static str) {
     match asked {
         Some(ProposedChange::Pause) => {
@@ -63,7 +64,7 @@ fn change_texts(asked: Option<&ProposedChange>) -> (&'static str, &'static str) 
     }
 }
 
-/// The effect on partitions.
+/// Describes the effect of a change on the partitions.
 fn partition_effects(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> String {
     let some = |one, many| count(changed.partitions.into(), one, many);
     match changed.partitions {
@@ -95,14 +96,15 @@ fn partition_effects(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> Str
     }
 }
 
-/// The slots that members must still get or drop.
+/// The remaining work of a rebalancing: the slots that members must still receive or drop.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct RemainingWork {
-    /// Copies to get and to drop, by the member's name.
+    /// The number of slots to receive or drop, by the member's name.
     members: BTreeMap<String, u32>,
     /// Partitions that have not reached their goal yet.
     partitions: u32,
-    /// Those among them that lack new replicas. In the others only old copies remain.
+    /// How many of `partitions` still lack new replicas. The others only have old copies left to
+    /// drop.
     moving: u32,
 }
 
@@ -123,7 +125,7 @@ impl RemainingWork {
         ahead
     }
 
-    /// Takes the larger figure of this and another measurement.
+    /// Raises each figure to that of `other`. The maximum so far is the total of a progress bar.
     pub(crate) fn widen(&mut self, other: &RemainingWork) {
         self.partitions = self.partitions.max(other.partitions);
         self.moving = self.moving.max(other.moving);

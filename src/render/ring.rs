@@ -10,7 +10,7 @@ use crate::wire::{PartitionInfo, RingInfo};
 
 /// The number of columns for the slots, where the terminal is wide enough.
 const WIDTH: usize = 64;
-/// The least number of them.
+/// The minimum number of columns for the slots.
 const WIDTH_MIN: usize = 8;
 /// The most members that are drawn: in a larger cluster, the most and the least loaded.
 const MEMBERS: usize = 20;
@@ -21,21 +21,21 @@ const FULLNESS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇
 struct Holding<'a> {
     name: &'a str,
     slots: u32,
-    /// The slots that it should hold; 0 for a leaving member.
+    /// The member's fair share of the slots; 0 for a leaving member.
     fair: u32,
     /// Slots held in each column of the drawing.
     drawn: [u32; WIDTH],
 }
 
 impl Holding<'_> {
-    /// The deviation from its fair share, as a part of that share.
+    /// The deviation from the member's fair share, as a fraction of that share.
     fn deviation(&self) -> Option<f64> {
         let (slots, fair) = (f64::from(self.slots), f64::from(self.fair));
         (self.fair > 0).then(|| (slots - fair) / fair)
     }
 }
 
-/// The share of each member, and its place in the ring.
+/// The share of each member, and where in the ring its slots are.
 pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
     if ring.partitions.is_empty() {
         return "There is no ring yet. `ringdove status` says why.\n".to_owned();
@@ -43,7 +43,7 @@ pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
     let holdings = holdings(ring);
     let members = holdings.len();
     let chosen = choose(&holdings);
-    // The other columns take 29 beside the name.
+    // The figures take 29 characters, in addition to the name.
     let figures =
         chosen.iter().map(|holding| holding.name.chars().count()).max().unwrap_or(0).max(4) + 29;
     let halves = std::iter::successors(Some(WIDTH), |drawn| Some(drawn / 2));
@@ -99,7 +99,8 @@ fn rebalancing_line(ring: &RingInfo) -> String {
     format!("{changing} rebalancing, {waiting}{paused}; `ring --all` lists them\n")
 }
 
-/// The members that get no data until an operator rebalances, or a note that new ones will get none.
+/// A line that names the members which get no data until an operator rebalances, or says that joins
+/// are manual. Empty if neither applies.
 fn joins(ring: &RingInfo) -> String {
     let staged = ring.members.iter().filter(|member| member.staged);
     let staged: Vec<&str> = staged.map(|member| member.name.as_str()).collect();
@@ -138,7 +139,7 @@ fn holdings(ring: &RingInfo) -> Vec<Holding<'_>> {
     by_name.into_values().collect()
 }
 
-/// All members, or those furthest from their fair share.
+/// Chooses the members to draw: all, or those furthest above and below their fair share.
 fn choose<'h, 'a>(holdings: &'h [Holding<'a>]) -> Vec<&'h Holding<'a>> {
     let mut chosen: Vec<&Holding<'_>> = holdings.iter().collect();
     if chosen.len() > MEMBERS {
@@ -169,7 +170,6 @@ fn row(holding: &Holding<'_>, drawn: usize) -> Vec<String> {
     let of_all = f64::from(holding.slots) * 100.0 / f64::from(SLOTS);
     let off =
         holding.deviation().map(|off| format!("{:+.1} %", off * 100.0).replace("-0.0", "+0.0"));
-    // The drawing has a frame, so that a member without slots at its start does not look like an empty cell.
     let drawing: String = holding.drawn.chunks(WIDTH / drawn).map(column).collect();
     vec![
         holding.name.to_owned(),

@@ -8,7 +8,8 @@ use super::values::command_with_key;
 use super::words::{count, list};
 use crate::wire::SiblingList;
 
-/// The keys with conflicting values, and the command to look at one, to which `complete` adds flags.
+/// A table of the keys with conflicting values, and the command that shows the first. `complete`
+/// adds the user's connection flags to that command.
 pub(crate) fn siblings_text(
     answer: &SiblingList,
     paint: Paint,
@@ -42,7 +43,8 @@ pub(crate) fn siblings_text(
     text
 }
 
-/// An array of `{bucket, key, siblings}`; a key that is not text is `key_base64`.
+/// The keys with conflicting values, as an array of `{bucket, key, siblings}`. A key that is not
+/// UTF-8 is in `key_base64`.
 pub(crate) fn siblings_json(answer: &SiblingList) -> String {
     let lines = answer.keys.iter();
     let lines = lines.map(|line| KeyJson::new(&line.bucket, &line.key, line.siblings));

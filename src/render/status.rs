@@ -5,7 +5,7 @@ use super::paint::Paint;
 use super::words::{count, list, size, wrapped};
 use crate::wire::{LogStats, Status};
 
-/// The cluster in sentences, and a few rows of figures.
+/// The state of the cluster in sentences, and a small table of figures.
 pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String {
     let mut text = String::new();
     for sentence in &status.sentences {
@@ -18,7 +18,7 @@ pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String
         say("cluster", cluster(status));
         say("ring", ring(status));
         say("data", data(status));
-        // Earlier releases do not tell.
+        // Nodes of earlier releases do not report their log.
         if status.node_log.bytes > 0 {
             say("disk", disk(status));
         }
@@ -34,7 +34,8 @@ pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String
     })
 }
 
-/// The sentence about health begins with a word in capitals.
+/// If the sentence begins with the word for the cluster's health, puts that word in capitals and
+/// colour.
 fn headed(sentence: &str, status: &Status, paint: Paint) -> String {
     let word = sentence.split_once(':').filter(|(word, _)| word.to_lowercase() == status.health);
     let Some((word, rest)) = word else { return sentence.to_owned() };
@@ -83,7 +84,7 @@ fn data(status: &Status) -> String {
     format!("{keys}, {conflicts} · {hints}")
 }
 
-/// The log of the node that was asked.
+/// The log size and free space of the node that was asked.
 fn disk(status: &Status) -> String {
     let LogStats { bytes, live, free, .. } = status.node_log;
     let free = format!(" · {} free", size(free));
@@ -94,7 +95,7 @@ fn disk(status: &Status) -> String {
     format!("a log of {}, {} of it live{free}{lasts}", size(bytes), size(live))
 }
 
-/// The write amplification of that log.
+/// The write amplification of a node's log.
 fn write_amplification(LogStats { written: write_amplification, moved, .. }: LogStats) -> String {
     let times = (write_amplification + moved) as f64 / write_amplification as f64;
     format!(
@@ -103,7 +104,7 @@ fn write_amplification(LogStats { written: write_amplification, moved, .. }: Log
     )
 }
 
-/// `5 minutes`, `12 hours`, `30 days`.
+/// A rough duration, like `5 minutes`, `12 hours` or `30 days`.
 fn duration_text(seconds: u64) -> String {
     match seconds / 60 {
         minutes @ 0..120 => count(minutes, "minute", "minutes"),

@@ -46,12 +46,13 @@ impl NumberedValues {
     }
 }
 
-/// The command `ringdove VERB KEY FLAGS` for a shell, with the key's bucket unless that is the default one.
+/// The command `ringdove VERB KEY FLAGS` for a shell, with the key's bucket unless that is the
+/// default one.
 pub(crate) fn key_command(verb: &str, key: &Key, flags: &str) -> String {
     command_with_key(verb, (key.bucket(), key.key()), "", flags)
 }
 
-/// The command that writes a value to a key. `value` is ready for a shell.
+/// The command that writes a value to a key. `value` must already be quoted for a shell.
 pub(crate) fn put_command(key: &Key, value: &str) -> String {
     command_with_key("put", (key.bucket(), key.key()), value, "")
 }
@@ -74,7 +75,8 @@ pub(super) fn command_with_key(
     words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-/// A key as the text of an argument, and before it the flag that this text needs, or an empty string.
+/// Returns the flag that a key needs on a command line (`--key-base64`, or an empty string), and
+/// the key's text there.
 pub(crate) fn key_argument(key: &[u8]) -> (&'static str, String) {
     match std::str::from_utf8(key) {
         Ok(text) if text.chars().all(shell::survives_copying) => ("", text.to_owned()),
@@ -83,7 +85,8 @@ pub(crate) fn key_argument(key: &[u8]) -> (&'static str, String) {
     }
 }
 
-/// For each value, a line with its first bytes, and one with its writer and dot. `names` has members' names by number.
+/// For each value, a line with its first bytes, and one with its writer and dot. `names` has the
+/// names of members by their numbers.
 pub(crate) fn siblings_lines(
     shown: &NumberedValues,
     names: &BTreeMap<u16, String>,
@@ -140,13 +143,13 @@ struct ValueJson {
     expires_at: Option<String>,
 }
 
-/// `{bucket, key, context, values: [{value | value_base64, dot, written_at, written_by, expires_at}], …}`; a value that
-/// does not expire has no `expires_at`.
+/// A read as `{bucket, key, context, values: [{value | value_base64, dot, written_at, written_by,
+/// expires_at}], …}`. A value that does not expire has no `expires_at`.
 pub(crate) fn get_json(key: &Key, reply: &GetResponse) -> String {
     json_line(&get_form(key, reply))
 }
 
-/// The same, to be put into a larger document.
+/// The object that [`get_json`] prints, for embedding in a larger document.
 pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize + use<'a> {
     let values = NumberedValues::of(reply).values.into_iter().map(|shown| {
         let shape = JsonBytes::of(&shown.bytes);
@@ -173,8 +176,9 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
     }
 }
 
-/// `{outcome, dot, context, acks: {owners, fallbacks}, siblings, stable}`; the dot is null if it is unknown, and
-/// `stable` is there only if the command waited for every replica.
+/// A write as `{outcome, dot, context, acks: {owners, fallbacks}, siblings, stable}`. `acks.owners`
+/// counts replicas. The dot is null if it is unknown, and `stable` is there only if the command
+/// waited for every replica.
 pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
     #[derive(Serialize)]
     struct PutJson {

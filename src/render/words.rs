@@ -1,15 +1,15 @@
-//! Small pieces of text: numbers, times, values, commands.
+//! Formats and parses small pieces of text: numbers, times, values and commands.
 //!
 //! Invariant: pure functions; nothing here depends on the locale, the terminal or the clock.
 
 use std::time::Duration;
 
-/// `1 key`, `2 keys`, `1,204 keys`.
+/// A number with its noun: `1 key`, `2 keys`, `1,204 keys`.
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(number), if number == 1 { one } else { many })
 }
 
-/// `1,204`.
+/// A number with thousands separators: `1,204`.
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -22,7 +22,7 @@ pub(crate) fn grouped(number: u64) -> String {
     text
 }
 
-/// `312 bytes`, `4.0 KiB`, `1.2 MiB`.
+/// A size with a binary unit: `312 bytes`, `4.0 KiB`, `1.2 MiB`.
 pub(crate) fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     if bytes < 1024 {
@@ -37,7 +37,8 @@ pub(crate) fn size(bytes: u64) -> String {
     format!("{amount:.1} {}", UNITS[unit])
 }
 
-/// `humantime::parse_duration`, which panics if the terms add up to exactly 2^64 seconds. No single term can.
+/// Like `humantime::parse_duration`, but without its panic when the terms add up to exactly 2^64
+/// seconds. No single term can cause that, so the terms are first parsed and added one by one.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::DurationError> {
     let mut in_unit = false;
     let starts = text.char_indices().filter_map(|(at, c)| {
@@ -53,18 +54,18 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::Duration
     humantime::parse_duration(text)
 }
 
-/// A time as it is typed: `500ms`, `5s`, `1m`.
+/// Parses a timeout or waiting time, like `500ms`, `5s` or `1m`.
 pub(crate) fn parse_time_span(text: &str) -> Result<Duration, String> {
     let duration =
         parse_duration(text).map_err(|error| format!("{error}; write it like 500ms, 5s or 1m"))?;
-    // A client's wait travels as 32 bits of milliseconds.
+    // The protocol carries a client's timeout as 32 bits of milliseconds.
     if duration < Duration::from_millis(1) || duration.as_millis() > u128::from(u32::MAX) {
         return Err("a time between 1ms and 49 days is needed, like 500ms, 5s or 1m".to_owned());
     }
     Ok(duration)
 }
 
-/// Reads how long a value lives.
+/// Parses a TTL, like `90s` or `30days`.
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         // The expiry is 64 bits of milliseconds since 1970, which last 584 million years.
@@ -77,7 +78,7 @@ pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// `0.4 s`, `44 s`, `3 min`, `5 h`, `2 d`: a rough age.
+/// A rough age: `0.4 s`, `44 s`, `3 min`, `5 h`, `2 d`.
 pub(crate) fn ago(elapsed: Duration) -> String {
     let seconds = elapsed.as_secs();
     match seconds {
@@ -89,7 +90,7 @@ pub(crate) fn ago(elapsed: Duration) -> String {
     }
 }
 
-/// `12 ms`, `2.4 s`, `3 min`: the time between two moments.
+/// The time between two moments: `12 ms`, `2.4 s`, `3 min`.
 pub(crate) fn time_between(milliseconds: u64) -> String {
     if milliseconds < 1_000 {
         format!("{milliseconds} ms")
@@ -101,7 +102,8 @@ pub(crate) fn time_between(milliseconds: u64) -> String {
 /// The calendar repeats itself after 400 years, which have this many milliseconds.
 const CALENDAR_CYCLE_MS: u64 = 146_097 * 86_400_000;
 
-/// RFC 3339 in UTC with milliseconds. A year after 9999 has a sign and at least six digits, as in ISO 8601.
+/// Formats milliseconds since 1970 as RFC 3339 in UTC. A year after 9999 has a sign and at least
+/// six digits, as in ISO 8601.
 pub(crate) fn time(milliseconds: u64) -> String {
     let (cycles, rest) = (milliseconds / CALENDAR_CYCLE_MS, milliseconds % CALENDAR_CYCLE_MS);
     let time = jiff::Timestamp::UNIX_EPOCH + Duration::from_millis(rest);
@@ -110,7 +112,8 @@ pub(crate) fn time(milliseconds: u64) -> String {
     if year <= 9999 { format!("{year}{after_year}") } else { format!("+{year:06}{after_year}") }
 }
 
-/// The milliseconds since 1970 in the output of [`time`], or in any RFC 3339 time. Earlier times give 0.
+/// Parses the output of [`time`], or any RFC 3339 time, to milliseconds since 1970. Earlier times
+/// give 0.
 pub(crate) fn parse_time(text: &str) -> Option<u64> {
     // Earlier releases exported times after the year 9999 in this form.
     if let Some(milliseconds) = text.strip_suffix(" ms (no time)") {
@@ -118,7 +121,7 @@ pub(crate) fn parse_time(text: &str) -> Option<u64> {
     }
     let (cycles, near) = match text.split_once('-').map(|(year, rest)| (year.parse::<u32>(), rest))
     {
-        // jiff ends on 30 December 9999, so later times are moved by whole cycles.
+        // The range of jiff ends on 30 December 9999, so later times are shifted by whole cycles.
         Some((Ok(year @ 9999..), rest)) => {
             (year / 400 - 5, format!("{}-{rest}", 2000 + year % 400))
         }
@@ -143,8 +146,8 @@ pub(crate) fn day(milliseconds: u64) -> String {
     time.split_once('T').map_or(time.clone(), |(day, _)| day.to_owned())
 }
 
-/// A paragraph on lines of at most `width` characters, and never more than 100: the first begins with
-/// `first`, the others with `others`.
+/// Wraps a paragraph to lines of at most `width` characters, and never more than 100. The first
+/// line begins with `first`, the others with `others`.
 pub(crate) fn wrapped(text: &str, first: &str, others: &str, width: usize) -> String {
     let width = width.clamp(20, 100);
     let (mut lines, mut line, mut empty) = (String::new(), first.to_owned(), true);
@@ -163,8 +166,8 @@ pub(crate) fn wrapped(text: &str, first: &str, others: &str, width: usize) -> St
     lines + &line + "\n"
 }
 
-/// Help text on lines of at most `width` characters. Lines that begin with blanks are not joined; the explanation
-/// behind an example's command moves below it.
+/// Wraps help text to lines of at most `width` characters. Indented lines are not joined; if an
+/// example is too long, its explanation moves below the command.
 pub(crate) fn fitted(text: &str, width: usize) -> String {
     let mut fitted = String::new();
     let mut paragraph = String::new();
@@ -193,7 +196,8 @@ pub(crate) fn fitted(text: &str, width: usize) -> String {
     fitted
 }
 
-/// The words of a text. A command between backticks is one, so that it can be copied from its line.
+/// Splits a text into words. A command between backticks counts as one word, so that it stays on
+/// one line and can be copied.
 fn unbroken(text: &str) -> Vec<String> {
     let (mut words, mut inside) = (Vec::<String>::new(), false);
     for word in text.split(|c: char| c.is_ascii_whitespace()) {
@@ -208,8 +212,8 @@ fn unbroken(text: &str) -> Vec<String> {
     words
 }
 
-/// At most `width` characters of a value, on one line. Text is quoted as in JSON; other bytes are shown as hex. `len`
-/// is the length of the value in bytes, of which `head` has the first ones.
+/// A preview of a value: at most `width` characters, on one line. Text is quoted as in JSON; other
+/// bytes are shown as hex. `head` has the first bytes of the value, and `len` is its full length.
 pub(crate) fn preview(head: &[u8], len: u64, width: usize) -> String {
     let whole = head.len() as u64 == len;
     let (text, cut) = match std::str::from_utf8(head) {
@@ -251,7 +255,7 @@ fn hex(head: &[u8], len: u64, width: usize) -> String {
     format!("0x{text}{dots} ({})", size(len))
 }
 
-/// `a`, `a and b`, `a, b and c`.
+/// Joins words as in a sentence: `a`, `a and b`, `a, b and c`.
 pub(crate) fn list(words: &[impl AsRef<str>]) -> String {
     match words {
         [] => "none".to_owned(),
@@ -263,24 +267,25 @@ pub(crate) fn list(words: &[impl AsRef<str>]) -> String {
     }
 }
 
-/// `a, b and c`; or `12 members`, where the names would take too much room.
+/// Names members as `a, b and c`, or counts them as `12 members` if there are more than five.
 pub(crate) fn members(names: &[&str]) -> String {
     if names.len() > 5 { count(names.len() as u64, "member", "members") } else { list(names) }
 }
 
-/// The reason why a line is not a command.
+/// The error of [`split`] for a quote that is never closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a quote is opened and never closed")]
 pub(crate) struct OpenQuote;
 
-/// Splits a line into words like a shell: blanks separate them; '…' and "…" and \ keep them together.
+/// Splits a line into words like a shell: blanks separate them; '…' and "…" and \ keep them
+/// together.
 pub(crate) fn split(line: &str) -> Result<Vec<String>, OpenQuote> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut characters = line.chars();
     while let Some(character) = characters.next() {
         match character {
-            // Advised commands are explained in such a comment.
+            // Suggested commands may end in a comment that explains them, and may be pasted whole.
             ' ' if characters.as_str().starts_with(" # ") => break,
             blank if blank.is_whitespace() => words.extend(word.take()),
             '\'' => {

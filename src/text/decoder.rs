@@ -1,10 +1,10 @@
-//! Decodes text that arrives in pieces to UTF-8.
+//! An incremental decoder from UTF-8 or UTF-16 to UTF-8.
 //!
-//! A byte order mark tells the encoding and is not part of the text. UTF-16 and UTF-32 are also recognised without one,
-//! because plain text has no zero bytes.
+//! A byte order mark identifies the encoding, and is not part of the text. UTF-16 and UTF-32 are
+//! also recognised without one, because plain text has no zero bytes.
 //!
-//! Invariant: bytes without a mark pass unchanged, so the caller decides whether they must be valid UTF-8. Memory
-//! does not grow with the input.
+//! Invariant: bytes without a mark pass unchanged, so the caller decides whether they must be valid
+//! UTF-8. Memory does not grow with the input.
 
 use zeroize::Zeroizing;
 
@@ -22,14 +22,14 @@ const UTF_32_BIG: &str = "iconv -f UTF-32BE -t UTF-8";
 enum Encoding {
     /// UTF-8, or bytes that are not text.
     Plain,
-    /// Units of two bytes, which are decoded here.
+    /// UTF-16, with the function that reads a code unit in the right byte order.
     Utf16(fn([u8; 2]) -> u16),
 }
 
 /// Turns the pieces of a text into UTF-8 without a byte order mark.
 #[derive(Default)]
 pub(crate) struct Decoder {
-    /// Unknown until the first bytes have arrived.
+    /// The encoding, which is unknown until the first bytes have arrived.
     encoding: Option<Encoding>,
     /// Bytes that cannot be decoded before more arrive.
     pending: Zeroizing<Vec<u8>>,
@@ -71,7 +71,7 @@ impl Decoder {
         text: &mut Vec<u8>,
     ) -> Result<(), NotText> {
         let (mut pairs, _) = self.pending.as_chunks::<2>();
-        // The other half of the last character may still come.
+        // A high surrogate at the end waits for its low surrogate, which may be in the next piece.
         if let [whole @ .., half] = pairs
             && !last
             && (0xd800..0xdc00).contains(&unit(*half))
@@ -92,7 +92,8 @@ impl Decoder {
     }
 }
 
-/// The encoding of a text with these first bytes, and the length of its mark; `None` while more bytes are needed.
+/// Detects the encoding from the first bytes of a text, and returns it with the length of its byte
+/// order mark; `None` while more bytes are needed.
 fn sniff(front: &[u8], last: bool) -> Result<Option<(Encoding, usize)>, NotText> {
     let (little, big) = (Encoding::Utf16(u16::from_le_bytes), Encoding::Utf16(u16::from_be_bytes));
     let may_be_marked = matches!(front, [0xef | 0xff | 0xfe | 0, ..] | [_, 0, ..] | [_] | []);
@@ -125,13 +126,15 @@ fn sniff(front: &[u8], last: bool) -> Result<Option<(Encoding, usize)>, NotText>
     }))
 }
 
-/// The bytes before the first CR or LF, if they have zeros or control bytes, as the wide encodings do.
+/// The bytes before the first CR or LF, if they include zeros or control bytes, as UTF-16 and
+/// UTF-32 do.
 fn wide_line(front: &[u8]) -> Option<&[u8]> {
     let end = front.iter().take(FRONT_BYTES).position(|byte| matches!(byte, b'\n' | b'\r'))?;
     Some(&front[..end]).filter(|line| line.iter().any(|byte| *byte < b'\t'))
 }
 
-/// The encoding that the zeros around the end of a first line show. `next` follows its CR or LF.
+/// Detects the encoding from the zero bytes around the end of the first line. `next` is the byte
+/// after its CR or LF.
 fn by_line_end(line: &[u8], next: Option<&u8>) -> Result<Encoding, NotText> {
     let (quads, rest) = line.as_chunks::<4>();
     // Letters in use lie in the first three planes of Unicode.
@@ -139,7 +142,7 @@ fn by_line_end(line: &[u8], next: Option<&u8>) -> Result<Encoding, NotText> {
         !quads.is_empty() && quads.iter().all(|quad| (9..0x3_0000).contains(&letter(*quad)))
     };
     let (pairs, half) = line.as_chunks::<2>();
-    // A plain line with a binary value has zeros too, but its tab stands alone.
+    // A plain line with a binary value has zeros too, but its tab is not half of a code unit.
     let has_units =
         |tab: [u8; 2]| !pairs.contains(&[0, 0]) && (pairs.contains(&tab) || !line.contains(&b'\t'));
     Ok(match (rest, half, next) {

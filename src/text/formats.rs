@@ -2,17 +2,17 @@
 //!
 //! Invariant: no signature is the beginning of a plausible text.
 
-/// The number of bytes in which every signature lies.
+/// Every signature lies within this many bytes at the start of a file.
 pub(super) const FRONT_BYTES: usize = 512;
 
 /// A file format that is not text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Format {
-    /// Completes "it is …".
+    /// The name of the format, worded to follow "it is".
     pub(super) name: &'static str,
-    /// What to do about it.
+    /// What the user should do with such a file.
     pub(super) advice: &'static str,
-    /// A command that prints the text in the file whose name follows it, if there is one.
+    /// A command that prints the text of the file whose name is appended, if there is one.
     pub(super) command: Option<&'static str>,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn recognise(front: &[u8]) -> Option<Format> {
     let at =
         |offset: usize, magic: &[u8]| front.get(offset..).is_some_and(|it| it.starts_with(magic));
     let begins = |magic: &[u8]| at(0, magic);
-    // A spreadsheet is a zip archive, told by the name of its first member.
+    // Office documents are zip archives, and are recognised by the name of their first entry.
     let office = [&b"[Content_Types]"[..], b"_rels/", b"docProps/", b"xl/", b"word/", b"mimetype"];
     Some(match front {
         _ if begins(GZIP) => packed("compressed with gzip", "gzip -dc <"),

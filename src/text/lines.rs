@@ -1,4 +1,5 @@
-//! Line ends: LF as on Unix, CR LF as on Windows, and CR alone as old Macs and some spreadsheets save them.
+//! Line ends: LF as on Unix, CR LF as on Windows, and CR alone as old Macs and some spreadsheets
+//! save them.
 
 use std::io::{self, BufRead};
 
@@ -54,8 +55,8 @@ impl Lines {
         }
     }
 
-    /// The next line without its end; `None` at the end of the text. A line of more than `most` bytes is consumed
-    /// whole, and only its first `most + 1` bytes are returned.
+    /// The next line without its end; `None` at the end of the text. A line of more than `most`
+    /// bytes is consumed whole, and only its first `most + 1` bytes are returned.
     pub(crate) fn read(
         &mut self,
         source: &mut impl BufRead,
@@ -72,7 +73,7 @@ impl Lines {
             }
             let end = bytes.iter().position(|byte| self.is_end(*byte));
             let length = end.unwrap_or(bytes.len());
-            // One byte more than is returned, for the CR of a CR LF.
+            // Keeps one byte more than is returned, because it may be the CR of a CR LF.
             let room = most.saturating_add(2) - line.len();
             line.extend_from_slice(&bytes[..length.min(room)]);
             let is_whole = end.is_some() || bytes.is_empty();

@@ -1,10 +1,12 @@
-//! The one reader of the text files that people bring: tables, batches, settings, secrets and certificates.
+//! Reads every text file that users supply: tables, bulk input, settings, secrets and certificates.
 //!
-//! Byte order marks, UTF-16, and line ends of CR LF or CR come from the program that saved a file, and are not part of
-//! its text. [`decode`] reads a whole file, and [`Decoder`] one that arrives in pieces.
+//! Byte order marks, UTF-16, and line ends of CR LF or CR come from the program that saved a file,
+//! and are not part of its text. [`decode`] reads a whole file, and [`Decoder`] one that arrives in
+//! pieces.
 //!
-//! Invariant: a file is read as it was meant, or refused with its real cause and a command that converts it
-//! ([`NotText`]). Not here: raw values, which stay byte for byte, and what the text means.
+//! Invariant: a file is read as it was meant, or refused with its real cause and a command that
+//! converts it ([`NotText`]). Not here: raw values, which stay byte for byte, and what the text
+//! means.
 
 mod decoder;
 mod formats;
@@ -20,16 +22,18 @@ pub(crate) use not_text::NotText;
 pub(crate) use reader::Reader;
 use zeroize::Zeroizing;
 
-/// A whole file as text without a byte order mark, in which every line ends in LF.
+/// Decodes a whole file to text without a byte order mark, with all line ends converted to LF.
 ///
-/// It leaves no other copy in memory, so a caller can put the result into `Zeroizing`.
+/// No other copy stays in memory, so a caller can protect a secret by putting the result into
+/// `Zeroizing`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, NotText> {
     Ok(with_line_feeds(&Zeroizing::new(decode_keeping_line_ends(bytes)?)))
 }
 
-/// A whole file as text without a byte order mark, for texts whose line ends are data.
+/// Decodes a whole file to text without a byte order mark, for texts whose line ends are data.
 pub(crate) fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
-    // Two bytes of UTF-16 become at most three. A buffer that grew would leave copies of a secret behind.
+    // Two bytes of UTF-16 become at most three. A buffer that grew would leave copies of a secret
+    // behind.
     let mut decoded = Zeroizing::new(Vec::with_capacity(bytes.len() / 2 * 3 + 1));
     Decoder::default().push(bytes, true, &mut decoded)?;
     match std::str::from_utf8(&decoded) {

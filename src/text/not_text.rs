@@ -14,10 +14,10 @@ pub(crate) enum NotText {
     /// A line has bytes that UTF-8 does not allow.
     #[error("line {0} is not UTF-8; it may be Windows-1252 or Latin-1")]
     Line(u64),
-    /// Four bytes per character, with the command that converts them.
+    /// The file is UTF-32. The string is the command that converts it.
     #[error("it is UTF-32")]
     Utf32(&'static str),
-    /// Half a character.
+    /// A line of UTF-16 has an unpaired surrogate, or ends in the middle of a code unit.
     #[error("line {0} has half a character of UTF-16")]
     Utf16(u64),
     /// A known binary format.
@@ -38,14 +38,16 @@ pub(crate) enum NotText {
 }
 
 impl NotText {
-    /// The reason why `bytes`, which are not UTF-8 in this line, are not text.
+    /// The error for `bytes` that are not UTF-8 in line `line`: either binary data, or text in a
+    /// legacy encoding.
     pub(crate) fn of_invalid_utf8(bytes: &[u8], line: u64) -> NotText {
-        // No encoding of one byte per character uses these for text.
+        // No single-byte encoding uses these control bytes for text.
         let binary = bytes.iter().any(|byte| matches!(byte, 0..=8 | 0x0e..=0x19));
         if binary { NotText::Binary(line) } else { NotText::Line(line) }
     }
 
-    /// The next step for the user, with a command on a line of its own if there is one. `file` is `None` for a pipe.
+    /// The next step for the user, with a command on a line of its own if there is one. `file` is
+    /// `None` for a pipe.
     pub(crate) fn advice(&self, file: Option<&Path>) -> String {
         let (advice, command) = match self {
             NotText::Line(_) => {
@@ -81,7 +83,8 @@ impl NotText {
     }
 }
 
-/// A name beside `file` for its converted copy. The advised command must not overwrite anything.
+/// A file name beside `file` for its converted copy. It is unused, because the suggested command
+/// must not overwrite anything.
 fn unused_name(file: &Path) -> std::path::PathBuf {
     let named = |suffix: String| {
         let mut name = file.as_os_str().to_owned();

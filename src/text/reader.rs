@@ -1,6 +1,8 @@
-//! Reads a file or pipe of any size as UTF-8, and unpacks it on the way if it is compressed with gzip.
+//! Reads a file or pipe of any size as UTF-8, and unpacks it on the way if it is compressed with
+//! gzip.
 //!
-//! Invariant: an error about the content is a [`NotText`] inside the `io::Error`. Memory does not grow with the input.
+//! Invariant: an error about the content is a [`NotText`] inside the `io::Error`. Memory does not
+//! grow with the input.
 
 use std::io::{self, Chain, Cursor, Read};
 
@@ -13,11 +15,11 @@ use super::not_text::NotText;
 /// The number of bytes read at once.
 const CHUNK_BYTES: usize = 1 << 16;
 
-/// A source with the bytes that were already read from it in front.
+/// A source that first returns the bytes which were already read from it.
 type Rewound<R> = Chain<Cursor<Vec<u8>>, R>;
 
 enum Source<R> {
-    /// `None` only while it changes to another variant.
+    /// Nothing has been read yet. The option is `None` only during the change to another variant.
     Unread(Option<R>),
     Plain(Rewound<R>),
     Gzip(Box<MultiGzDecoder<Rewound<R>>>),
@@ -34,7 +36,8 @@ impl<R: Read> Read for Source<R> {
             Source::Unread(source) => {
                 let Some(mut source) = source.take() else { return Ok(0) };
                 let mut front = Vec::new();
-                // Only what begins like gzip waits for more bytes, so that a pipe's first line is not held up.
+                // Only input that begins like gzip waits for more bytes, so that a pipe's first
+                // line is not held up.
                 while front.len() < GZIP.len() && GZIP.starts_with(&front) {
                     let read = match source.read(buffer) {
                         Ok(0) => break,
@@ -59,7 +62,7 @@ impl<R: Read> Read for Source<R> {
     }
 }
 
-/// A text without its byte order mark, as UTF-8.
+/// A reader that yields its source as UTF-8, without a byte order mark.
 pub(crate) struct Reader<R> {
     source: Source<R>,
     decoder: Decoder,
@@ -69,7 +72,7 @@ pub(crate) struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads nothing yet, so it does not block.
+    /// Creates a reader. It reads nothing yet, so this does not block.
     pub(crate) fn new(source: R) -> Self {
         Reader {
             source: Source::Unread(Some(source)),

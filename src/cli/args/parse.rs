@@ -1,9 +1,11 @@
-//! What was typed, as the table of commands understands it.
+//! Parses the command line with clap, and adds what clap does not do by itself.
 //!
-//! Values are other people's words: they may look like flags, and no error may show them. Variables that are set to
-//! nothing, as compose files set them, count as not set. What is similar to a command that changes much is not proposed.
+//! - The value of `put` is arbitrary data: it may look like a flag, and no error may show it.
+//! - An environment variable that is set to nothing, as compose files do, counts as unset.
+//! - A flag that would have no effect is an error.
+//! - A risky command is not suggested for a word that only resembles it.
 //!
-//! Invariant: whatever the table itself takes is taken in the same way here.
+//! Invariant: a command line that clap itself accepts keeps its meaning.
 
 use std::ffi::{OsStr, OsString};
 use std::str::FromStr;
@@ -17,10 +19,10 @@ use crate::cli::terminal;
 use crate::cli::words::fitted;
 use crate::wire::Level;
 
-/// Commands that are proposed only for words that are nearly their names.
+/// Commands that are suggested only for near misses of their names.
 const RISKY_COMMANDS: [&str; 8] =
     ["abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
-/// What other stores call a command.
+/// The names that other stores use for a command, each with Ringdove's name.
 const SYNONYMS: [(&str, &str); 12] = [
     ("set", "put"),
     ("write", "put"),
@@ -36,8 +38,9 @@ const SYNONYMS: [(&str, &str); 12] = [
     ("dump", "export"),
 ];
 
-/// Flags that do nothing without one of these others, in commands that have the first of them. Clap's own `requires` holds
-/// neither for flags with a variable nor beside a KEY, which excludes the other flag.
+/// Flags that have no effect without one of the listed others. A rule applies to commands that have
+/// the first of those others. Clap's own `requires` works neither for flags with an environment
+/// variable nor beside a KEY, which excludes the other flag.
 const DEPENDENT_FLAGS: [(&str, &[&str]); 7] = [
     ("format", &["lines"]),
     ("skip_header", &["lines"]),
@@ -47,11 +50,12 @@ const DEPENDENT_FLAGS: [(&str, &[&str]); 7] = [
     ("from", &["unsorted"]),
     ("key_base64", &["after"]),
 ];
-/// Flags that do nothing beside another argument. Clap's own `conflicts_with` would also count their variables.
+/// Flags that have no effect together with another argument. Clap's own `conflicts_with` would also
+/// count their environment variables.
 const CONFLICTING_FLAGS: [(&str, &str); 3] =
     [("bucket", "all_buckets"), ("zone", "with"), ("key_base64", "lines")];
 
-/// Understands a command line, the program's name first.
+/// Parses a command line that begins with the program's name.
 pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Error> {
     let mut table = command_table(Cli::command(), terminal::width());
     let typed = escape_put_value(&table, typed.into_iter().collect());
@@ -63,7 +67,8 @@ pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Er
     Cli::from_arg_matches(&matches)
 }
 
-/// The first flag that was typed and would be ignored: its command, and the reason.
+/// Finds the first flag on the command line that would be ignored. Returns its command, and the
+/// message.
 fn first_ignored_flag<'a>(
     command: &'a mut Command,
     matches: &ArgMatches,
@@ -101,7 +106,7 @@ fn first_ignored_flag<'a>(
     Some((command, what))
 }
 
-/// The table for this environment and this terminal.
+/// Adapts clap's table of commands to the environment and to the width of the terminal.
 fn command_table(command: Command, width: usize) -> Command {
     let unset = |arg: Arg| match arg.get_env().map(std::env::var_os) {
         Some(Some(value)) if value.is_empty() => arg.env(None::<&'static str>),
@@ -118,7 +123,7 @@ fn command_table(command: Command, width: usize) -> Command {
         .mut_subcommands(|sub| command_table(sub, width))
 }
 
-/// Puts what stands in the place of a value of `put` behind `--`, where nothing is a flag.
+/// Moves the key and value of `put` behind `--` if the value looks like a flag.
 fn escape_put_value(table: &Command, typed: Vec<OsString>) -> Vec<OsString> {
     let Some(at) = command_at(table, &typed) else { return typed };
     let Some(put) = table.find_subcommand(&typed[at]).filter(|sub| sub.get_name() == "put") else {
@@ -138,7 +143,8 @@ fn escape_put_value(table: &Command, typed: Vec<OsString>) -> Vec<OsString> {
                 flags.push(word.clone());
                 flags.extend(rest.next_if(|_| takes_next).cloned());
             }
-            // After a key alone it is the value, unless a value follows.
+            // An unknown flag right after the key is the value. So is `-h`, unless a value follows
+            // it.
             _ if words.len() == 1 && !(is_help && has_word(&[table, put], rest.clone())) => {
                 words.push(word.clone());
                 moved = true;
@@ -156,7 +162,7 @@ fn escape_put_value(table: &Command, typed: Vec<OsString>) -> Vec<OsString> {
     apart
 }
 
-/// Where the command stands, behind the flags that every command takes.
+/// The index of the command's name, after any global flags.
 fn command_at(table: &Command, typed: &[OsString]) -> Option<usize> {
     let mut words = typed.iter().enumerate().skip(1);
     while let Some((at, word)) = words.next() {
@@ -171,7 +177,7 @@ fn command_at(table: &Command, typed: &[OsString]) -> Option<usize> {
     None
 }
 
-/// Whether any of these is no flag and no flag's value.
+/// Whether any of these words is a positional argument: neither a flag nor a flag's value.
 fn has_word<'a>(tables: &[&Command], mut words: impl Iterator<Item = &'a OsString>) -> bool {
     while let Some(word) = words.next() {
         match flag(tables, &word.to_string_lossy()) {
@@ -183,7 +189,7 @@ fn has_word<'a>(tables: &[&Command], mut words: impl Iterator<Item = &'a OsStrin
     false
 }
 
-/// Whether this is a flag, and if so, whether the next word is its value.
+/// `None` if `text` is not a known flag; otherwise whether the next word is the flag's value.
 fn flag(tables: &[&Command], text: &str) -> Option<bool> {
     let find = |is: &dyn Fn(&Arg) -> bool| {
         tables.iter().flat_map(|table| table.get_arguments()).find(|arg| is(arg)).cloned()
@@ -213,10 +219,10 @@ fn flag(tables: &[&Command], text: &str) -> Option<bool> {
     (attached.is_empty() || fits).then_some(attached.is_empty())
 }
 
-/// The error as it is told: without values, and without advice that does harm.
+/// Rewrites an error of clap so that it shows no value, and gives no harmful advice.
 fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> Error {
     if error.get(ContextKind::Usage).is_some() {
-        // Clap's line has all flags that are set, also those that a variable sets.
+        // Clap's usage line lists all flags that are set, including those from the environment.
         let usage = leaf(table, typed).render_usage();
         error.insert(ContextKind::Usage, ContextValue::StyledStr(usage));
     }
@@ -251,7 +257,7 @@ fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> 
     }
 }
 
-/// The command that was typed, with those above it in its name.
+/// The innermost subcommand that was typed. Its usage line includes the names of its parents.
 fn leaf<'a>(table: &'a mut Command, typed: &[OsString]) -> &'a mut Command {
     table.build();
     let mut at = table;
@@ -263,7 +269,7 @@ fn leaf<'a>(table: &'a mut Command, typed: &[OsString]) -> &'a mut Command {
     at
 }
 
-/// Proposes what was probably meant, and nothing that changes much for a word that only looks like it.
+/// Suggests the command that was probably meant, but a risky one only for a near miss.
 fn suggest_command(error: &mut Error) {
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand).cloned()
     else {
@@ -286,7 +292,8 @@ fn suggest_command(error: &mut Error) {
     }
 }
 
-/// Whether a word is the front of a name, or the name with a letter too many or too few, or with letters out of order.
+/// Whether a word is a prefix of a name, or the name with one letter too many or too few, or with
+/// letters out of order.
 fn is_near_miss(typed: &str, name: &str) -> bool {
     let sorted = |word: &str| {
         let mut letters: Vec<char> = word.chars().collect();

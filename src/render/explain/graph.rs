@@ -1,9 +1,10 @@
-//! A drawing of causality: a column of events with lines between them, as version control tools draw histories.
+//! Draws a causal graph: a column of events with lines between them, as version control tools draw
+//! histories.
 //!
 //! Invariant: a line goes down from an event to another only if the lower one's writer had seen the
 //! upper one; the lines that reach the bottom are the values that nothing has replaced.
 
-/// An event to draw, below all that it is linked to.
+/// An event to draw. It comes below all its parents.
 #[derive(Debug, Clone)]
 pub(super) struct Event {
     /// Earlier events that are linked to this one.
@@ -33,11 +34,12 @@ pub(super) struct Row {
     pub lines: String,
     /// The event whose row it is; `None` between events.
     pub event: Option<usize>,
-    /// The text beside it.
+    /// The text to the right of the lines.
     pub text: String,
 }
 
-/// Draws the events from top to bottom, then the lines that reach the bottom, with `bottom` beside them.
+/// Draws the events from top to bottom, then the lines that reach the bottom, with `bottom` beside
+/// them.
 pub(super) fn draw(events: &[Event], bottom: &str) -> Vec<Row> {
     let mut canvas = Canvas { lanes: Vec::new(), rows: Vec::new(), widest: 0 };
     for (at, event) in events.iter().enumerate() {
@@ -128,7 +130,8 @@ impl Canvas {
         self.row(cells, None, text);
     }
 
-    /// A row in which lines leave `lane` to the right, or come into it from there.
+    /// Draws a row in which lines fork from `lane` to the lanes `others` on its right, or merge
+    /// into it from there.
     fn turn(&mut self, lane: usize, others: &[usize], middle: char, end: char) {
         let mut cells = self.cells();
         let last = others.last().copied().unwrap_or(lane);

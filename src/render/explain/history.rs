@@ -1,7 +1,8 @@
-//! Interprets an explanation: which values each writer had seen, which values are live, and which conflict.
+//! Interprets an explanation: which values each writer had seen, which values are live, and which
+//! conflict.
 //!
-//! Invariant: every conclusion follows from dots, contexts and clocks alone. Timestamps only choose a likely order for
-//! values that causality leaves unordered, and are compared only for display.
+//! Invariant: every conclusion follows from dots, contexts and clocks alone. Timestamps only choose
+//! a likely order for values that causality leaves unordered, and are compared only for display.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,35 +13,40 @@ use crate::wire::{Explanation, ReplicaInfo, ValueInfo};
 /// A key's history, as far as the members that answered still know it.
 #[derive(Debug)]
 pub(super) struct History<'a> {
-    /// The explanation that it was made from.
+    /// The explanation that the history was derived from.
     pub explanation: &'a Explanation,
-    /// Every value that any member has itself or in a hint, each after all that it had seen.
+    /// Every value that any member stores or holds in a hint, each after all that its writer had
+    /// seen.
     pub values: Vec<HistoryValue<'a>>,
     /// The names of actors: the node's name, and the actor ID too where a node has several.
     actors: BTreeMap<Actor, String>,
 }
 
-/// One value in the story.
+/// One value in a [`History`].
 #[derive(Debug)]
 pub(super) struct HistoryValue<'a> {
     /// The value's data.
     pub shown: &'a ValueInfo,
     /// `#1` for a live value, `old 1` for one that was replaced.
     pub label: String,
-    /// The values among the story's that its writer had seen, by index. All come before it.
+    /// The indices of the values in the history that this value's writer had seen. All are lower
+    /// than its own.
     pub saw: Vec<usize>,
-    /// Those of `saw` that no other value of `saw` had seen: lines are drawn from these.
+    /// The direct predecessors: the values in `saw` that no other value in `saw` had seen. Lines
+    /// are drawn from these.
     pub parents: Vec<usize>,
-    /// The other writes that its writer had seen: no member has a value of them any more.
+    /// The other dots that the writer had seen, for which no member has a value any more.
     pub earlier: DotSet,
-    /// Whether no known write has replaced it.
+    /// Whether no known write has replaced the value.
     pub live: bool,
-    /// Another dot of the same operation: this is a second attempt at one write.
+    /// The index of an earlier value with the same operation ID, if this value is a retry of that
+    /// write.
     pub attempt_of: Option<usize>,
 }
 
 impl HistoryValue<'_> {
-    /// Whether its writer had seen writes of retired actors: contexts count those actors, and do not name their dots.
+    /// Whether the writer had seen writes of retired actors. A context only counts those actors,
+    /// and does not name their dots.
     pub(super) fn saw_retired_actors(&self) -> bool {
         self.shown.context_dots().closed() > 0
     }
@@ -119,12 +125,12 @@ impl<'a> History<'a> {
         operations.len()
     }
 
-    /// A set of dots in words, with nodes' names instead of numbers.
+    /// A set of dots as text, with the names of nodes instead of their numbers.
     pub(super) fn named(&self, dots: &DotSet) -> String {
         dots.words(|actor| self.actors.get(&actor).cloned().unwrap_or_else(|| actor.to_string()))
     }
 
-    /// The labels of these values; a run of four or more as one, `#1-#9`.
+    /// The labels of these values. A run of four or more becomes one label, like `#1-#9`.
     pub(super) fn labels<'s>(&'s self, values: impl IntoIterator<Item = &'s usize>) -> Vec<String> {
         let labels: Vec<&str> =
             values.into_iter().map(|at| self.values[*at].label.as_str()).collect();
@@ -144,14 +150,15 @@ impl<'a> History<'a> {
         .collect()
     }
 
-    /// The names of the members that did not answer, in order.
+    /// The sorted names of the members that did not answer.
     pub(super) fn missing(&self) -> Vec<String> {
         let mut missing = self.explanation.missing.clone();
         missing.sort();
         missing
     }
 
-    /// The replicas' names, answered or not, in order: the order in a replica set has no meaning.
+    /// The names of the key's replicas, whether they answered or not. They are sorted, because the
+    /// order in a replica set has no meaning.
     pub(super) fn replicas(&self) -> Vec<String> {
         let names: BTreeMap<_, _> =
             self.explanation.names.iter().map(|(number, name)| (*number, name)).collect();
@@ -164,7 +171,7 @@ impl<'a> History<'a> {
         replicas
     }
 
-    /// The values that a replica has itself, as indices into the story.
+    /// The values that a replica stores, as indices into `values`.
     pub(super) fn held_by(&self, replica: &ReplicaInfo) -> Vec<usize> {
         let held: BTreeSet<&str> = replica.values.iter().map(|value| value.dot.as_str()).collect();
         self.indices(|told| held.contains(told.shown.dot.as_str()))
@@ -211,7 +218,8 @@ fn covered(explanation: &Explanation) -> BTreeSet<&str> {
     explanation.replicas.iter().flat_map(|replica| &replica.replaced).map(String::as_str).collect()
 }
 
-/// Each value after all that it had seen; otherwise by timestamp, then by dot.
+/// Sorts values topologically, each after all that its writer had seen. Concurrent values are
+/// ordered by timestamp, then by dot.
 fn ordered(mut left: Vec<&ValueInfo>) -> Vec<&ValueInfo> {
     left.sort_by_key(|value| (value.written_at_ms, value.dot.as_str()));
     let mut placed = Vec::with_capacity(left.len());
@@ -220,14 +228,15 @@ fn ordered(mut left: Vec<&ValueInfo>) -> Vec<&ValueInfo> {
         let ready = |value: &&ValueInfo| {
             !value.saw.iter().any(|dot| *dot != value.dot && waiting.contains(dot.as_str()))
         };
-        // "Had seen" has no cycles; if an answer claimed one, the earliest timestamp would go first.
+        // "Had seen" has no cycles; if an answer claimed one, the earliest timestamp would go
+        // first.
         let next = left.iter().position(ready).unwrap_or(0);
         placed.push(left.remove(next));
     }
     placed
 }
 
-/// Numbers follow the timestamps, as in `siblings show`, whatever order the drawing needs.
+/// Numbers the live values by timestamp, as `siblings show` does, whatever order the drawing needs.
 fn number_by_stamp(values: &mut [HistoryValue<'_>]) {
     let mut live: Vec<usize> = (0..values.len()).filter(|at| values[*at].live).collect();
     live.sort_by(|a, b| {

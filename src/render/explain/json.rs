@@ -10,7 +10,7 @@ use crate::render::words::time;
 use crate::render::{JsonBytes, json_line};
 use crate::wire::{Explanation, ReplicaInfo};
 
-/// The explanation as JSON: the story's conclusions, then every replica as it answered.
+/// The explanation as JSON: the conclusions of its [`History`], then the answer of every replica.
 pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
     let story = History::of(explanation);
     let shape = JsonBytes::of(key.key());

@@ -1,6 +1,7 @@
 //! `explain`: the history of a key, its copies, and why its values conflict.
 //!
-//! Invariant: causes come from `story`, which uses only dots and contexts; clock times are additional information.
+//! Invariant: causes come from `history`, which uses only dots and contexts; wall-clock times are
+//! additional information.
 
 mod graph;
 mod history;
@@ -23,7 +24,8 @@ use crate::render::paint::Paint;
 use crate::render::words::{count, day, list, wrapped};
 use crate::wire::{Explanation, ReplicaInfo};
 
-/// The explanation as text. `complete` adds flags to the commands that it advises.
+/// The explanation as text. `complete` adds the user's connection flags to the commands that it
+/// suggests.
 pub(crate) fn explain_text(
     key: &Key,
     explanation: &Explanation,
@@ -187,7 +189,8 @@ fn lagging_replicas<'s>(story: &'s History<'_>) -> Vec<&'s ReplicaInfo> {
     replicas.filter(|replica| !story.lacked_by(replica).is_empty()).collect()
 }
 
-/// The pending changes: repair, hints, members without an answer.
+/// Sentences on what is still open: which replicas will be repaired, and which members did not
+/// answer.
 fn outlook(story: &History<'_>) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut lacking: Vec<(Vec<usize>, Vec<&str>)> = Vec::new();

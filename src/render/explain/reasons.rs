@@ -1,4 +1,4 @@
-//! Why the values of a key conflict, or why there are none.
+//! Explains in sentences why the values of a key conflict, or why they were replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ fn two(one: &HistoryValue<'_>, other: &HistoryValue<'_>) -> String {
     )
 }
 
-/// The values that all writers of the live values had read.
+/// A sentence on the values that all writers of the live values had read.
 fn common_past(story: &History<'_>, live: &[&HistoryValue<'_>]) -> Option<String> {
     let (first, others) = live.split_first()?;
     let mut earlier = first.earlier.clone();
@@ -55,7 +55,7 @@ fn common_past(story: &History<'_>, live: &[&HistoryValue<'_>]) -> Option<String
     (!parts.is_empty()).then(|| format!("{all} writers had read {}.", list(&parts)))
 }
 
-/// Values whose writers had read nothing at all.
+/// A sentence on the live values whose writers had read nothing at all.
 fn blind_writes(story: &History<'_>) -> Option<String> {
     let saw_nothing = |told: &HistoryValue<'_>| {
         told.saw.is_empty() && told.earlier.is_empty() && !told.saw_retired_actors()
@@ -75,7 +75,7 @@ fn blind_writes(story: &History<'_>) -> Option<String> {
     ))
 }
 
-/// The order by clock time, which has no effect.
+/// A sentence on the order by wall-clock time, which has no effect on the conflict.
 fn stamps(live: &[&HistoryValue<'_>]) -> Option<String> {
     let (first, last) = (live.first()?, live.last()?);
     let gap = last.shown.written_at_ms - first.shown.written_at_ms;
@@ -90,7 +90,7 @@ fn stamps(live: &[&HistoryValue<'_>]) -> Option<String> {
     })
 }
 
-/// Values that some node still has although they are replaced, grouped by cause.
+/// Sentences on the values that some node still has although they are replaced, grouped by cause.
 fn replaced_values(story: &History<'_>) -> Vec<String> {
     type Cause = (Vec<usize>, Vec<String>);
     let mut causes: Vec<(Cause, Vec<usize>)> = Vec::new();
@@ -135,8 +135,8 @@ fn replaced_values(story: &History<'_>) -> Vec<String> {
     sentences
 }
 
-/// A value with an earlier time than one that its writer had read shows that clocks differ. For each pair of nodes: the
-/// least difference that this proves.
+/// Sentences on clock skew. A value with an earlier timestamp than one that its writer had read
+/// proves that clocks differ; for each pair of nodes, the largest such difference is reported.
 fn clock_skew(story: &History<'_>) -> Vec<String> {
     let mut worst: BTreeMap<(&str, &str), (u64, &HistoryValue<'_>, &HistoryValue<'_>)> =
         BTreeMap::new();

@@ -1,4 +1,5 @@
-//! The values of a key in the order of their writes, with lines from each to those whose writers had read it.
+//! The values of a key in the order of their writes, with lines from each to those whose writers
+//! had read it.
 
 use super::graph::{Event, Row, draw};
 use super::history::{History, HistoryValue};
@@ -53,7 +54,7 @@ pub(super) fn timeline(story: &History<'_>, width: usize, paint: Paint) -> Strin
     text
 }
 
-/// A line as several of at most `room` characters, all with its indent.
+/// Wraps a line to `room` characters, keeping its indent.
 fn wrap_line(line: &str, room: usize) -> Vec<String> {
     let words = line.trim_start();
     let indent = &line[..line.len() - words.len()];
