@@ -260,9 +260,9 @@ impl ActorGc {
     }
 
     /// Does what is due to retire actor IDs.
-    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
+    pub(super) fn tick(&mut self, core: &mut Core, leadership: &Leadership) {
         self.report_actors(core);
-        if leading.is_active_leader(core) {
+        if leadership.is_active_leader(core) {
             self.request_votes(core);
         }
     }

@@ -90,7 +90,7 @@ impl ChangeRequests {
     pub(super) fn submit(
         &mut self,
         core: &mut Core,
-        leading: &Leadership,
+        leadership: &Leadership,
         waits: u64,
         basis: String,
         changes: Vec<ProposedChange>,
@@ -119,13 +119,13 @@ impl ChangeRequests {
             decided,
         };
         self.pending.insert(number, asked);
-        self.tick(core, leading);
+        self.tick(core, leadership);
         Ok(())
     }
 
     /// Resends pending requests to the leader, and tells clients that have timed out that the
     /// outcome is unknown.
-    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
+    pub(super) fn tick(&mut self, core: &mut Core, leadership: &Leadership) {
         self.answer_decided(core);
         // Finding the leader takes a walk through all members.
         if self.pending.is_empty() && self.forced.is_empty() {
@@ -133,7 +133,8 @@ impl ChangeRequests {
         }
         let now = core.me.now;
         // Without a quorum, or after a fork, waiting for the full timeout would not help.
-        let hopeless = matches!(leading.leader(core), Err(NoLeader::NoQuorum | NoLeader::Forked));
+        let hopeless =
+            matches!(leadership.leader(core), Err(NoLeader::NoQuorum | NoLeader::Forked));
         let is_over = |asked: &PendingChange| {
             let short = hopeless && asked.decided.is_none();
             now >= asked.since + if short { NO_LEADER_TIMEOUT } else { CLIENT_TIMEOUT }
@@ -147,7 +148,7 @@ impl ChangeRequests {
                     "the change is decided, with epoch {}; most members have not confirmed it yet",
                     changed.epoch
                 ),
-                None => self.undecided_reason(core, leading),
+                None => self.undecided_reason(core, leadership),
             };
             // A timeout is never a refusal: a leader may still decide the change.
             self.answer(core, number, Outcome::Undecided(why));
@@ -186,8 +187,8 @@ impl ChangeRequests {
     }
 
     /// Why a change is not decided yet. It may still be.
-    fn undecided_reason(&self, core: &Core, leading: &Leadership) -> String {
-        let why = match leading.leader(core) {
+    fn undecided_reason(&self, core: &Core, leadership: &Leadership) -> String {
+        let why = match leadership.leader(core) {
             Ok(_) => "it was not decided in time".to_owned(),
             Err(why) => format!("there is no leader: {}", why.sentence()),
         };

@@ -124,7 +124,7 @@ pub enum Outcome {
 pub enum Ask {
     /// Apply all these changes at once, if `basis` is empty or still matches the ring.
     Change {
-        /// See [`PlanShown::basis`](crate::wire::PlanShown::basis).
+        /// See [`PlanInfo::basis`](crate::wire::PlanInfo::basis).
         basis: String,
         /// The changes.
         changes: Vec<ProposedChange>,

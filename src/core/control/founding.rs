@@ -449,7 +449,7 @@ impl Founding {
         let mine = me.card();
         let mut obstacles = Vec::new();
         let mut silent = Vec::new();
-        let mut seats: BTreeMap<NodeId, (&String, Option<&Hello>)> = BTreeMap::new();
+        let mut listed: BTreeMap<NodeId, (&String, Option<&Hello>)> = BTreeMap::new();
         if mine.seeds != seeds_hash(&me.config.seeds) {
             obstacles.push(
                 "this node has voted to found a cluster with another seed list; start it with that list, \
@@ -485,7 +485,7 @@ impl Founding {
             if let Some(hello) = hello {
                 obstacles.extend(objection(&mine, seed, hello));
             }
-            if let Some((other, _)) = seats.insert(id, (seed, hello)) {
+            if let Some((other, _)) = listed.insert(id, (seed, hello)) {
                 obstacles.push(format!(
                     "{other} and {seed} are one node, or use copies of one data directory; list each node once"
                 ));
@@ -493,13 +493,13 @@ impl Founding {
         }
         if !silent.is_empty() {
             obstacles.insert(0, format!("waiting for {}", silent.join(", ")));
-        } else if obstacles.is_empty() && !seats.contains_key(&me.state.id) {
+        } else if obstacles.is_empty() && !listed.contains_key(&me.state.id) {
             obstacles.push(
                 "this node is not in its seed list; it will join the cluster that the listed nodes found"
                     .to_owned(),
             );
         }
-        let others: Vec<&Hello> = seats.values().filter_map(|(_, hello)| *hello).collect();
+        let others: Vec<&Hello> = listed.values().filter_map(|(_, hello)| *hello).collect();
         obstacles.extend(shared_address(&mine, &others));
         if !obstacles.is_empty() {
             return Err(obstacles);

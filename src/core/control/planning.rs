@@ -319,8 +319,8 @@ fn partitions(count: usize) -> String {
     if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") }
 }
 
-fn shown(ring: &Ring, planned: &Ring, run_ids: impl Fn(MemberNumber) -> bool) -> PlanInfo {
-    let preview = preview(ring, planned, &run_ids);
+fn shown(ring: &Ring, planned: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> PlanInfo {
+    let preview = preview(ring, planned, &is_up);
     let either = |number| planned.member(number).or_else(|| ring.member(number));
     let name = |number| either(number).map(|member| member.name.clone()).unwrap_or_default();
     let member = |share: &Share| {
@@ -342,7 +342,7 @@ fn shown(ring: &Ring, planned: &Ring, run_ids: impl Fn(MemberNumber) -> bool) ->
             slots_after: share.after,
             copies: share.copies,
             sends: share.sends,
-            down: !joins && !run_ids(share.member),
+            down: !joins && !is_up(share.member),
         }
     };
     let link = |link: &Link| {
@@ -397,7 +397,7 @@ mod tests {
             |_| true,
             Limits { copies: 1, ..Limits::default() },
         )
-        .expect("everybody begins");
+        .expect("every member begins");
         let said = moves(&ring);
         assert_eq!(
             said[..2],

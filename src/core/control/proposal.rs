@@ -34,7 +34,7 @@ impl Proposal {
     pub(super) fn new(mut cards: Vec<FounderInfo>, protocol: u16) -> Self {
         cards.sort_unstable_by_key(|card| card.id);
         let proposal = Proposal { cards, protocol };
-        proposal.check().expect("whoever gathers cards checks them");
+        proposal.check().expect("the caller has checked the founders");
         proposal
     }
 

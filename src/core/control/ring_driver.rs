@@ -121,7 +121,7 @@ impl RingDriver {
     fn next_ring(
         &self,
         core: &Core,
-        closing: &ActorGc,
+        actor_gc: &ActorGc,
         ring: &Ring,
     ) -> Result<Option<Ring>, Refused> {
         let Phase::Member(members) = &core.phase else { return Ok(None) };
@@ -158,7 +158,7 @@ impl RingDriver {
         let leaving = ring.members.iter().filter(|member| member.leaving && up(member.number));
         let departures = (1..=leaving.count()).rev();
         let next = next.or_else(|| departures.map_while(steps).find(decides).or_else(|| steps(0)));
-        match (next.or_else(|| closing.list_more(ring)), joined) {
+        match (next.or_else(|| actor_gc.list_more(ring)), joined) {
             // A node that cannot join holds up no other change.
             (None, Some(Err(why))) => Err(why),
             (next, _) => Ok(next),
@@ -209,15 +209,15 @@ impl RingDriver {
     pub(super) fn drive(
         &mut self,
         core: &mut Core,
-        leading: &mut Leadership,
-        asking: &mut ChangeRequests,
-        closing: &ActorGc,
+        leadership: &mut Leadership,
+        requests: &mut ChangeRequests,
+        actor_gc: &ActorGc,
     ) {
         let Some(ring) = core.register.ring().cloned() else { return };
         // Clients wait for their requests, so those go before the leader's own changes.
-        let wanted = asking.requested_ring(core, &ring);
+        let wanted = requests.requested_ring(core, &ring);
         let ring_change = match wanted
-            .map_or_else(|| self.next_ring(core, closing, &ring), |wanted| Ok(Some(wanted)))
+            .map_or_else(|| self.next_ring(core, actor_gc, &ring), |wanted| Ok(Some(wanted)))
         {
             Ok(Some(ring_change)) => ring_change,
             Ok(None) => {
@@ -235,7 +235,7 @@ impl RingDriver {
         // ever.
         let wait = core.random.random_range(RETRY_SECONDS.0..RETRY_SECONDS.1);
         let wait = wait * f64::from(1 << self.attempts.min(MAX_RETRY_DOUBLINGS));
-        leading.note_failed_attempts(core, self.attempts);
+        leadership.note_failed_attempts(core, self.attempts);
         self.attempts += 1;
         self.next_attempt = core.me.now + Duration::from_secs_f64(wait);
         let sentence = format!(

@@ -225,7 +225,7 @@ impl Control {
             }
             Decision::Found => {
                 founding.pending = Pending::Ring;
-                let vote = self.core.me.state.vote.as_ref().expect("who founds has voted");
+                let vote = self.core.me.state.vote.as_ref().expect("a node that founds has voted");
                 let mut out = Vec::new();
                 self.core.register.founded(vote.ring(), &mut out);
                 self.core.persist(true);

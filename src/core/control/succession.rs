@@ -86,16 +86,16 @@ impl Succession {
     }
 
     /// Updates the history that this node's hellos carry.
-    pub(super) fn refresh_past(&mut self, core: &mut Core, leading: &Leadership) {
-        core.me.past = self.past(core, leading);
+    pub(super) fn refresh_past(&mut self, core: &mut Core, leadership: &Leadership) {
+        core.me.past = self.past(core, leadership);
     }
 
-    fn past(&mut self, core: &Core, leading: &Leadership) -> Option<NodeHistory> {
+    fn past(&mut self, core: &Core, leadership: &Leadership) -> Option<NodeHistory> {
         let former = core.me.state.former.as_ref();
         let ids = former.map_or(&[][..], |former| &former.ids);
         if let (Phase::Member(_), Some(mark)) = (&core.phase, core.register.mark()) {
             let ids = ids.iter().copied().take(MAX_IDS).collect();
-            let (free, sure) = (!leading.cannot_decide(), former.is_none_or(|it| it.sure));
+            let (free, sure) = (!leadership.cannot_decide(), former.is_none_or(|it| it.sure));
             let RingId { cluster, lineage, epoch, hash: ring } = mark;
             let (calls, vote) = (self.calls_for_founding, None);
             let retired = core.register.ring().map_or(0, |ring| ring.dead.count());
@@ -164,7 +164,7 @@ impl Succession {
     }
 
     /// Acts on which nodes are present, if a check is due.
-    pub(super) fn tick(&mut self, core: &mut Core, leading: &Leadership) {
+    pub(super) fn tick(&mut self, core: &mut Core, leadership: &Leadership) {
         let now = core.me.now;
         if now < self.next_tick {
             return;
@@ -173,14 +173,14 @@ impl Succession {
         self.recent.forget(now);
         self.predecessor.tick(core);
         if core.is_successor() && self.pending(core) == Some(Pending::Nothing) {
-            self.refresh_past(core, leading);
+            self.refresh_past(core, leadership);
             if self.is_held() {
                 return;
             }
             let voted = core.me.state.former.as_ref().is_some_and(|former| former.vote.is_some());
-            if voted { self.tick_after_vote(core) } else { self.tick_before_vote(core, leading) }
+            if voted { self.tick_after_vote(core) } else { self.tick_before_vote(core, leadership) }
         } else if let Phase::Member(_) = &core.phase {
-            self.refresh_past(core, leading);
+            self.refresh_past(core, leadership);
             self.give_up_id_if_needed(core);
         }
     }
@@ -212,10 +212,10 @@ impl Succession {
 
     /// Founds the next ring with other successors, or asks to be admitted. For a successor that has
     /// not voted.
-    fn tick_before_vote(&mut self, core: &mut Core, leading: &Leadership) {
+    fn tick_before_vote(&mut self, core: &mut Core, leadership: &Leadership) {
         let founders = self.recent.base(core).and_then(|base| self.founders(core, base));
         self.calls_for_founding = founders.is_some();
-        self.refresh_past(core, leading);
+        self.refresh_past(core, leadership);
         let Some(mine) = core.me.past.clone() else { return };
         let called = |heard: &RecentNode| {
             heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(&mine)
@@ -436,13 +436,13 @@ impl Succession {
     pub(super) fn force(
         &mut self,
         core: &mut Core,
-        leading: &Leadership,
+        leadership: &Leadership,
         left: &[String],
     ) -> Result<Epoch, String> {
         if let Some((waits, _)) = self.predecessor.hold_reason(core) {
             return Err(format!("{waits}; nothing was forced; run `ringdove doctor`"));
         }
-        self.refresh_past(core, leading);
+        self.refresh_past(core, leadership);
         // Only the node with the newest ring can build the next one.
         let Some(base) = self.recent.base(core) else {
             let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));

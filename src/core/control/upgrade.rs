@@ -45,9 +45,9 @@ fn offered(members: &Membership, ring: &Ring) -> Option<u16> {
 
 /// Commits this node to a newer protocol if the leader asks for that. On the leader, asks the
 /// others.
-pub(super) fn prepare(core: &mut Core, leading: &Leadership) {
+pub(super) fn prepare(core: &mut Core, leadership: &Leadership) {
     // The cheap test comes first: nearly all the time there is nothing to switch to.
-    let leads = core.protocol() < PROTOCOL_MAX && leading.is_active_leader(core);
+    let leads = core.protocol() < PROTOCOL_MAX && leadership.is_active_leader(core);
     let Phase::Member(members) = &mut core.phase else { return };
     let asks = if leads { offered(members, &members.ring).unwrap_or(0) } else { 0 };
     members.local.protocols.asks = asks;

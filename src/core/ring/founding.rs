@@ -107,7 +107,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     #[test]
-    fn shares_are_even_and_owners_distinct() {
+    fn shares_are_even_and_replicas_distinct() {
         for count in [1, 2, 3, 4, 5, 7, 16, 33, 100] {
             let ring = ring_of((1..=count).map(member));
             assert_eq!(ring.partitions.len(), usize::from(count) * PARTITIONS_PER_MEMBER);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owners_of_a_row_stand_in_different_zones() {
+    fn the_replicas_of_a_partition_are_in_different_zones() {
         for count in [3, 4, 6, 9, 20] {
             let mut members = Vec::from_iter((1..=count).map(member));
             // Neighbours by number share a zone, so a plain round robin would repeat it in a
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_shares_rows_with_many_others() {
+    fn a_member_shares_partitions_with_many_others() {
         let ring = ring_of((1..=9).map(member));
         let first = MemberNumber(1);
         let mut partners: Vec<_> = ring

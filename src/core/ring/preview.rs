@@ -174,7 +174,7 @@ mod tests {
         assert_eq!((new.before, new.copies, new.sends), (0, new.after, 0));
         assert!((9700..=9960).contains(&new.after), "{new:?}");
         assert_eq!(shown.slots(), u64::from(new.copies), "nothing else moves");
-        assert_eq!(shown.links.len(), 4, "everybody sends a part");
+        assert_eq!(shown.links.len(), 4, "every member sends a part");
         assert_eq!(shown.busiest(), new.copies);
         assert_eq!(shown.at_risk, 0);
         // With one member down, its partitions tolerate no more failure.

@@ -220,7 +220,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_dead_are_part_of_a_ring_and_of_its_hash() {
+    fn retired_actors_are_part_of_a_ring_and_of_its_hash() {
         let first = alone();
         let dead = RetiredActors::new(vec![Actor::new(2, 9), Actor::new(1, 5)]).expect("each once");
         let second = Ring { epoch: Epoch(2), previous: first.hash(), dead, ..first.clone() };

@@ -21,8 +21,8 @@ fn ring(net: &Net, place: usize) -> &Ring {
 }
 
 /// An actor ID of the member at this index.
-fn life(net: &Net, place: usize, life: u64) -> Actor {
-    Actor::new(net.nodes[place].view.as_ref().expect("a member").me.0, life)
+fn actor_of(net: &Net, place: usize, nonce: u64) -> Actor {
+    Actor::new(net.nodes[place].view.as_ref().expect("a member").me.0, nonce)
 }
 
 /// The state of the shards behind the machines.
@@ -37,8 +37,8 @@ struct Shards {
 }
 
 impl Shards {
-    fn in_use(lives: impl IntoIterator<Item = Actor>) -> Self {
-        Shards { in_use: lives.into_iter().collect(), ..Shards::default() }
+    fn in_use(actors: impl IntoIterator<Item = Actor>) -> Self {
+        Shards { in_use: actors.into_iter().collect(), ..Shards::default() }
     }
 
     /// Runs all nodes for this many seconds, while their shards answer requests.
@@ -54,7 +54,7 @@ impl Shards {
     fn answer(&mut self, net: &mut Net, place: usize) {
         for actor in std::mem::take(&mut net.nodes[place].refused) {
             self.asked.insert((place, actor));
-            let own = life(net, place, 0).member() == actor.member();
+            let own = actor_of(net, place, 0).member() == actor.member();
             let second = if self.hints.contains(&(place, actor)) {
                 Verdict::NotYet
             } else if own && self.in_use.contains(&actor) {
@@ -91,8 +91,8 @@ fn leave_dead(net: &mut Net, place: usize) {
 }
 
 /// Has a node's second shard report that it sees these actor IDs.
-fn sees(net: &mut Net, place: usize, lives: &[Actor]) {
-    net.step(place, Event::Seen(1, lives.to_vec()));
+fn sees(net: &mut Net, place: usize, actors: &[Actor]) {
+    net.step(place, Event::Seen(1, actors.to_vec()));
 }
 
 fn listed(net: &Net, place: usize) -> BTreeSet<Actor> {
@@ -100,9 +100,9 @@ fn listed(net: &Net, place: usize) -> BTreeSet<Actor> {
 }
 
 #[test]
-fn lives_are_listed_that_are_over_and_no_others() {
+fn only_actor_ids_that_are_out_of_use_are_retired() {
     let mut net = members(500, 3);
-    let (old, new) = (life(&net, 1, 10), life(&net, 1, 11));
+    let (old, new) = (actor_of(&net, 1, 10), actor_of(&net, 1, 11));
     let mut shards = Shards::in_use([new]);
     for place in [0, 2] {
         sees(&mut net, place, &[old, new]);
@@ -113,13 +113,13 @@ fn lives_are_listed_that_are_over_and_no_others() {
         assert_eq!(listed(&net, place), BTreeSet::from([old]), "n{}", place + 1);
     }
     let elsewhere = shards.asked.iter().filter(|(place, actor)| *place != 1 && *actor == new);
-    assert_eq!(elsewhere.count(), 0, "nobody else is asked to refuse a life in use");
+    assert_eq!(elsewhere.count(), 0, "no other member is asked to fence an actor ID in use");
 }
 
 #[test]
 fn nothing_is_listed_before_every_member_can_do_without_it() {
     let mut net = members(501, 4);
-    let old = life(&net, 1, 10);
+    let old = actor_of(&net, 1, 10);
     let mut shards = Shards { hints: BTreeSet::from([(3, old)]), ..Shards::default() };
     sees(&mut net, 0, &[old]);
     shards.run(&mut net, 30);
@@ -130,20 +130,20 @@ fn nothing_is_listed_before_every_member_can_do_without_it() {
 }
 
 #[test]
-fn who_is_down_is_waited_for_and_doctor_names_it() {
+fn a_down_member_is_waited_for_and_doctor_names_it() {
     let mut net = members(502, 3);
-    let old: Vec<Actor> = (0..20).map(|it| life(&net, 1, 10 + it)).collect();
+    let old: Vec<Actor> = (0..20).map(|it| actor_of(&net, 1, 10 + it)).collect();
     let mut shards = Shards::default();
     net.kill(2);
     sees(&mut net, 0, &old);
     shards.run(&mut net, 60);
     assert_eq!(listed(&net, 0), BTreeSet::new());
     let findings = net.machine(0).doctor();
-    let lives = findings.iter().find(|finding| finding.code == "retired-actors");
-    let lives = lives.expect("a finding about lives");
+    let found = findings.iter().find(|finding| finding.code == "retired-actors");
+    let found = found.expect("a finding about actor IDs");
     // Up to one per shard of that node may be in use.
-    assert!(lives.what.starts_with("18 "), "{lives:?}");
-    assert_eq!((lives.grade.as_str(), lives.members.as_slice()), ("bad", &["n3".to_owned()][..]));
+    assert!(found.what.starts_with("18 "), "{found:?}");
+    assert_eq!((found.grade.as_str(), found.members.as_slice()), ("bad", &["n3".to_owned()][..]));
     net.start(2);
     shards.run(&mut net, 15);
     assert_eq!(listed(&net, 0), old.iter().copied().collect());
@@ -151,9 +151,9 @@ fn who_is_down_is_waited_for_and_doctor_names_it() {
 }
 
 #[test]
-fn whoever_leads_next_goes_on() {
+fn the_next_leader_continues_the_retirement() {
     let mut net = members(503, 3);
-    let old = life(&net, 1, 10);
+    let old = actor_of(&net, 1, 10);
     let mut shards = Shards::default();
     for place in 0..3 {
         sees(&mut net, place, &[old]);
@@ -185,9 +185,9 @@ fn whoever_leads_next_goes_on() {
 }
 
 #[test]
-fn a_new_life_has_those_before_it_looked_at_again() {
+fn a_new_actor_id_has_the_earlier_ones_checked_again() {
     let mut net = members(504, 3);
-    let (first, second) = (life(&net, 2, 10), life(&net, 2, 11));
+    let (first, second) = (actor_of(&net, 2, 10), actor_of(&net, 2, 11));
     let mut shards = Shards::in_use([first]);
     sees(&mut net, 0, &[first]);
     shards.run(&mut net, 10);
@@ -199,9 +199,9 @@ fn a_new_life_has_those_before_it_looked_at_again() {
 }
 
 #[test]
-fn lives_of_members_that_are_gone_are_over_and_unknown_members_are_not_gone() {
+fn actor_ids_of_removed_members_are_retired_but_not_of_unknown_members() {
     let mut net = members(505, 4);
-    let gone = life(&net, 3, 10);
+    let gone = actor_of(&net, 3, 10);
     let later = Actor::new(900, 10);
     leave(&mut net, "n4");
     let mut shards = Shards::default();
@@ -213,9 +213,9 @@ fn lives_of_members_that_are_gone_are_over_and_unknown_members_are_not_gone() {
 }
 
 #[test]
-fn a_life_that_was_in_use_is_over_when_its_member_is_gone() {
+fn an_actor_id_that_was_in_use_is_retired_when_its_member_is_gone() {
     let mut net = members(507, 4);
-    let some = life(&net, 3, 10);
+    let some = actor_of(&net, 3, 10);
     let mut shards = Shards::in_use([some]);
     sees(&mut net, 0, &[some]);
     shards.run(&mut net, 10);
@@ -226,9 +226,9 @@ fn a_life_that_was_in_use_is_over_when_its_member_is_gone() {
 }
 
 #[test]
-fn a_life_that_was_in_use_is_over_once_its_member_says_so() {
+fn an_actor_id_that_was_in_use_is_retired_once_its_member_says_so() {
     let mut net = members(508, 3);
-    let some = life(&net, 2, 10);
+    let some = actor_of(&net, 2, 10);
     let mut shards = Shards::in_use([some]);
     sees(&mut net, 0, &[some]);
     shards.run(&mut net, 10);
@@ -241,11 +241,11 @@ fn a_life_that_was_in_use_is_over_once_its_member_says_so() {
 }
 
 #[test]
-fn strangers_list_nobody() {
+fn non_members_cannot_retire_actor_ids() {
     use ringdove::ring::NodeId;
     use ringdove::wire::control::ControlMessage;
     let mut net = members(506, 3);
-    let (some, other) = (life(&net, 1, 10), life(&net, 1, 11));
+    let (some, other) = (actor_of(&net, 1, 10), actor_of(&net, 1, 11));
     let mut shards = Shards { hints: BTreeSet::from([(2, some)]), ..Shards::default() };
     sees(&mut net, 0, &[some]);
     shards.run(&mut net, 10);
@@ -273,10 +273,10 @@ fn strangers_list_nobody() {
 }
 
 #[test]
-fn who_left_while_it_was_down_may_bring_back_what_only_it_has() {
+fn a_member_removed_while_down_may_bring_back_what_only_it_has() {
     for comes_back in [false, true] {
         let mut net = members(507, 4);
-        let old = life(&net, 3, 10);
+        let old = actor_of(&net, 3, 10);
         let mut shards = Shards::default();
         leave_dead(&mut net, 3);
         sees(&mut net, 0, &[old]);
@@ -284,7 +284,7 @@ fn who_left_while_it_was_down_may_bring_back_what_only_it_has() {
         assert_eq!(
             listed(&net, 0),
             BTreeSet::new(),
-            "writes of that life may be on its disk alone"
+            "writes of that actor may be on its disk alone"
         );
         let told =
             |net: &Net| net.machine(0).doctor().into_iter().any(|it| it.code == "left-while-down");

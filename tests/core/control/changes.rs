@@ -127,7 +127,7 @@ pub fn held(ring: &Ring, number: MemberNumber) -> usize {
 }
 
 #[test]
-fn whoever_is_asked_a_member_gives_all_away_and_leaves() {
+fn a_member_hands_over_everything_and_leaves_whichever_node_is_asked() {
     for asked in 0..5 {
         let mut net = five(30 + asked as u64);
         let changed = change(&mut net, asked, &[leave("n4", false)]).expect("decided");
@@ -172,7 +172,7 @@ fn a_dead_member_is_replaced_by_one_that_joined() {
 }
 
 #[test]
-fn rows_wait_while_changes_are_paused_and_go_back_when_they_are_given_up() {
+fn partitions_wait_while_paused_and_go_back_when_aborted() {
     let mut net = five(41);
     change(&mut net, 2, &[leave("n2", false)]).expect("decided");
     change(&mut net, 3, &[ProposedChange::Pause]).expect("decided");
@@ -236,7 +236,7 @@ fn two_of_five_leave_and_are_dead(seed: u64) -> Net {
 }
 
 #[test]
-fn nobody_is_advised_to_do_what_was_decided_or_to_undo_it() {
+fn advice_neither_repeats_nor_undoes_what_was_decided() {
     let net = two_of_five_leave_and_are_dead(56);
     let findings = net.machine(1).doctor();
     assert!(findings.iter().any(|finding| finding.code == "rebalancing-stuck"), "{findings:?}");
@@ -254,7 +254,7 @@ fn nobody_is_advised_to_do_what_was_decided_or_to_undo_it() {
 }
 
 #[test]
-fn who_leaves_and_keeps_hints_is_said_to_wait_for_their_delivery() {
+fn a_leaving_member_with_hints_is_said_to_wait_for_their_delivery() {
     let mut net = five(57);
     change(&mut net, 0, &[leave("n4", false)]).expect("decided");
     let at_rest = |at: &Partition| at.goal.is_none() && at.change.is_none() && at.former.is_empty();
@@ -342,9 +342,9 @@ fn reports_reach_a_leader_that_their_member_does_not() {
 }
 
 #[test]
-fn a_row_whose_owners_are_mostly_gone_for_good_goes_on_when_that_is_said() {
+fn a_partition_with_most_replicas_gone_goes_on_once_they_are_declared_lost() {
     let mut net = two_of_five_leave_and_are_dead(45);
-    assert!(!rests(ring(&net, 0)), "rows with two owners down wait");
+    assert!(!rests(ring(&net, 0)), "partitions with two replicas down wait");
     let findings = net.machine(1).doctor();
     let stuck = findings.iter().find(|finding| finding.code == "rebalancing-stuck");
     let stuck = stuck.unwrap_or_else(|| panic!("{findings:?}"));
@@ -360,7 +360,7 @@ fn a_row_whose_owners_are_mostly_gone_for_good_goes_on_when_that_is_said() {
 }
 
 #[test]
-fn a_majority_that_is_gone_for_good_is_gone_on_without() {
+fn the_rest_goes_on_without_a_majority_that_is_gone_for_good() {
     let mut net = five(46);
     [0, 1, 2].into_iter().for_each(|place| net.kill(place));
     net.run(20.0);
@@ -416,7 +416,7 @@ fn a_majority_that_is_gone_for_good_is_gone_on_without() {
 }
 
 #[test]
-fn who_joins_by_hand_owns_nothing_until_rows_are_planned_anew() {
+fn after_a_manual_join_a_member_has_nothing_until_a_rebalance() {
     let mut net = five(47);
     change(&mut net, 1, &[ProposedChange::Manual(true)]).expect("decided");
     let late = net.add(&[0, 1]);
@@ -495,7 +495,7 @@ fn to_abort_does_not_make_a_member_of_what_a_wiped_node_was() {
 /// A node that rejoined with a new ID may be told to leave before its old ID is removed. Even then
 /// an abort must not keep the old ID as a member.
 #[test]
-fn what_a_wiped_node_was_goes_before_who_it_became() {
+fn the_old_id_of_a_wiped_node_goes_before_its_new_one() {
     let mut net = five(51);
     let old = number(&net, "n5");
     net.wipe(4);
@@ -515,7 +515,7 @@ fn what_a_wiped_node_was_goes_before_who_it_became() {
 /// Of two members the older one breaks a tie. Without its disk nothing can be decided, and `doctor`
 /// names the remedy.
 #[test]
-fn two_members_go_on_when_the_older_one_is_somebody_new() {
+fn two_members_go_on_when_the_older_one_has_a_new_id() {
     for wiped in [true, false] {
         let mut net = Net::cluster(58, 2);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -550,7 +550,7 @@ fn two_members_go_on_when_the_older_one_is_somebody_new() {
 /// Whichever nodes join, leave, die and return, a node that has done its due work is idle for a
 /// moment. The simulated network fails the test if a node always has a timer due.
 #[test]
-fn nobody_is_always_due_whoever_comes_and_goes() {
+fn no_node_spins_while_members_come_and_go() {
     let mut left = 0;
     for seed in 0..2 {
         let mut net = five(50 + seed);

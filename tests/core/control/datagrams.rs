@@ -421,7 +421,7 @@ proptest! {
 
 /// Malformed datagrams at any stage leave the machine as it would be without them.
 #[test]
-fn strange_datagrams_stop_nobody() {
+fn malformed_datagrams_stop_no_node() {
     let mut random = ChaCha8Rng::seed_from_u64(16);
     let mut net = Net::empty(16);
     net.add_all(3, &[0, 1, 2]);
@@ -538,7 +538,7 @@ fn nothing_is_sent_before_the_boot_counter_is_on_the_disk() {
 /// Only the leader admits new nodes, so a waiting one asks the last leader that was named, not
 /// earlier ones.
 #[test]
-fn who_waits_to_join_asks_the_last_leader_that_was_named() {
+fn a_joining_node_asks_the_last_leader_that_was_named() {
     let config = ControlConfig {
         name: "n1".to_owned(),
         advertise: addr(0),

@@ -111,7 +111,7 @@ fn on_a_fast_network_relays_are_asked_sooner() {
 /// A node in poor local health probes more slowly for a while: after others suspected it, and after
 /// a pause.
 #[test]
-fn who_has_troubles_takes_its_time() {
+fn a_node_in_poor_local_health_probes_more_slowly() {
     for paused in [false, true] {
         let count = 40;
         let mut net = Net::members(11, count, count);
@@ -138,7 +138,7 @@ fn who_has_troubles_takes_its_time() {
 /// A node that receives nothing suspects itself first. It declares no member down, and does not
 /// disturb others.
 #[test]
-fn a_deaf_node_condemns_nobody() {
+fn a_node_that_receives_nothing_declares_no_member_down() {
     let count = 10;
     let mut net = Net::members(12, count, count);
     assert!(net.run_slices(5.0, all_up));
@@ -163,7 +163,7 @@ fn a_deaf_node_condemns_nobody() {
 /// Trap 15. In small clusters every member probes all others in turn, so none is left out by
 /// chance.
 #[test]
-fn small_clusters_probe_everybody() {
+fn small_clusters_probe_every_member() {
     for count in 2..=6 {
         let mut net = Net::members(count as u64, count, count);
         assert!(net.run_slices(5.0, all_up));

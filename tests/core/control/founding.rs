@@ -55,13 +55,13 @@ fn a_node_that_never_had_others_waits_for_its_disk_alone() {
 }
 
 #[test]
-fn who_is_missing_is_named_and_time_alone_changes_nothing() {
+fn missing_founders_are_named_and_time_alone_changes_nothing() {
     let mut net = Net::empty(2);
     net.add_all(3, &[0, 1, 2]);
     net.start(0);
     net.start(1);
     net.run(3600.0);
-    assert!(net.nodes.iter().all(|node| node.view.is_none()), "nobody promotes itself");
+    assert!(net.nodes.iter().all(|node| node.view.is_none()), "no node promotes itself");
     assert_eq!(net.waiting(0), "waiting for 10.0.0.3:7400 (no answer yet)");
     let joining = net.machine(0).members();
     assert_eq!(joining.len(), 2);
@@ -113,7 +113,7 @@ fn other_settings_block_founding_and_are_named() {
 }
 
 #[test]
-fn who_is_not_listed_does_not_found() {
+fn an_unlisted_node_does_not_found() {
     let mut net = Net::empty(6);
     net.add_all(2, &[0, 1]);
     let outsider = net.add(&[0, 1]);
@@ -162,7 +162,7 @@ fn one_name_for_several_nodes_founds_nothing() {
 /// A vote in flight still counts when it arrives, so its voter must not have a new node ID by then.
 /// The voter first withholds the vote for longer than any answer counts.
 #[test]
-fn nobody_gives_way_while_its_vote_may_still_count() {
+fn no_node_takes_a_new_id_while_its_vote_may_still_count() {
     let mut counted_late = 0;
     for seed in 0..60 {
         let mut net = Net::empty(seed);
@@ -190,7 +190,7 @@ fn nobody_gives_way_while_its_vote_may_still_count() {
 /// A node that knows all votes is slow to save the ring. The others hear of the ring before they
 /// withdraw their votes.
 #[test]
-fn a_slow_disk_makes_nobody_give_way() {
+fn a_slow_disk_makes_no_node_take_a_new_id() {
     let mut slow = 0;
     for seed in histories::some_of(0..40) {
         let mut net = Net::cluster(seed, 3);

@@ -72,7 +72,7 @@ pub fn downs(net: &Net, place: usize) -> usize {
 }
 
 #[test]
-fn everybody_learns_everything_and_then_it_is_quiet() {
+fn every_member_learns_everything_and_then_gossip_is_quiet() {
     let many = if crate::histories::all() { 100 } else { 30 };
     for count in [2, 3, 7, 10, many] {
         let mut net = Net::members(count as u64, count, count);
@@ -201,7 +201,7 @@ fn quiesce() {
         }
         net.run(0.1);
     }
-    assert!(net.run_slices(10.0, all_up), "everybody refuted");
+    assert!(net.run_slices(10.0, all_up), "every member refuted");
     net.run(5.0);
     // Repeated old claims are not passed on.
     let (start, before) = (net.now, net.sent.0);
@@ -307,7 +307,7 @@ fn members_behind_translated_addresses_learn_everything() {
 
 /// Packet loss alone gets no node declared down.
 #[test]
-fn loss_is_no_death() {
+fn packet_loss_gets_no_member_declared_down() {
     for (loss, most) in [(0.1, 8), (0.3, usize::MAX)] {
         let count = 20;
         let mut net = Net::members(6, count, count);

@@ -25,7 +25,7 @@ fn leader(net: &Net) -> usize {
     };
     let view = net.nodes.iter().find_map(|node| node.view.as_ref()).expect("a cluster");
     let members = view.ring.members.iter().filter(oldest);
-    let first = members.min_by_key(|member| (member.since, member.number)).expect("somebody runs");
+    let first = members.min_by_key(|member| (member.since, member.number)).expect("a member runs");
     let is_first =
         |node: &super::net::Node| node.machine.as_ref().is_some_and(|one| one.id() == first.id);
     net.nodes.iter().position(is_first).expect("it runs")
@@ -75,7 +75,7 @@ fn many_join_at_once_and_a_lone_node_grows() {
 }
 
 #[test]
-fn nobody_joins_without_a_majority_and_status_says_so() {
+fn no_node_joins_without_a_majority_and_status_says_so() {
     let mut net = Net::cluster(3, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let left = leader(&net);
@@ -86,8 +86,8 @@ fn nobody_joins_without_a_majority_and_status_says_so() {
     assert!(net.nodes[late].view.is_none());
     assert!(net.waiting(late).contains("ready to join cluster"), "{}", net.waiting(late));
     let sentences = net.machine(left).status_part().sentences;
-    let nobody = |line: &String| line.contains("No leader") && line.contains("too few members");
-    assert!(sentences.iter().any(nobody), "{sentences:?}");
+    let no_leader = |line: &String| line.contains("No leader") && line.contains("too few members");
+    assert!(sentences.iter().any(no_leader), "{sentences:?}");
     let back = (0..3).find(|place| *place != left).expect("another");
     net.start(back);
     assert!(net.run_until(seconds(30.0), |net| agree(net, &[left, back, late], 4)));
@@ -95,7 +95,7 @@ fn nobody_joins_without_a_majority_and_status_says_so() {
 
 /// A node that told one cluster that it is ready joins no other, whatever its seeds say now.
 #[test]
-fn who_is_bound_stays_bound() {
+fn a_node_that_is_bound_to_a_cluster_stays_bound() {
     let mut net = Net::cluster(4, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let other = net.add(&[]);
@@ -148,7 +148,7 @@ fn a_join_survives_the_loss_of_leaders() {
 /// The leader takes partitions from step to step as members report; its successor goes on where it
 /// stopped.
 #[test]
-fn rows_go_to_a_newcomer_as_members_report() {
+fn partitions_go_to_a_newcomer_as_members_report() {
     let mut net = Net::cluster(6, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let late = net.add(&[0, 1, 2]);
@@ -172,7 +172,7 @@ fn rows_go_to_a_newcomer_as_members_report() {
             _ => {}
         }
     }
-    assert!(done(&net), "rows do not come to rest");
+    assert!(done(&net), "partitions do not come to rest");
     assert!(net.run_until(seconds(20.0), |net| agree(net, &[0, 1, 2, 3], 4)));
     let ring = &net.nodes[0].view.as_ref().expect("a member").ring;
     let number = ring.member_by_id(net.machine(late).id()).expect("a member").number;
@@ -186,7 +186,7 @@ fn rows_go_to_a_newcomer_as_members_report() {
 
 /// Nodes that join within a moment of each other enter with one ring, so that data moves once.
 #[test]
-fn who_comes_together_is_taken_in_together() {
+fn nodes_that_start_together_are_admitted_together() {
     let mut net = Net::cluster(8, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     net.run(3.0);
@@ -203,7 +203,7 @@ fn who_comes_together_is_taken_in_together() {
 
 /// A new member hears of all others along with the ring.
 #[test]
-fn who_joins_knows_everybody_after_one_round_trip() {
+fn a_new_member_knows_all_members_after_one_round_trip() {
     let count = if histories::all() { 40 } else { 15 };
     let mut net = Net::cluster(9, count);
     assert!(net.run_until(seconds(20.0), Net::settled));
@@ -238,7 +238,7 @@ fn without(net: &Net, leaver: usize) -> Ring {
 
 /// A node no longer in the ring serves nothing, and stays up until others can do without it.
 #[test]
-fn who_is_left_out_says_when_it_may_go() {
+fn a_removed_member_says_when_it_may_go() {
     let mut net = Net::cluster(5, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let leaver = 2;
@@ -268,7 +268,7 @@ fn who_is_left_out_says_when_it_may_go() {
 /// A node that was removed from the ring while it was stopped or cut off learns this from any node
 /// it contacts, and names the remedy. With its data it can rejoin under a new node ID.
 #[test]
-fn who_was_taken_out_while_away_is_told() {
+fn a_member_that_was_removed_while_down_is_told() {
     for cut_off in [false, true] {
         let mut net = Net::cluster(7, 5);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -310,7 +310,7 @@ fn who_was_taken_out_while_away_is_told() {
 /// The ring of the remaining node names one member, like that of a lone node. Only the node that
 /// left must rejoin.
 #[test]
-fn who_left_a_cluster_of_two_has_others_to_join() {
+fn a_node_that_left_a_cluster_of_two_has_others_to_join() {
     let mut net = Net::cluster(8, 2);
     assert!(net.run_until(seconds(10.0), Net::settled));
     change(&mut net, 0, &[leave("n2", false)]).expect("both vote");
@@ -342,7 +342,7 @@ fn a_crowd_joins_at_once() {
 /// A joining node follows the first answer. If another seed leads to a different cluster, it must
 /// report that error.
 #[test]
-fn who_joins_says_when_a_seed_is_in_another_cluster() {
+fn a_joining_node_says_when_a_seed_is_in_another_cluster() {
     let mut net = Net::cluster(15, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let other = net.add(&[]);

@@ -72,7 +72,7 @@ fn a_link_that_works_one_way_only_does_not_count() {
 }
 
 #[test]
-fn a_paused_node_accuses_nobody() {
+fn a_paused_node_suspects_no_member() {
     for seed in histories::some_of(0..30) {
         let mut net = Net::cluster(seed, 5);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -92,7 +92,7 @@ fn a_paused_node_accuses_nobody() {
 }
 
 #[test]
-fn loss_of_a_tenth_flaps_nobody() {
+fn loss_of_a_tenth_makes_no_member_flap() {
     let mut net = Net::cluster(10, 5);
     assert!(net.run_until(seconds(10.0), Net::settled));
     net.weather.loss = 0.1;
@@ -131,7 +131,7 @@ fn splits_heal() {
 
 /// Every node marks the leader, or says that there is none.
 #[test]
-fn nobody_is_marked_as_leader_while_nobody_leads() {
+fn no_member_is_marked_as_leader_while_none_leads() {
     let marked = |net: &Net, place: usize| {
         let lines = net.machine(place).members();
         lines.into_iter().find(|line| line.leader).map(|line| line.name)
@@ -285,7 +285,7 @@ fn a_copied_directory_is_noticed() {
         let noticed = |net: &Net, node: usize| {
             net.machine(node).ignored().get(&Ignored::Doubled).is_some_and(|count| *count > 0)
         };
-        assert!(noticed(&net, 0) && noticed(&net, 1), "{before} lives before");
+        assert!(noticed(&net, 0) && noticed(&net, 1), "{before} boots before");
         // The status says so while both run.
         let told = |net: &Net| {
             let sentences = net.machine(0).status_part().sentences;
@@ -358,7 +358,7 @@ fn a_heartbeat_counts_once_and_in_its_time() {
         net.step(0, Event::Datagram(addr(1), ack));
         net.run(0.2);
     }
-    assert!(net.settled(), "what was said once keeps nobody alive");
+    assert!(net.settled(), "what was said once keeps no member alive");
     assert_eq!(net.machine(0).claim(silent).map(|claim| claim.state), Some(MemberState::Down));
     // Datagrams to another node do not count.
     let head = GossipHeader { to: NodeId(5), ..beat.head };
@@ -416,7 +416,7 @@ fn a_killed_member_is_never_said_to_answer() {
 }
 
 #[test]
-fn who_takes_no_writes_is_not_healthy_to_anybody() {
+fn a_read_only_member_is_unhealthy_in_every_view() {
     let mut net = Net::cluster(21, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     for (disk, why) in [(DiskState::Full, "disk full"), (DiskState::Failed, "disk failed")] {
@@ -464,7 +464,7 @@ fn status_promises_no_writes_that_full_disks_refuse() {
 }
 
 #[test]
-fn a_full_disk_does_not_hide_that_owners_are_missing() {
+fn a_full_disk_does_not_hide_that_replicas_are_missing() {
     let mut net = Net::members(23, 3, 0);
     let mut ring = net.watch.given.clone().expect("given");
     ring.partitions[0].row.pop();
@@ -488,7 +488,7 @@ fn a_full_disk_does_not_hide_that_owners_are_missing() {
 /// The fourth member has replaced the first, and must still pull from two of the three earlier
 /// replicas.
 #[test]
-fn who_settles_in_a_row_counts_only_if_enough_owners_before_live() {
+fn a_settling_replica_counts_only_if_enough_former_replicas_are_up() {
     let mut net = Net::members(25, 5, 0);
     let mut ring = net.watch.given.clone().expect("given");
     let [first, second, third, fourth] = [1, 2, 3, 4].map(MemberNumber);
@@ -511,14 +511,14 @@ fn who_settles_in_a_row_counts_only_if_enough_owners_before_live() {
     assert_eq!(is(&net), ("healthy".to_owned(), 1));
     net.kill(0);
     net.run(20.0);
-    assert_eq!(is(&net), ("healthy".to_owned(), 0), "one more, and two owners do not count");
+    assert_eq!(is(&net), ("healthy".to_owned(), 0), "one more, and two replicas do not count");
     net.kill(2);
     net.run(20.0);
     assert_eq!(is(&net), ("unavailable".to_owned(), 0));
 }
 
 #[test]
-fn owners_that_share_a_zone_are_told_of_where_zones_are_named() {
+fn replicas_that_share_a_zone_are_reported_where_zones_are_named() {
     for (zones, told) in [
         (["", "", "", ""], None),
         (["a", "", "", ""], None),
@@ -585,7 +585,7 @@ fn a_disk_that_went_back_is_noticed() {
 /// Trap 9. A copy of the directory, made between two boots, reaches the same boot number again.
 /// Nodes that heard the earlier boot say so.
 #[test]
-fn a_copy_that_comes_to_the_same_life_is_told() {
+fn a_copy_that_reaches_the_same_boot_counter_is_told() {
     let mut net = Net::cluster(22, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     net.kill(2);
@@ -604,7 +604,7 @@ fn a_copy_that_comes_to_the_same_life_is_told() {
 /// Trap 9. A running node that others believe to have stopped reports that, and is back after a
 /// restart. A run that has ended never comes back, whatever is said about it or by it.
 #[test]
-fn who_is_said_to_have_stopped_is_back_with_its_next_life() {
+fn a_node_that_is_said_to_have_stopped_is_back_after_a_restart() {
     let mut net = Net::members(21, 5, 5);
     assert!(net.run_slices(5.0, all_up));
     let boot = net.nodes[1].disk.boot;

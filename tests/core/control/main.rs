@@ -41,7 +41,7 @@
 
 mod actor_gc;
 mod apart;
-mod asking;
+mod change_requests;
 mod changes;
 mod datagrams;
 mod detector;

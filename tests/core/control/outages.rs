@@ -32,7 +32,7 @@ fn goes_down(net: &mut Net, place: usize) {
 }
 
 #[test]
-fn who_joins_while_two_of_five_are_down_gets_what_can_move() {
+fn a_node_that_joins_while_two_of_five_are_down_gets_what_can_move() {
     let mut net = five(70);
     [3, 4].into_iter().for_each(|place| goes_down(&mut net, place));
     let late = net.add(&[0, 1]);
@@ -46,7 +46,7 @@ fn who_joins_while_two_of_five_are_down_gets_what_can_move() {
     let stuck = |at: &Partition| down.iter().all(|number| at.row.contains(number));
     let replica_sets = &ring(&net, 0).partitions;
     assert!(replica_sets.iter().filter(|at| !is_there(at)).count() >= Limits::default().copies);
-    assert!(replica_sets.iter().all(|at| is_there(at) || stuck(at)), "who can move has moved");
+    assert!(replica_sets.iter().all(|at| is_there(at) || stuck(at)), "what can move has moved");
     // `doctor` names the wait and a remedy.
     let findings = net.machine(1).doctor();
     let told = findings.iter().find(|it| it.what.contains("n6 must reach 2 replicas"));
@@ -88,7 +88,7 @@ fn a_member_leaves_or_is_replaced_while_another_is_down() {
 }
 
 #[test]
-fn who_was_down_gets_its_share_when_rows_are_planned_anew() {
+fn a_member_that_was_down_gets_its_share_at_the_next_rebalance() {
     let mut net = five(72);
     goes_down(&mut net, 4);
     change(&mut net, 0, &[leave("n4", false)]).expect("decided");
@@ -110,7 +110,7 @@ fn who_was_down_gets_its_share_when_rows_are_planned_anew() {
 }
 
 #[test]
-fn rows_go_elsewhere_when_who_was_to_own_them_stays_down() {
+fn partitions_go_elsewhere_when_their_new_replica_stays_down() {
     let mut net = five(73);
     change(&mut net, 0, &[leave("n4", false)]).expect("decided");
     let comes = |ring: &Ring, number: MemberNumber| {
@@ -136,7 +136,7 @@ fn has_left(ring: &Ring, name: &str) -> bool {
 }
 
 #[test]
-fn a_member_leaves_when_only_who_is_down_could_have_its_seats() {
+fn a_member_leaves_when_only_a_down_member_could_take_its_partitions() {
     let mut net = Net::cluster(74, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     goes_down(&mut net, 3);
@@ -150,7 +150,7 @@ fn a_member_leaves_when_only_who_is_down_could_have_its_seats() {
 }
 
 #[test]
-fn who_dies_as_it_settles_keeps_nobody_from_leaving() {
+fn a_replica_that_dies_while_settling_keeps_no_member_from_leaving() {
     for count in [4, 5] {
         let mut net = Net::cluster(75, count);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -169,7 +169,7 @@ fn who_dies_as_it_settles_keeps_nobody_from_leaving() {
 }
 
 #[test]
-fn who_left_while_down_is_given_up_by_its_id() {
+fn a_member_that_left_while_down_is_given_up_by_its_id() {
     let mut net = Net::cluster(76, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     goes_down(&mut net, 3);
@@ -201,7 +201,7 @@ fn who_left_while_down_is_given_up_by_its_id() {
 
 /// The last two replicas stay where they are when no other node can take them.
 #[test]
-fn who_leaves_keeps_its_copies_while_too_few_others_have_them() {
+fn a_leaving_member_keeps_its_copies_while_too_few_others_have_them() {
     let mut net = five(77);
     [3, 4].into_iter().for_each(|place| goes_down(&mut net, place));
     change(&mut net, 0, &[leave("n2", false), leave("n3", false)]).expect("decided");
@@ -209,7 +209,7 @@ fn who_leaves_keeps_its_copies_while_too_few_others_have_them() {
         shards_report(&mut net);
         net.run(0.5);
         let least = ring(&net, 0).partitions.iter().map(|at| at.row.len()).min();
-        assert!(least >= Some(2), "a row of {least:?}");
+        assert!(least >= Some(2), "a replica set of {least:?}");
     }
     let findings = net.machine(0).doctor();
     let told = findings.iter().any(|it| it.what.contains("cannot start rebalancing: n5"));
@@ -223,7 +223,7 @@ fn who_leaves_keeps_its_copies_while_too_few_others_have_them() {
 
 /// A member that was never heard from does not count as new for ever.
 #[test]
-fn rows_go_elsewhere_when_who_was_to_own_them_was_never_heard() {
+fn partitions_go_elsewhere_when_their_new_replica_was_never_heard_from() {
     let mut net = five(78);
     change(&mut net, 0, &[leave("n4", false)]).expect("decided");
     (0..5).for_each(|place| net.kill(place));
@@ -235,7 +235,7 @@ fn rows_go_elsewhere_when_who_was_to_own_them_was_never_heard() {
 
 /// A leaving member stays while its vote is needed, and does not block other changes.
 #[test]
-fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
+fn a_leaving_member_stays_while_the_quorum_needs_it() {
     // The oldest member is one of those that go down: without it half of the members decide
     // nothing.
     let founded = |seed| {
@@ -272,7 +272,7 @@ fn who_leaves_stays_as_long_as_nothing_could_be_decided_without_it() {
 
 /// Two of three leaving members may go, and the third once its vote is no longer needed.
 #[test]
-fn of_those_who_leave_as_many_go_as_are_not_needed() {
+fn as_many_leaving_members_go_as_the_quorum_can_spare() {
     let mut net = Net::cluster(80, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");
@@ -302,7 +302,7 @@ fn of_those_who_leave_as_many_go_as_are_not_needed() {
 
 /// A report that a leaving member has no hints left is void once an abort has kept that member.
 #[test]
-fn who_heard_long_ago_that_a_member_may_go_lets_it_stay() {
+fn an_old_report_does_not_remove_a_member_that_an_abort_kept() {
     let mut net = five(81);
     change(&mut net, 0, &[leave("n5", false)]).expect("decided");
     let (leaver, delivered) = (number(&net, "n5"), |it: &Report| it.stage == Stage::Delivered);
@@ -357,7 +357,7 @@ fn advice(net: &Net) -> Vec<String> {
 /// replace it until an operator declares one of them lost. `doctor` says so, and its advice
 /// resolves the problem.
 #[test]
-fn who_follows_the_doctor_gets_out_when_two_owners_of_a_row_are_wiped() {
+fn following_the_doctor_helps_when_two_replicas_of_a_partition_are_wiped() {
     let mut net = three_of_five_settle(84);
     for wiped in [2, 3] {
         net.wipe(wiped);
@@ -386,7 +386,7 @@ fn who_follows_the_doctor_gets_out_when_two_owners_of_a_row_are_wiped() {
 /// A new replica lost its disk before it had settled, and another replica is only stopped. Starting
 /// that one is enough.
 #[test]
-fn who_is_only_stopped_is_to_be_started_though_another_owner_is_wiped() {
+fn a_stopped_replica_is_to_be_started_though_another_is_wiped() {
     let mut net = three_of_five_settle(85);
     net.kill(2);
     net.wipe(3);

@@ -11,7 +11,7 @@ fn leave(member: &str) -> ProposedChange {
 }
 
 #[test]
-fn a_plan_shows_who_would_hold_how_much_and_changes_nothing() {
+fn a_plan_shows_each_members_share_and_changes_nothing() {
     let mut net = Net::cluster(1, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let before = net.ring_of(0);
@@ -29,7 +29,7 @@ fn a_plan_shows_who_would_hold_how_much_and_changes_nothing() {
 }
 
 #[test]
-fn members_that_are_down_put_rows_at_risk_and_send_nothing() {
+fn members_that_are_down_put_partitions_at_risk_and_send_nothing() {
     let mut net = Net::cluster(2, 4);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let names: Vec<String> = net.machine(0).members().into_iter().map(|line| line.name).collect();
@@ -39,7 +39,7 @@ fn members_that_are_down_put_rows_at_risk_and_send_nothing() {
     assert!(net.run_until(seconds(60.0), down));
     let plan = net.machine(0).plan_shown(&[leave(&gone)]).expect("a plan");
     assert!(plan.links.iter().all(|link| link.from != gone && link.to != gone), "{plan:?}");
-    assert!(plan.rows > 0 && plan.rows_at_risk == plan.rows, "each has one of three owners down");
+    assert!(plan.rows > 0 && plan.rows_at_risk == plan.rows, "each has one of three replicas down");
     let left = plan.members.iter().find(|member| member.name == gone).expect("listed");
     assert_eq!((left.fate.as_str(), left.slots_after), ("leaves", 0));
     let all: Vec<ProposedChange> = names.iter().map(|name| leave(name)).collect();
@@ -65,7 +65,7 @@ fn owned(net: &Net, place: usize) -> Vec<(String, u32, u32)> {
 }
 
 #[test]
-fn who_has_more_weight_should_own_more() {
+fn a_member_with_more_weight_should_hold_more() {
     let mut net = five(60);
     change(&mut net, 0, &[ProposedChange::Weight { member: "n1".to_owned(), weight: 2 }])
         .expect("decided");
@@ -99,7 +99,7 @@ fn a_member_is_called_what_it_was_started_as_last() {
     assert!(net.run_until(seconds(20.0), called("n4")));
     let weigh = |name: &str, weight| ProposedChange::Weight { member: name.to_owned(), weight };
     assert!(net.machine(1).plan_shown(&[weigh("hal", 2)]).is_ok());
-    let why = net.machine(1).plan_shown(&[weigh("n5", 2)]).expect_err("nobody is called so");
+    let why = net.machine(1).plan_shown(&[weigh("n5", 2)]).expect_err("no member has that name");
     assert!(why.contains("no member is named n5"), "{why}");
     change(&mut net, 1, &[weigh("hal", 2), weigh("n4", 3)]).expect("decided");
     let weights = |place: usize| {
@@ -117,7 +117,7 @@ fn a_member_is_called_what_it_was_started_as_last() {
 }
 
 #[test]
-fn who_joins_while_joins_are_manual_is_shown_to_own_nothing() {
+fn after_a_manual_join_a_member_is_shown_to_hold_nothing() {
     let mut net = five(61);
     assert!(!net.machine(0).ring_shown().manual);
     change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");
@@ -155,13 +155,13 @@ fn copied(net: &mut Net, place: usize) -> u32 {
             while old.peek().is_some_and(|old| old.first + old.slots <= at.first) {
                 old.next();
             }
-            let old = &old.peek().expect("all slots have a row").owners;
+            let old = &old.peek().expect("all slots have a replica set").owners;
             let new = at.owners.iter().filter(|replica| !old.contains(replica)).count();
             copied += new as u32 * u32::from(at.slots);
         }
         before = now;
     }
-    panic!("rows do not come to rest: {:?}", net.machine(place).doctor());
+    panic!("partitions do not come to rest: {:?}", net.machine(place).doctor());
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn a_suspicion_does_not_ripen_in_a_pause() {
 /// Trap 7, pauses: a suspicion that had almost timed out before a pause takes no effect right after
 /// it. The node first reads what was sent meanwhile.
 #[test]
-fn nobody_is_condemned_right_after_a_pause() {
+fn no_member_is_declared_down_right_after_a_pause() {
     let (count, suspect) = (10, 5);
     let begin = || {
         let mut net = Net::members(7, count, count);
@@ -177,7 +177,7 @@ fn nobody_is_condemned_right_after_a_pause() {
         net.machine(0).claim(number(suspect)).is_some_and(|claim| claim.state == MemberState::Down)
     };
     let mut net = begin();
-    assert!(net.run_until(seconds(300.0), is_down), "who is not refuted is down");
+    assert!(net.run_until(seconds(300.0), is_down), "a suspect that does not refute is down");
     let ripe = net.now;
     // Repeat the run, with a pause just before the timeout.
     let mut net = begin();
@@ -311,7 +311,7 @@ fn hot_soft_state() {
 
 /// A clean stop is announced: others see it at once, without probes.
 #[test]
-fn who_stops_in_order_is_missed_at_once() {
+fn a_clean_shutdown_is_noticed_at_once() {
     for (count, within) in [(2, 0.1), (3, 0.1), (10, 0.3), (60, 1.0)] {
         for loss in [0.0, 0.2] {
             let mut net = Net::members(count as u64, count, count);

@@ -29,7 +29,7 @@ fn oldest(net: &Net) -> usize {
 }
 
 #[test]
-fn who_may_have_forgotten_votes_gives_none_and_is_not_counted() {
+fn a_member_that_may_have_forgotten_votes_gives_none_and_is_not_counted() {
     let mut net = Net::cluster(60, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let stays = oldest(&net);
@@ -66,7 +66,7 @@ fn who_may_have_forgotten_votes_gives_none_and_is_not_counted() {
 
 /// The older of two decides. If it must rejoin, `force-epoch` is needed.
 #[test]
-fn who_may_have_forgotten_votes_is_told_how_to_come_back() {
+fn a_member_that_may_have_forgotten_votes_is_told_how_to_come_back() {
     for older in [false, true] {
         let mut net = Net::cluster(66, 2);
         assert!(net.run_until(seconds(10.0), Net::settled));
@@ -120,7 +120,7 @@ fn a_ring_that_a_disk_refused_is_written_once_it_takes_it() {
 }
 
 #[test]
-fn who_cannot_write_at_its_start_says_what_it_waits_for() {
+fn a_node_that_cannot_write_at_its_start_says_what_it_waits_for() {
     let mut net = Net::empty(65);
     net.add(&[]);
     net.nodes[0].full = true;
@@ -134,7 +134,7 @@ fn who_cannot_write_at_its_start_says_what_it_waits_for() {
 }
 
 #[test]
-fn who_asks_a_node_whose_disk_refuses_the_ring_hears_that_it_is_decided() {
+fn a_client_of_a_node_whose_disk_refuses_the_ring_hears_that_it_is_decided() {
     let mut net = five(64);
     let full = (oldest(&net) + 1) % 5;
     net.nodes[full].full = true;

@@ -105,7 +105,7 @@ fn clean(shape: Shape, seeds: std::ops::Range<u64>) -> Outcomes {
 }
 
 #[test]
-fn quorum_reads_are_right_in_rows_of_any_length() {
+fn quorum_reads_are_right_in_replica_sets_of_any_size() {
     let shapes = [quorum(1, 3), quorum(2, 3), quorum(3, 4), quorum(2, 4), quorum(3, 5)];
     let mut all = Outcomes::default();
     shapes.into_iter().for_each(|shape| all.add(&clean(shape, 0..500)));

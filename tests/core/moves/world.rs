@@ -205,12 +205,12 @@ impl World {
             560..600 => self.hear(),
             600..780 => self.pull(),
             780..810 => {
-                let node = self.anybody();
+                let node = self.any_node();
                 self.nodes[usize::from(node)].up = self.rng.random_bool(self.temper.wakes);
             }
             810..930 => self.lead(),
             930..945 => {
-                let name = self.anybody();
+                let name = self.any_node();
                 self.backups.push((name, self.nodes[usize::from(name)].clone()));
             }
             945..950 => self.roll_back(),
@@ -220,7 +220,7 @@ impl World {
     }
 
     /// A node that has not gone for good.
-    fn anybody(&mut self) -> Name {
+    fn any_node(&mut self) -> Name {
         let names: Vec<Name> =
             (0..self.nodes.len() as Name).filter(|name| !self.gone.has(*name)).collect();
         *names.choose(&mut self.rng).expect("more nodes than can go")
@@ -366,7 +366,7 @@ impl World {
     // How nodes hear of new sets.
 
     fn hear(&mut self) {
-        let (name, latest) = (self.anybody(), self.latest());
+        let (name, latest) = (self.any_node(), self.latest());
         if !self.rng.random_bool(self.temper.tells) {
             return;
         }
@@ -449,7 +449,7 @@ impl World {
         let spare: Vec<Name> = (0..self.nodes.len() as Name)
             .filter(|name| !self.gone.has(*name) && !replica_set.replicas.has(*name))
             .collect();
-        let spare = *spare.choose(&mut self.rng).expect("more nodes than seats");
+        let spare = *spare.choose(&mut self.rng).expect("more nodes than replicas");
         let next = match &replica_set.step {
             Step::Whole => self.start(&replica_set, spare),
             Step::Prepare { incoming, outgoing } => self.switch(&replica_set, *incoming, *outgoing),
@@ -564,7 +564,7 @@ impl World {
 
     /// A node outside the set drops its copy once the set is whole and a replica covers it.
     fn drop_copy(&mut self) {
-        let name = self.anybody();
+        let name = self.any_node();
         let Some(node) = self.node(name).cloned() else { return };
         let replica_set = &self.replica_sets[node.epoch];
         if replica_set.replicas.has(name)
@@ -621,7 +621,7 @@ impl World {
     /// Lets a node that kept its name with an old disk pull from another replica. It counts again
     /// once it has pulled from enough.
     fn vouch(&mut self) {
-        let name = self.anybody();
+        let name = self.any_node();
         let Some(node) = self.node(name).cloned() else { return };
         let replicas = self.replica_sets[node.epoch].replicas;
         let others: Vec<Name> = replicas.without(name).names().collect();

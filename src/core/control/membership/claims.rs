@@ -106,9 +106,9 @@ impl Membership {
         match claim.state {
             MemberState::Alive => {
                 // Doubts about the process before a restart say nothing about the new one.
-                let another_run_id = before.is_none_or(|before| before.boot < claim.boot);
+                let restarted = before.is_none_or(|before| before.boot < claim.boot);
                 if let Some(known) = self.others.get_mut(&of)
-                    && another_run_id
+                    && restarted
                 {
                     (known.doubted, known.unreachable) = (false, false);
                 }
@@ -299,13 +299,13 @@ mod tests {
         }
 
         #[test]
-        fn run_ids_and_refutations_win(a in claim(), b in claim()) {
+        fn restarts_and_refutations_win(a in claim(), b in claim()) {
             prop_assert!(a < Claim::alive(a.boot + 1, 0), "a restart beats whatever was said before");
             if a.state != MemberState::Left {
-                prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same life refutes");
+                prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same run refutes");
             }
             if a.state == MemberState::Left && b.state != MemberState::Left && b.boot == a.boot {
-                prop_assert!(b < a, "who left has left, for this life");
+                prop_assert!(b < a, "a run that has left stays left");
             }
         }
     }

@@ -314,7 +314,7 @@ impl Membership {
             self.ahead = Some(from);
         }
         let forked = self.forked(head.epoch, head.ring);
-        let known = self.others.get_mut(&from).expect("who has a number is known");
+        let known = self.others.get_mut(&from).expect("every member with a number is known");
         if let Err(why) = known.admits(head, now) {
             // Tell the outdated process about the later boot, so that it notices its old disk.
             if head.boot < known.boot && known.next_correction <= now {

@@ -172,9 +172,9 @@ impl RemoteMember {
                 self.process.is_some() && now > self.restarted_at + MAX_DATAGRAM_DELAY;
             return Err(if self.duplicated { Ignored::Doubled } else { Ignored::Stale });
         }
-        let run_id = (head.boot, head.run_id);
+        let process = (head.boot, head.run_id);
         match self.process {
-            Some(known) if known == run_id => {}
+            Some(known) if known == process => {}
             // Two processes with one boot counter were started from copies of one directory.
             Some(known) if known.0 == head.boot => {
                 self.duplicated = true;
@@ -183,7 +183,7 @@ impl RemoteMember {
             Some(_) | None => {
                 // A new process numbers its probes from the start, and its logs must be checked
                 // again.
-                (self.process, self.restarted_at) = (Some(run_id), now);
+                (self.process, self.restarted_at) = (Some(process), now);
                 self.their_seq = 0;
                 (self.duplicated, self.rolled_back, self.log_compared) = (false, false, false);
             }
@@ -197,7 +197,7 @@ impl RemoteMember {
     pub fn note_boot(&mut self, boot: u64, now: Now) {
         if self.boot < boot {
             self.boot = boot;
-            if self.process.is_some_and(|run_id| run_id.0 < boot) {
+            if self.process.is_some_and(|(known, _)| known < boot) {
                 self.restarted_at = now;
             }
         }

@@ -180,7 +180,7 @@ fn rings_are_compared_when_something_has_changed() {
         let essentials = Some(crate::wire::gossip::ContactInfo { stamp, addr, shards: 4 });
         News { contact: essentials, ..alive(of) }
     };
-    assert_eq!(told(&mut members), [], "nobody is up");
+    assert_eq!(told(&mut members), [], "no member is up");
     let first = ring(1, [1, 2, 4]).hash();
     let next = ring(2, [1, 2, 4]).hash();
     say(&mut members, 2, 1, vec![alive(2)], &mut Vec::new());

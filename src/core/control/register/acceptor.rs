@@ -101,7 +101,7 @@ impl Register {
         {
             return;
         }
-        let mine = self.kept.ring.as_ref().expect("who votes has a ring");
+        let mine = self.kept.ring.as_ref().expect("a node that votes has a ring");
         // A chosen ring cannot be undone, so each acceptor checks it and does not trust the
         // proposer.
         if let Err(error) = follows(&vote.ring, mine) {

@@ -118,7 +118,7 @@ impl Net {
 }
 
 #[test]
-fn a_majority_brings_in_who_is_ready() {
+fn a_majority_admits_a_ready_node() {
     let ring = ring_of(&[1, 2, 3]);
     let mut net = Net::of(&ring, &[4]);
     net.away.insert(NodeId(3));
@@ -244,7 +244,7 @@ fn what_waits_for_a_disk_that_refuses_does_not_pile_up() {
 }
 
 #[test]
-fn who_is_left_out_may_go_when_the_others_have_the_ring() {
+fn a_removed_member_may_go_when_the_others_have_the_ring() {
     let ring = ring_of(&[1, 2, 3]);
     let mut net = Net::of(&ring, &[]);
     let mut candidate = successor(&ring);

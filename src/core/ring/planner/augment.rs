@@ -105,8 +105,8 @@ impl Draft<'_> {
             if self.parts[*at].slots > slots {
                 self.cut_off(*at, slots);
             }
-            let seat = self.position_of(*at, *from);
-            self.assign(*at, seat, *to);
+            let position = self.position_of(*at, *from);
+            self.assign(*at, position, *to);
         }
     }
 }

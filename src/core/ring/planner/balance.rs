@@ -110,8 +110,8 @@ impl Draft<'_> {
             (None, None, Some(at)) => at,
             (None, None, None) => return false,
         };
-        let seat = self.position_of(at, from);
-        self.assign(at, seat, to);
+        let position = self.position_of(at, from);
+        self.assign(at, position, to);
         true
     }
 
@@ -125,25 +125,26 @@ impl Draft<'_> {
             let second: Vec<usize> = second.collect();
             let first = self.held[from].iter().copied().filter(|at| fits(*at, from, middle));
             let mut pairs = first.flat_map(|at| second.iter().map(move |other| (at, *other)));
-            let seats = pairs.find(|(a, b)| {
+            let parts = pairs.find(|(a, b)| {
                 let (a, b) = (f64::from(self.parts[*a].slots), f64::from(self.parts[*b].slots));
                 a == b && a < apart
             })?;
-            (middle != from && middle != to && seats.0 != seats.1).then_some((middle, seats))
+            (middle != from && middle != to && parts.0 != parts.1).then_some((middle, parts))
         });
         let Some((middle, (first, second))) = found else {
             return false;
         };
-        let seats: [Position; 2] =
+        let positions: [Position; 2] =
             [(first, self.position_of(first, from)), (second, self.position_of(second, middle))];
-        self.assign(seats[0].0, seats[0].1, middle);
-        self.assign(seats[1].0, seats[1].1, to);
+        self.assign(positions[0].0, positions[0].1, middle);
+        self.assign(positions[1].0, positions[1].1, to);
         true
     }
 
     pub(super) fn position_of(&self, at: usize, member: MemberIndex) -> usize {
-        let seat = self.parts[at].replica_set.iter().position(|replica| *replica == Some(member));
-        seat.expect("who holds a part has a seat in it")
+        let position =
+            self.parts[at].replica_set.iter().position(|replica| *replica == Some(member));
+        position.expect("a member that holds a partition is in its replica set")
     }
 }
 

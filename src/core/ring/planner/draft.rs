@@ -47,7 +47,7 @@ impl<'a> Draft<'a> {
     pub(super) fn of(ring: &Ring, quota: &'a Quota) -> Self {
         let place = |number| {
             let found = ring.members.binary_search_by_key(&number, |member| member.number);
-            found.expect("a row names members, by the ring's check")
+            found.expect("a replica set names members, by the ring's check")
         };
         let part = |(at, partition): (usize, &Partition)| {
             let end = ring.partitions.get(at + 1).map_or(SLOTS, |next| next.first.number());
@@ -69,10 +69,10 @@ impl<'a> Draft<'a> {
         };
         for at in 0..draft.parts.len() {
             let part = &draft.parts[at];
-            for (seat, replica) in part.replicas().enumerate() {
+            for (position, replica) in part.replicas().enumerate() {
                 draft.held[replica].insert(at);
                 draft.load[replica] += f64::from(part.slots);
-                draft.pairs.count(replica, part.replicas().take(seat), part.slots.into());
+                draft.pairs.count(replica, part.replicas().take(position), part.slots.into());
             }
         }
         draft
@@ -133,17 +133,17 @@ impl<'a> Draft<'a> {
     /// are too large.
     pub(super) fn remove_excess_replicas(&mut self) {
         for at in 0..self.parts.len() {
-            while let Some(seat) = self.one_too_many(at) {
+            while let Some(position) = self.one_too_many(at) {
                 let part = &mut self.parts[at];
-                let replica = part.replica_set[seat].take().expect("a seat that somebody has");
+                let replica = part.replica_set[position].take().expect("a position that is filled");
                 self.pairs.count(replica, part.replicas(), -i32::from(part.slots));
                 self.load[replica] -= f64::from(part.slots);
                 self.held[replica].remove(&at);
             }
             let part = &mut self.parts[at];
             let mut free = part.replica_set.len().saturating_sub(self.quota.copies);
-            part.replica_set.retain(|seat| {
-                seat.is_some() || free == 0 || {
+            part.replica_set.retain(|position| {
+                position.is_some() || free == 0 || {
                     free -= 1;
                     false
                 }
@@ -160,13 +160,16 @@ impl<'a> Draft<'a> {
             let repeats = self.in_zone(part, self.quota.zones[replica]);
             self.quota.slots[replica] <= 0.0 || repeats > self.quota.zone_repeats
         };
-        let seats =
-            || (0..part.replica_set.len()).filter_map(|seat| Some((seat, part.replica_set[seat]?)));
+        let positions = || {
+            (0..part.replica_set.len())
+                .filter_map(|position| Some((position, part.replica_set[position]?)))
+        };
         let worst = |a: &(usize, MemberIndex), b: &(usize, MemberIndex)| {
             self.excess_rate(a.1).total_cmp(&self.excess_rate(b.1)).then(b.cmp(a))
         };
-        let must = seats().filter(|(_, replica)| goes(*replica)).max_by(worst);
-        must.or_else(|| seats().max_by(worst).filter(|_| too_long)).map(|(seat, _)| seat)
+        let must = positions().filter(|(_, replica)| goes(*replica)).max_by(worst);
+        must.or_else(|| positions().max_by(worst).filter(|_| too_long))
+            .map(|(position, _)| position)
     }
 
     /// Fills the empty positions, largest partitions first. Each goes to the zone, and then the
@@ -176,13 +179,13 @@ impl<'a> Draft<'a> {
         let mut order: Vec<usize> = (0..self.parts.len()).collect();
         order.sort_by_key(|at| (Reverse(self.parts[*at].slots), self.parts[*at].first));
         for at in order {
-            while let Some(seat) = self.parts[at].replica_set.iter().position(Option::is_none) {
+            while let Some(position) = self.parts[at].replica_set.iter().position(Option::is_none) {
                 let part = &self.parts[at];
                 let best = lacking.most().find(|member| self.fits(part, *member, None));
                 let best = best.or_else(|| self.stand_in(part, lacking.most()));
-                let member = best.expect("zones repeat as often as it takes to fill a row");
+                let member = best.expect("zones repeat as often as it takes to fill a replica set");
                 lacking.gets(self, member, part.slots);
-                self.assign(at, seat, member);
+                self.assign(at, position, member);
             }
         }
     }

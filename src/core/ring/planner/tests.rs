@@ -149,7 +149,7 @@ fn random_clusters_stay_balanced_and_move_little() {
             assert_eq!(plan(&ring, |_| true), Some(target.clone()), "one ring has one plan");
             let judged = judge(&ring, &target);
             let what = format!("seed {seed} step {step}, {} members", ring.members.len());
-            assert_eq!(judged.zones, 0, "{what}: a zone stands in a row too often");
+            assert_eq!(judged.zones, 0, "{what}: a zone repeats too often in a replica set");
             assert!(judged.away < 0.02, "{what}: {:.4} from the ideal", judged.away);
             let kind = usize::from(zones > 0);
             if judged.least > 500.0 {
@@ -236,7 +236,7 @@ fn a_thousand_members_have_a_plan_and_a_newcomer_among_them() {
 }
 
 #[test]
-fn a_row_that_changes_is_not_cut_and_heads_on() {
+fn a_changing_partition_is_not_split_and_keeps_its_course() {
     let members: Vec<Member> = (1..=3).map(|number| member(number, 0, 1)).collect();
     let mut ring = found(ClusterId(1), Secret([0; 16]), members, Settings::default());
     ring.members.extend((4..=9).map(|number| member(number, 0, 1)));
@@ -253,17 +253,17 @@ fn a_row_that_changes_is_not_cut_and_heads_on() {
 }
 
 #[test]
-fn zones_that_are_too_few_are_said_and_spread_all_the_same() {
+fn too_few_zones_are_reported_and_still_spread() {
     let members = (1..=6).map(|number| member(number, usize::from(number) % 2 + 1, 1)).collect();
     let ring = found(ClusterId(1), Secret([0; 16]), members, Settings::default());
     let target = plan(&ring, |_| true).expect("members stay");
     assert_eq!(target.zone_repeats, 2);
-    assert_eq!(judge(&ring, &target).zones, 0, "both zones are in every row");
+    assert_eq!(judge(&ring, &target).zones, 0, "both zones are in every replica set");
 }
 
 /// Partitions that were planned for a down member could make no progress.
 #[test]
-fn who_is_down_keeps_its_seats_and_gets_no_others() {
+fn a_down_member_keeps_its_replicas_and_gets_no_others() {
     let mut worst = 0.0;
     for seed in some_of(0..200) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);

@@ -76,7 +76,7 @@ pub fn advance(
     known.remove_departed(&mut next);
     let changed = next.partitions != ring.partitions || next.members != ring.members;
     changed.then(|| {
-        next.check().expect("a ring's rows step to a ring");
+        next.check().expect("valid steps lead to a valid ring");
         next
     })
 }
@@ -321,13 +321,13 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
     fn remove_departed(&self, next: &mut Ring) {
         // A lost or missing member need not drop its copies first, because partitions are complete
         // without it. Nor need it deliver its hints.
-        let nobody_waits =
+        let not_awaited =
             |number: MemberNumber| self.ring.lost.contains(&number) || self.progress.misses(number);
         let mut busy: Vec<MemberNumber> = Vec::new();
         for partition in &next.partitions {
             busy.extend(partition.parties().iter().filter(|party| {
                 let lingers = partition.former.contains(party) && partition.change.is_none();
-                !(lingers && nobody_waits(**party))
+                !(lingers && not_awaited(**party))
             }));
             busy.extend(partition.goal.iter().flatten());
             if let Some(Change::Cover { before, .. }) = &partition.change {
@@ -338,7 +338,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             |number| self.progress.has(&self.ring.partitions[0], number, Stage::Delivered);
         let goes = |member: &&Member| {
             let number = member.number;
-            member.leaving && !busy.contains(&number) && (delivered(number) || nobody_waits(number))
+            member.leaving && !busy.contains(&number) && (delivered(number) || not_awaited(number))
         };
         let ready = Vec::from_iter(next.members.iter().filter(goes));
         // A wiped node's old entry goes no later than its new one. Otherwise `abort` would make the

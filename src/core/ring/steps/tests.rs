@@ -106,7 +106,7 @@ fn arrived(ring: &Ring) -> bool {
 }
 
 #[test]
-fn random_wishes_come_true_with_members_down() {
+fn random_changes_complete_with_members_down() {
     let mut epochs = 0;
     for seed in some_of(0..40) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -145,7 +145,7 @@ fn random_wishes_come_true_with_members_down() {
             assert!(arrived(&ring), "seed {seed}, {down:?} down: {:?}", ring.partitions);
             assert!(
                 !ring.members.iter().any(|member| member.leaving),
-                "seed {seed}: who leaves has left"
+                "seed {seed}: leaving members have left"
             );
             let len = usize::from(copies).min(ring.members.len());
             assert!(ring.partitions.iter().all(|partition| partition.row.len() == len));
@@ -157,7 +157,7 @@ fn random_wishes_come_true_with_members_down() {
 /// Rebalancing ends whatever step a partition was in when it was planned again, and whichever
 /// member was or is down.
 #[test]
-fn changes_end_though_more_is_wished_and_somebody_goes_on_the_way() {
+fn changes_complete_despite_new_requests_and_failures() {
     for seed in some_of(0..60) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let count = rng.random_range(5..=7);
@@ -211,7 +211,7 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
         reports(&ring, &is_up).into_iter().for_each(|report| progress.note(&ring, report));
     }
     let settles = |ring: &Ring| ring.partitions.iter().filter(|p| p.settling().is_some()).count();
-    assert!(settles(&ring) > 0, "some rows were switched");
+    assert!(settles(&ring) > 0, "some replica sets were switched");
     let next = apply_changes(&ring, &[RingChange::Abort], |_| true).expect("granted");
     legal(&next, &ring);
     assert_eq!(settles(&next), settles(&ring), "what has happened stays");
@@ -223,7 +223,7 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
 
 /// A partition is not split in the epoch in which a new replica is undone.
 #[test]
-fn whoever_is_only_just_coming_can_leave_or_be_planned_around() {
+fn an_incoming_replica_can_leave_or_be_planned_around() {
     for (count, old, gone) in
         (4..=8).flat_map(|n| (1..=n).flat_map(move |a| (1..=n).map(move |b| (n, a, b))))
     {
@@ -242,7 +242,7 @@ fn whoever_is_only_just_coming_can_leave_or_be_planned_around() {
 }
 
 #[test]
-fn paused_rows_begin_nothing_and_end_what_they_cannot_stay_in() {
+fn paused_partitions_begin_nothing_and_end_steps_they_cannot_stay_in() {
     let mut ring =
         apply_changes(&ring_of(3, 3), &[RingChange::Admit(newcomer(4)), RingChange::Pause], |_| {
             true
@@ -284,7 +284,7 @@ fn a_newcomer_that_dies_while_it_settles_is_replaced_when_it_is_to_leave() {
 }
 
 #[test]
-fn rows_that_skip_a_step_are_refused() {
+fn partitions_that_skip_a_step_are_refused() {
     let ring = apply_changes(&ring_of(5, 3), &[], |_| true).expect("granted");
     let replica_set = ring.partitions[0].row.clone();
     let other =
@@ -316,7 +316,7 @@ fn rows_that_skip_a_step_are_refused() {
 }
 
 #[test]
-fn wishes_that_cannot_be_granted_say_why() {
+fn refused_changes_say_why() {
     let ring = ring_of(1, 3);
     let said = |ring_changes: &[RingChange]| {
         apply_changes(&ring, ring_changes, |_| true).expect_err("refused").to_string()
@@ -329,7 +329,7 @@ fn wishes_that_cannot_be_granted_say_why() {
 
 /// A fallback that is no replica may hold the only hints, and be restarted while it is leaving.
 #[test]
-fn who_is_to_leave_goes_when_it_says_that_it_keeps_nothing() {
+fn a_leaving_member_goes_once_it_reports_that_it_keeps_nothing() {
     let leaver = MemberNumber(4);
     let mut ring = ring_of(4, 3);
     for partition in &mut ring.partitions {
@@ -362,7 +362,7 @@ fn is_there(partition: &Partition) -> bool {
 /// Partitions with two replicas down wait, whether their step has begun or not, and delay no
 /// others.
 #[test]
-fn a_newcomer_gets_all_rows_that_can_move_though_two_of_five_are_down() {
+fn a_newcomer_gets_all_partitions_that_can_move_though_two_of_five_are_down() {
     let down = [4, 5].map(MemberNumber);
     let is_up = |number: MemberNumber| !down.contains(&number);
     for begun in [false, true] {
@@ -391,7 +391,7 @@ fn a_newcomer_gets_all_rows_that_can_move_though_two_of_five_are_down() {
 }
 
 #[test]
-fn who_leaves_or_is_replaced_goes_though_a_third_member_is_down() {
+fn a_leaving_or_replaced_member_goes_though_a_third_member_is_down() {
     for seed in 0..20 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let numbers: Vec<MemberNumber> = (1..=5).map(MemberNumber).collect();
@@ -412,7 +412,7 @@ fn who_leaves_or_is_replaced_goes_though_a_third_member_is_down() {
 
 /// Goals with members that went down later are replaced, as long as there are other members.
 #[test]
-fn rows_go_elsewhere_when_their_newcomer_is_gone() {
+fn partitions_go_elsewhere_when_their_newcomer_is_gone() {
     let (old, gone) = (MemberNumber(4), MemberNumber(5));
     let is_up = |number| number != gone;
     let ring = apply_changes(&ring_of(5, 3), &[RingChange::Leave(old)], |_| true).expect("granted");
@@ -435,7 +435,7 @@ fn rows_go_elsewhere_when_their_newcomer_is_gone() {
 /// The replica set has its minimum size, and one of its two members dies. A member that has come
 /// back joins the set.
 #[test]
-fn a_row_is_covered_though_one_of_its_last_owners_is_gone() {
+fn a_replica_set_is_covered_though_one_of_its_last_replicas_is_gone() {
     let [first, gone, lost, back] = [1, 2, 3, 4].map(MemberNumber);
     let mut ring =
         apply_changes(&ring_of(4, 3), &[RingChange::Leave(lost)], |_| true).expect("granted");
@@ -461,7 +461,7 @@ fn a_row_is_covered_though_one_of_its_last_owners_is_gone() {
 /// A former replica takes over from a new one that is gone only if it could settle. It has to pull
 /// from all others of its set, and would wait for the down one while only one replica counts.
 #[test]
-fn a_seat_goes_to_nobody_who_cannot_settle() {
+fn a_member_that_cannot_settle_does_not_take_over() {
     let [first, down, old, gone] = [1, 2, 3, 4].map(MemberNumber);
     let mut ring =
         apply_changes(&ring_of(4, 3), &[RingChange::Leave(old)], |_| true).expect("granted");
@@ -483,7 +483,7 @@ fn a_seat_goes_to_nobody_who_cannot_settle() {
 
 /// A node that rejoined with a new ID leaves with its old entry, and may have hints.
 #[test]
-fn who_leaves_together_with_its_predecessor_is_remembered() {
+fn a_member_that_leaves_with_its_predecessor_is_remembered() {
     let (old, new) = (MemberNumber(4), MemberNumber(5));
     let mut ring = ring_of(5, 3);
     for partition in &mut ring.partitions {

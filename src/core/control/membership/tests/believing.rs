@@ -7,7 +7,7 @@ use crate::wire::gossip::IndirectProbe;
 /// A new address in a hello is trusted only with a new boot counter, because any node that knows
 /// the member's ID could claim it.
 #[test]
-fn only_a_new_life_can_be_elsewhere() {
+fn only_a_new_boot_can_have_a_new_address() {
     let of = MemberNumber(3);
     let mut world = World::new(1, &["a"; 4]);
     let (id, before) = (world.members.others[&of].id, world.members.others[&of].addr);
@@ -15,7 +15,7 @@ fn only_a_new_life_can_be_elsewhere() {
     for (boot, addr) in [(0, before), (1, before), (2, elsewhere)] {
         let mut effects = Vec::new();
         world.members.seen_at(world.now, id, boot, elsewhere, &mut effects);
-        assert_eq!(world.members.others[&of].addr, addr, "in life {boot}");
+        assert_eq!(world.members.others[&of].addr, addr, "in boot {boot}");
         let called = matches!(&effects[..], [Effect::Datagram(at, _)] if *at == elsewhere);
         assert_eq!(called, addr == elsewhere, "it is called there: {effects:?}");
     }
@@ -23,7 +23,7 @@ fn only_a_new_life_can_be_elsewhere() {
 
 /// A member cannot cause an unlimited number of indirect probes.
 #[test]
-fn errands_are_bounded() {
+fn indirect_probes_are_bounded() {
     let (by, target) = (MemberNumber(2), MemberNumber(3));
     let mut world = World::new(2, &["a"; 4]);
     world.silent.insert(target);
@@ -37,7 +37,7 @@ fn errands_are_bounded() {
 
 /// A probe can be answered only by the member that was probed.
 #[test]
-fn nobody_answers_for_another() {
+fn no_member_acks_for_another() {
     let (by, target) = (MemberNumber(2), MemberNumber(3));
     let mut world = World::new(3, &["a"; 4]);
     world.silent.insert(target);

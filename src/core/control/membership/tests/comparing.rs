@@ -31,7 +31,7 @@ fn facts_that_came_unasked_leave_nothing_due() {
 /// A comparison that brought something is followed by the next, unless the other member has left by
 /// then. The test world fails if a node has a timer due and does nothing.
 #[test]
-fn nothing_is_due_with_who_has_left() {
+fn no_comparison_is_due_with_a_member_that_has_left() {
     for leaves in [false, true] {
         let mut world = World::new(2, &["a"; 4]);
         world.run(2.0, |_| false);
@@ -74,7 +74,7 @@ fn members_are_compared_with_wherever_they_speak_from() {
 
 /// Digests from a member that was not asked for them cause no pull.
 #[test]
-fn only_who_was_asked_is_pulled_from() {
+fn only_the_member_that_was_asked_is_pulled_from() {
     let mut world = World::new(4, &["a"; 4]);
     world.run(2.0, |_| false);
     world.tells(MemberNumber(2), Vec::new(), true);

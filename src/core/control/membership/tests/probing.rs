@@ -11,7 +11,7 @@ const ELEVEN: [&str; 11] = ["a", "a", "a", "a", "a", "a", "b", "b", "b", "a", "a
 /// Three relays are asked to probe a silent member. Those in other zones are preferred, and in each
 /// round those that were not asked before.
 #[test]
-fn relays_are_fresh_and_rather_elsewhere() {
+fn relays_are_new_ones_and_preferably_in_other_zones() {
     let target = MemberNumber(11);
     for seed in 0..20 {
         let mut world = World::new(seed, &ELEVEN);
@@ -28,7 +28,7 @@ fn relays_are_fresh_and_rather_elsewhere() {
 
 /// Only a relay that was asked is believed when it says that a member is alive.
 #[test]
-fn only_who_was_asked_can_vouch() {
+fn only_a_relay_that_was_asked_can_vouch() {
     let (target, seed) = (MemberNumber(11), 3);
     let zones = vec!["a"; 60];
     for vouched in [true, false] {
@@ -39,7 +39,7 @@ fn only_who_was_asked_can_vouch() {
         for _ in 0..100 {
             let asked = world.asked(target);
             let relays: BTreeSet<MemberNumber> = asked.iter().map(|(relay, _)| *relay).collect();
-            let (last, seq) = *asked.last().expect("somebody is asked");
+            let (last, seq) = *asked.last().expect("a relay is asked");
             let others = (2..=60).map(MemberNumber).filter(|other| *other != target);
             let other = others.rev().find(|other| !relays.contains(other));
             let by = if vouched { last } else { other.expect("some were never asked") };
@@ -47,16 +47,16 @@ fn only_who_was_asked_can_vouch() {
             told += 1;
             world.run(0.05, |_| false);
         }
-        assert!(told > 3, "somebody vouched");
+        assert!(told > 3, "a member vouched");
         let accused = world.rank(target) != Some(MemberState::Alive);
-        assert_eq!(accused, !vouched, "vouched by who was asked: {vouched}");
+        assert_eq!(accused, !vouched, "vouched by a relay that was asked: {vouched}");
     }
 }
 
 /// A nack shows that the path to the relay works, so the silence is not this node's own fault. If
 /// the relays are silent too, it may be, and the node's local health worsens.
 #[test]
-fn a_no_spares_the_node_doubts_of_itself() {
+fn a_nack_keeps_local_health_intact() {
     let target = MemberNumber(11);
     for nacked in [true, false] {
         let mut world = World::new(5, &ELEVEN);
@@ -188,7 +188,7 @@ fn what_was_asked_before_a_pause_may_be_answered_after_it() {
 
 /// A relay that gets no ack sends its nack before the requester's round is over.
 #[test]
-fn a_relay_says_no_in_time() {
+fn a_relay_sends_its_nack_in_time() {
     let target = MemberNumber(4);
     let mut world = World::new(9, &ELEVEN);
     world.silent.insert(target);
@@ -212,7 +212,7 @@ fn doubts_are_private_and_end_with_a_sign() {
     let mut world = World::new(10, &ELEVEN);
     world.silent.insert(target);
     world.run(60.0, |world| !world.members.others[&target].answers());
-    assert_eq!(world.rank(target), Some(MemberState::Alive), "nobody is told");
+    assert_eq!(world.rank(target), Some(MemberState::Alive), "no member is told");
     let (relay, seq) = *world.asked(target).last().expect("relays are asked");
     world.tell(relay, target, seq, true);
     assert!(world.members.others[&target].answers());
@@ -251,7 +251,7 @@ fn a_suspicion_stands_as_long_as_it_may_be_wrong() {
 /// A member that sends but does not answer is alive. Only the link to it is broken, which concerns
 /// this node alone. It is probed every second, because the link may recover long before its turn.
 #[test]
-fn who_speaks_is_alive_though_it_does_not_answer() {
+fn a_member_that_sends_is_alive_though_it_does_not_answer() {
     let target = MemberNumber(60);
     let mut world = World::new(14, &["a"; 60]);
     world.silent.insert(target);

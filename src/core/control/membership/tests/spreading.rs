@@ -32,7 +32,7 @@ fn a_cluster_of_two_is_quiet_when_all_is_told() {
 
 /// A suspect is told first, and again in every datagram to it, because it may well be alive.
 #[test]
-fn who_is_accused_hears_it_first_and_again() {
+fn a_suspect_is_told_first_and_again() {
     let target = MemberNumber(11);
     let mut world = World::new(11, &["a"; 11]);
     world.silent.insert(target);
@@ -67,7 +67,7 @@ fn only_rumours_are_passed_on() {
 /// A process with an outdated boot counter is told of the later one, once a second. After a while
 /// its datagrams no longer count as delayed, but as those of a second process.
 #[test]
-fn who_speaks_in_an_earlier_life_is_told() {
+fn a_process_of_an_earlier_boot_is_told() {
     let of = MemberNumber(3);
     let mut world = World::new(13, &["a"; 4]);
     let later = Claim::alive(2, 0);
@@ -91,7 +91,7 @@ fn who_speaks_in_an_earlier_life_is_told() {
 /// A second process with the same boot counter hears that its disk was rolled back, unless it has
 /// written more than the first.
 #[test]
-fn the_second_process_of_a_life_is_told_if_it_is_behind() {
+fn the_second_process_of_a_boot_is_told_if_it_is_behind() {
     for (first, second, told) in [(5, 4, true), (5, 5, true), (5, 6, false)] {
         let of = MemberNumber(3);
         let mut world = World::new(14, &["a"; 4]);

@@ -97,13 +97,13 @@ fn a_change_that_may_have_been_decided_is_not_refused() {
 }
 
 #[test]
-fn without_a_majority_who_asks_is_told_that_nothing_is_known_yet() {
+fn without_a_majority_the_client_is_told_that_nothing_is_known_yet() {
     let mut net = five(44);
     [2, 3, 4].into_iter().for_each(|place| net.kill(place));
     net.run(20.0);
     let asked = net.now;
-    let why = change(&mut net, 0, &[leave("n5", false)]).expect_err("nobody decides");
-    assert!(net.now < asked + seconds(5.0), "nobody waits for what cannot be");
+    let why = change(&mut net, 0, &[leave("n5", false)]).expect_err("no quorum decides");
+    assert!(net.now < asked + seconds(5.0), "the client does not wait without a quorum");
     assert!(why.contains("too few members answer") && why.starts_with("undecided"), "{why}");
     let findings = net.machine(0).doctor();
     assert_eq!(findings.iter().filter(|finding| finding.grade == "bad").count(), 4, "{findings:?}");
