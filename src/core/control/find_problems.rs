@@ -159,12 +159,7 @@ impl Control {
         let leaving = ring.members.iter().filter(|member| member.leaving);
         found.extend(leaving.filter_map(|member| diagnosis.leaving_without_data(member.number)));
         found.extend(ring.away.iter().map(|away| diagnosis.left_away(away)));
-        found.extend(
-            diagnosis.retired(
-                self.actor_gc.unlisted(&self.core),
-                &self.actor_gc.unconfirmed(&self.core),
-            ),
-        );
+        found.extend(self.actor_gc.problem(&self.core, &diagnosis));
         found.extend(diagnosis.few_replicas());
         let few = Availability::of(members, &self.core.recovering).unwritable;
         found.extend(

@@ -187,8 +187,10 @@ impl Control {
             Event::Reported(shard, report) => {
                 self.driver.on_shard_report(&mut self.core, shard, report)
             }
-            Event::Seen(shard, actors) => self.actor_gc.seen_here(&self.core, shard, actors),
-            Event::Refused(shard, said) => self.actor_gc.refused_here(&self.core, shard, &said),
+            Event::Seen(shard, actors) => self.actor_gc.on_shard_report(&self.core, shard, actors),
+            Event::Refused(shard, verdicts) => {
+                self.actor_gc.on_verdicts(&self.core, shard, &verdicts)
+            }
             Event::Asked(waits, ask) => self.on_client_request(waits, ask),
             Event::Told(from, message) => self.on_message(from, *message),
             Event::Disk(shard, disk) => {

@@ -158,7 +158,7 @@ impl RingDriver {
         let leaving = ring.members.iter().filter(|member| member.leaving && up(member.number));
         let departures = (1..=leaving.count()).rev();
         let next = next.or_else(|| departures.map_while(steps).find(decides).or_else(|| steps(0)));
-        match (next.or_else(|| actor_gc.list_more(ring)), joined) {
+        match (next.or_else(|| actor_gc.next_ring(ring)), joined) {
             // A node that cannot join holds up no other change.
             (None, Some(Err(why))) => Err(why),
             (next, _) => Ok(next),

@@ -128,7 +128,7 @@ impl Control {
     pub(super) fn on_ring_learnt(&mut self, ring: &Arc<Ring>) {
         // The driver compares the new ring with the old one, so it goes before the adoption.
         self.driver.on_ring_adopted(&self.core, ring);
-        self.actor_gc.listed(ring);
+        self.actor_gc.on_ring_adopted(ring);
         let before = self.core.adopt(ring);
         self.requests.on_ring_adopted(&mut self.core, before.as_deref(), ring);
     }

@@ -43,6 +43,11 @@ impl Diagnosis<'_> {
         down.into_iter().copied().collect()
     }
 
+    /// All members that do not answer, by number.
+    pub fn all_down(&self) -> Vec<MemberNumber> {
+        self.down(&Vec::from_iter(self.ring.members.iter().map(|it| it.number)))
+    }
+
     pub fn name(&self, number: MemberNumber) -> String {
         member_names::name(self.ring, number)
     }

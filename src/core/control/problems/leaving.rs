@@ -2,16 +2,11 @@
 //!
 //! Invariant: each problem says how it ends. `ring::steps` decides when a member may be removed.
 
-use std::collections::BTreeSet;
-
 use super::diagnosis::Diagnosis;
-use super::kinds::{Problem, RetirementBlocker};
+use super::kinds::Problem;
 use super::{Found, Subject};
 use crate::control::register::quorum;
 use crate::ring::{Away, MemberNumber, Partition};
-
-/// This many retired actor IDs are a problem.
-const RETIRED_WARN: usize = 16;
 
 impl Diagnosis<'_> {
     /// Reports a leaving member that answers and has no partitions left, with what still keeps it.
@@ -37,32 +32,6 @@ impl Diagnosis<'_> {
         // Another node may have its name by now.
         let id = format!("{:.8}", away.id.to_string());
         Problem::LeftWhileDown { name: away.name.clone(), id }.of_member(away.number)
-    }
-
-    /// Retired actor IDs, which clocks and tokens name until every member has confirmed that it can
-    /// do without them.
-    pub(in crate::control) fn retired(
-        &self,
-        count: usize,
-        unconfirmed: &BTreeSet<MemberNumber>,
-    ) -> Option<Found> {
-        if count < RETIRED_WARN {
-            return None;
-        }
-        let down = self.all_down();
-        let (kept, members) = if let Some(Away { name, number, .. }) = self.ring.away.first() {
-            (RetirementBlocker::Away(name.clone()), vec![*number])
-        } else if down.is_empty() {
-            let unconfirmed: Vec<MemberNumber> = unconfirmed.iter().copied().collect();
-            (RetirementBlocker::Unconfirmed(self.names(&unconfirmed)), unconfirmed)
-        } else {
-            (RetirementBlocker::Down(self.names(&down)), down)
-        };
-        Some(Problem::RetiredActors { count, kept }.of(Subject::Members(members)))
-    }
-
-    fn all_down(&self) -> Vec<MemberNumber> {
-        self.down(&Vec::from_iter(self.ring.members.iter().map(|it| it.number)))
     }
 
     /// Whether the members that answer would be a quorum of a ring without this member.

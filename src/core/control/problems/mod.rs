@@ -20,7 +20,7 @@ mod recovery_advice;
 mod tests;
 
 pub(super) use diagnosis::Diagnosis;
-pub(super) use kinds::{Holdback, Problem};
+pub(super) use kinds::{Holdback, Problem, RetirementBlocker};
 pub use messages::SECURE;
 
 use super::event::Now;
