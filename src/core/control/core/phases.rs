@@ -166,7 +166,7 @@ pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
             format!(
                 "epoch {}: {more} more {} retired",
                 new.epoch,
-                if more == 1 { "life is" } else { "lives are" }
+                if more == 1 { "actor ID is" } else { "actor IDs are" }
             )
         }
         (true, true) => format!("epoch {}: partitions changed", new.epoch),

@@ -312,7 +312,7 @@ impl Problem {
             }
             Problem::RetiredActors { count, kept } => {
                 let words = Words::fact(format!("{count} retired actor IDs remain."))
-                    .effect("Each makes clocks and tokens a little longer.");
+                    .effect("Each makes clocks and contexts a little longer.");
                 match kept {
                     RetirementBlocker::Away(name) => {
                         words.remedy(format!("They are kept for {name}, which was removed while it was down."))

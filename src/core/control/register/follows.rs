@@ -34,7 +34,7 @@ pub fn follows(next: &Ring, ring: &Ring) -> Result<(), RingError> {
     }
     // Clocks and contexts refer to retired actors by a count, which means a prefix of this list.
     if !next.dead.actors().starts_with(ring.dead.actors()) {
-        return refuse("it does not list the dead actors of the one before, in their order");
+        return refuse("it does not list the retired actors of the one before, in their order");
     }
     if !next.lost.starts_with(&ring.lost) {
         return refuse("it does not list the lost members of the one before, in their order");
