@@ -39,25 +39,23 @@ fn card() -> FounderInfo {
     }
 }
 
-fn hello(stage: FoundingStage) -> Datagram {
-    let seeds = "10.0.0.1:7400, 10.0.0.2:7400".to_owned();
-    let (answer, round, at, boot, run_id) = (false, 7, addr(1), 3, 0xfeed);
-    let leader = None;
-    Datagram::Hello(Hello {
-        answer,
-        round,
-        at,
-        boot,
-        run_id,
+/// The hello of the golden vectors. Tests change the fields that they are about.
+fn hello(stage: FoundingStage) -> Hello {
+    Hello {
+        answer: false,
+        round: 7,
+        at: addr(1),
+        boot: 3,
+        run_id: 0xfeed,
         card: card(),
         stage,
-        seeds,
-        leader,
+        seeds: "10.0.0.1:7400, 10.0.0.2:7400".to_owned(),
+        leader: None,
         history: None,
         seeks: None,
         sighting: None,
         protocols: Protocols::default(),
-    })
+    }
 }
 
 fn head() -> GossipHeader {
@@ -143,6 +141,7 @@ fn gossip() -> Vec<(&'static str, Datagram)> {
 
 fn samples() -> Vec<(&'static str, Datagram)> {
     let (cluster, proposal, ring) = (ClusterId(0xc1), 0xabc, 0xdead_beef);
+    let hello = |stage| Datagram::Hello(hello(stage));
     let mut samples = vec![
         ("hello-gathering", hello(FoundingStage::Gathering)),
         ("hello-voted", hello(FoundingStage::Voted { proposal, ring })),
@@ -255,10 +254,7 @@ fn the_largest_datagrams_fit() {
         share: Secret([255; 16]),
     };
     let stage = FoundingStage::Founded { cluster: ClusterId(big), proposal: big, ring: big };
-    let seeds = "s".repeat(MAX_SEEDS_SHOWN);
-    let (answer, round, at, boot, run_id) = (true, big, far, big, big);
-    let leader = Some(far);
-    let past = Some(NodeHistory {
+    let history = Some(NodeHistory {
         cluster: ClusterId(big),
         lineage: u16::MAX,
         epoch: Epoch(u32::MAX),
@@ -272,22 +268,19 @@ fn the_largest_datagrams_fit() {
         original: true,
     });
     let protocols = Protocols::from([u16::MAX; 4]);
-    let hello = Hello {
-        answer,
-        round,
-        at,
-        boot,
-        run_id,
+    let hello = Datagram::Hello(Hello {
+        answer: true,
+        round: big,
+        at: far,
+        boot: big,
+        run_id: big,
         card,
-        stage,
-        seeds,
-        leader,
-        history: past,
+        seeds: "s".repeat(MAX_SEEDS_SHOWN),
+        leader: Some(far),
+        history,
         protocols,
-        seeks: None,
-        sighting: None,
-    };
-    let hello = Datagram::Hello(hello);
+        ..hello(stage)
+    });
     let head = GossipHeader {
         cluster: ClusterId(big),
         from: id,
@@ -369,12 +362,11 @@ fn fields_beyond_their_limits_are_refused() {
     let log = |len| Datagram::Ack(Heartbeat { log: vec![1; len], ..beat() });
     let accusers = |len| one(News { accusers: vec![MemberNumber(1); len], ..first() });
     let buckets = |len| Datagram::Root(BucketHashes { head: head(), buckets: vec![0; len] });
-    let copies = |copies| match hello(FoundingStage::Gathering) {
-        Datagram::Hello(hello) => {
-            let card = FounderInfo { copies, ..hello.card.clone() };
-            Datagram::Hello(Hello { card, ..hello })
-        }
-        other => other,
+    let copies = |copies| {
+        Datagram::Hello(Hello {
+            card: FounderInfo { copies, ..card() },
+            ..hello(FoundingStage::Gathering)
+        })
     };
     for (fine, wrong) in [
         (names("n".repeat(MAX_NAME)), names("n".repeat(MAX_NAME + 1))),
@@ -507,7 +499,7 @@ fn nothing_is_sent_before_the_boot_counter_is_on_the_disk() {
     let state = ControlState::new(&mut ChaCha8Rng::seed_from_u64(1));
     let mut machine = Control::new(config, state, 1).expect("a fine configuration");
     let mut effects = Vec::new();
-    let hello = hello(FoundingStage::Gathering).encode();
+    let hello = Datagram::Hello(hello(FoundingStage::Gathering)).encode();
     for tick in 0..20 {
         machine.step(
             seconds(f64::from(tick)),
@@ -556,12 +548,8 @@ fn a_joining_node_asks_the_last_leader_that_was_named() {
     machine.step(seconds(0.1), Event::Persisted(1), &mut effects);
     let leaders: Vec<SocketAddr> = (20..40).rev().map(addr).collect();
     for leader in &leaders {
-        let Datagram::Hello(hello) =
-            hello(FoundingStage::Founded { cluster, proposal: 1, ring: 1 })
-        else {
-            unreachable!("a hello is one")
-        };
-        let named = Hello { answer: true, leader: Some(*leader), ..hello };
+        let founded = hello(FoundingStage::Founded { cluster, proposal: 1, ring: 1 });
+        let named = Hello { answer: true, leader: Some(*leader), ..founded };
         let bytes = Datagram::Hello(named).encode();
         machine.step(seconds(0.2), Event::Datagram(addr(1), bytes), &mut effects);
     }
@@ -605,24 +593,8 @@ fn another_ring_of_the_same_founders_is_refused() {
                             ring: 1,
                         },
                     };
-                    let (answer, boot, run_id) = (true, 1, 2);
-                    let leader = None;
-                    let past = None;
-                    let hello = Hello {
-                        answer,
-                        round,
-                        at,
-                        boot,
-                        run_id,
-                        card,
-                        stage,
-                        seeds,
-                        leader,
-                        history: past,
-                        protocols,
-                        seeks: None,
-                        sighting: None,
-                    };
+                    let hello =
+                        Hello { answer: true, round, at, card, seeds, protocols, ..hello(stage) };
                     Event::Datagram(addr(1), Datagram::Hello(hello).encode())
                 }
                 (None, _) => Event::Tick,
