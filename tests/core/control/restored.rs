@@ -2,8 +2,10 @@
 //! predecessors.
 
 use ringdove::control::{Ask, ControlState, Predecessor};
+use ringdove::ring::steps::Stage;
+use ringdove::wire::Proposed;
 
-use super::changes::{ask, go_on_until};
+use super::changes::{ask, change, go_on_until, rests, some_report};
 use super::net::{Net, addr, finding, seconds};
 
 fn copies(net: &Net, places: &[usize]) -> Vec<ControlState> {
@@ -251,6 +253,39 @@ fn doctor_names_the_command_that_replaces_a_member_with_its_restored_copy() {
             assert!(down.next.contains(&command), "{name}, {place}: {down:?}");
             assert_eq!(finding(&net, place, "same-name"), None);
         }
+    }
+}
+
+/// Partitions that move to the restored copy keep their old copies for the predecessor, which is
+/// down. The advice for them must not be to start it.
+#[test]
+fn old_copies_that_wait_for_a_restored_members_predecessor_advise_to_replace_it() {
+    for name in ["n1", "other"] {
+        let mut net = with_copy(109, &[0, 1, 2]);
+        net.nodes[COPY].config.name = name.to_owned();
+        net.kill(0);
+        net.start(COPY);
+        assert!(net.run_until(seconds(60.0), |net| are_one_cluster_of(net, &[1, 2, COPY], 4)));
+        for _ in 0..100 {
+            // A real shard drops its old copy only once all replicas have caught up.
+            some_report(&mut net, |report| report.stage != Stage::Dropped);
+            net.run(0.3);
+        }
+        let (old, new) = (net.nodes[0].disk.id, net.machine(COPY).id());
+        for place in [1, 2, COPY] {
+            let findings = net.machine(place).doctor();
+            let kept = findings.iter().find(|it| it.what.contains("extra copies until n1"));
+            let kept = kept.expect("copies are kept for the predecessor");
+            let command = format!("apply replace {old} {new}`");
+            assert!(kept.next.contains(&command), "{name}, {place}: {kept:?}");
+            assert!(findings.iter().all(|it| !it.next.contains("Start n1")), "{findings:?}");
+        }
+        // The advised command ends the wait.
+        let (member, with) = (old.to_string(), Some(new.to_string()));
+        change(&mut net, 1, &[Proposed::Replace { member, zone: None, with, lost: true }])
+            .expect("decided");
+        go_on_until(&mut net, 1, rests);
+        assert_eq!(finding(&net, 1, "old-copies"), None);
     }
 }
 

@@ -62,6 +62,15 @@ impl Diagnosis<'_> {
         RecoveryAdvice::of(self.ring, down, lost, self.decides)
     }
 
+    /// The advice for partitions that keep extra copies until these down members have caught up.
+    pub fn catch_up_advice(&self, down: &[MemberNumber]) -> RecoveryAdvice {
+        let replacement = |number: &MemberNumber| self.replacement(self.ring.member(*number)?);
+        // Starting a member does not help if its data already runs as another member.
+        let start = Vec::from_iter(down.iter().copied().filter(|it| replacement(it).is_none()));
+        let replace = down.iter().find_map(replacement).filter(|_| start.is_empty());
+        replace.unwrap_or_else(|| RecoveryAdvice::start(self.ring, &start))
+    }
+
     /// The later member that probably stands in for one that is down: it was restored from that
     /// member's backup, or has its name. Only an operator knows whether the old one will return.
     fn heir(&self, old: &Member) -> Option<&Member> {

@@ -366,7 +366,7 @@ pub(in crate::control) enum Stall {
     /// Rebalancing is paused.
     Paused,
     /// Extra copies are kept for members that are down.
-    KeptFor(Vec<String>),
+    KeptFor { down: Vec<String>, back: RecoveryAdvice },
     /// This member is copying the partitions.
     Copies(String),
     /// The new replica is catching up.
@@ -384,7 +384,7 @@ impl Stall {
         match self {
             Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } => "rebalancing-stuck",
             Stall::Paused => "paused",
-            Stall::KeptFor(_) | Stall::Deletes { .. } => "old-copies",
+            Stall::KeptFor { .. } | Stall::Deletes { .. } => "old-copies",
             Stall::Copies(_) | Stall::CatchesUp(_) | Stall::Collects | Stall::Turn => "rebalancing",
         }
     }

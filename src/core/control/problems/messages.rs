@@ -492,13 +492,13 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
             verb("waits", "wait")
         ))
         .remedy("To continue: `ringdove resume`. To cancel pending changes: `ringdove abort`."),
-        Stall::KeptFor(down) => {
+        Stall::KeptFor { down, back } => {
             let down = down.join(", ");
             Words::fact(format!(
                 "{partitions} {} extra copies until {down} has caught up.",
                 verb("keeps", "keep")
             ))
-            .remedy(format!("Start {down}."))
+            .remedy(back.words())
         }
         Stall::Copies(name) => Words::fact(format!("{name} is copying {partitions}.")),
         Stall::CatchesUp(name) => Words::fact(format!("{name} is catching up in {partitions}.")),

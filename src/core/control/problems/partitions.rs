@@ -72,7 +72,10 @@ impl Diagnosis<'_> {
                 (Stall::ReplicasDown { newcomer, needed, down: names(down), back }, down.clone())
             }
             Wait::Paused => (Stall::Paused, Vec::new()),
-            Wait::KeptFor(down) => (Stall::KeptFor(names(down)), down.clone()),
+            Wait::KeptFor(down) => {
+                let back = self.catch_up_advice(down);
+                (Stall::KeptFor { down: names(down), back }, down.clone())
+            }
             Wait::Copies(newcomer) => (Stall::Copies(self.name(*newcomer)), vec![*newcomer]),
             Wait::CatchesUp(newcomer) => (Stall::CatchesUp(self.name(*newcomer)), vec![*newcomer]),
             Wait::Collects => (Stall::Collects, Vec::new()),

@@ -33,10 +33,7 @@ impl RecoveryAdvice {
             ring.member(*number).is_some_and(|member| ring.is_reborn(member))
         };
         if !decides {
-            return RecoveryAdvice {
-                start: sorted(down.iter().map(|it| name(ring, *it))),
-                ..RecoveryAdvice::default()
-            };
+            return RecoveryAdvice::start(ring, down);
         }
         let done = |number: &MemberNumber| {
             let leaves = ring.member(*number).is_none_or(|member| member.leaving);
@@ -50,6 +47,12 @@ impl RecoveryAdvice {
             lost,
             heir: None,
         }
+    }
+
+    /// The advice to start these members, without an alternative.
+    pub fn start(ring: &Ring, down: &[MemberNumber]) -> Self {
+        let start = sorted(down.iter().map(|it| name(ring, *it)));
+        RecoveryAdvice { start, ..RecoveryAdvice::default() }
     }
 
     /// The advice for a member whose data has joined again as another member, which runs at `addr`.

@@ -28,7 +28,7 @@ fn samples() -> Vec<Problem> {
         },
         Stall::ReplicasDown { newcomer: None, needed: 2, down: some.clone(), back: back(true) },
         Stall::Paused,
-        Stall::KeptFor(some.clone()),
+        Stall::KeptFor { down: some.clone(), back: back(false) },
         Stall::Copies(name.clone()),
         Stall::CatchesUp(name.clone()),
         Stall::Collects,
