@@ -189,6 +189,8 @@ impl Founding {
     /// known members once it is ready to join.
     fn targets(&self, me: &LocalNode) -> BTreeSet<SocketAddr> {
         let mut addrs = me.seeds.addrs();
+        // The votes of the co-founders are needed even if a seed's name now resolves to another
+        // address.
         let founders = me.state.vote.iter().flat_map(|vote| vote.cards());
         addrs.extend(founders.map(|card| card.addr));
         // Only the leader admits nodes, and it need not be a seed.
@@ -220,9 +222,11 @@ impl Founding {
         }
         self.round += 1;
         self.rounds.push_back((self.round, me.now));
+        // Answers to rounds that are dropped here would be too old to count anyway.
         if self.rounds.len() > MAX_ROUNDS {
             self.rounds.pop_front();
         }
+        // Jitter keeps nodes that were started together from sending in lockstep.
         self.next_round = me.now + ROUND_INTERVAL.mul_f64(rng.random_range(0.75..1.25));
         for addr in self.targets(me) {
             let hello = me.hello(false, self.round, addr, stage, None);
@@ -244,6 +248,7 @@ impl Founding {
             effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
         }
         self.note_founded(me, &hello);
+        // The leader may change, so keep the addresses that were named last.
         if let (FoundingStage::Founded { .. }, Some(leader)) = (hello.stage, hello.leader) {
             self.leaders.retain(|known| *known != leader);
             self.leaders.push_back(leader);
@@ -297,6 +302,7 @@ impl Founding {
             (Some(vote), Some(ballot)) => self.decide_voted(me, vote, ballot),
             // A node that is ready to join may already be named by a ring, so it must not vote.
             (None, _) | (_, None) if me.state.bound.is_some() => Decision::Wait,
+            // A seed is already in a cluster, so founding would make a second one.
             (None, _) | (_, None) if !self.clusters(me).is_empty() => self.join(me),
             (None, _) | (_, None) => match self.proposal_to_vote_for(me) {
                 Ok(proposal) => Decision::Vote(proposal),
@@ -429,6 +435,8 @@ impl Founding {
                         obstacles.push(other_table(&hello.card));
                     }
                 }
+                // That node never votes again under its ID, so a vote for this proposal could not
+                // win and would be wasted.
                 FoundingStage::Voted { .. } => {
                     obstacles.push(format!("{who} has already voted for other founders"));
                 }
@@ -450,6 +458,8 @@ impl Founding {
         let mut obstacles = Vec::new();
         let mut silent = Vec::new();
         let mut listed: BTreeMap<NodeId, (&String, Option<&Hello>)> = BTreeMap::new();
+        // The vote names the old seed list and cannot be changed, so this node must not gather
+        // another set of founders.
         if mine.seeds != seeds_hash(&me.config.seeds) {
             obstacles.push(
                 "this node has voted to found a cluster with another seed list; start it with that list, \
@@ -485,6 +495,8 @@ impl Founding {
             if let Some(hello) = hello {
                 obstacles.extend(objection(&mine, seed, hello));
             }
+            // A node that answers for two seeds would count twice, and stand in for a founder that
+            // was never asked.
             if let Some((other, _)) = listed.insert(id, (seed, hello)) {
                 obstacles.push(format!(
                     "{other} and {seed} are one node, or use copies of one data directory; list each node once"
@@ -500,6 +512,7 @@ impl Founding {
             );
         }
         let others: Vec<&Hello> = listed.values().filter_map(|(_, hello)| *hello).collect();
+        // The ring would have two members at one address, and only one of them could be reached.
         obstacles.extend(shared_address(&mine, &others));
         if !obstacles.is_empty() {
             return Err(obstacles);

@@ -257,6 +257,7 @@ impl ControlState {
         let known = known.filter(|member| !former.ids.contains(&member.id)).map(|it| it.addr);
         let contacts = contacts.chain(self.contacts.iter().copied()).chain(known);
         let contacts = Vec::from_iter(contacts.collect::<BTreeSet<SocketAddr>>());
+        // The restore-detection file may have counted starts that the backup has not.
         let boot = self.boot.max(file.map_or(0, |file| file.boot));
         *self = ControlState { boot, bound, contacts, ..ControlState::new(random) };
         self.former = Some(former);
@@ -303,6 +304,7 @@ impl ControlState {
             }
         }
         ids.truncate(MAX_FORMER_IDS);
+        // A gap from an earlier restore still counts, until the node has had a ring again.
         let sure = sure && states().all(|state| state.former.as_ref().is_none_or(|it| it.sure));
         let before = self.former.as_ref().map_or(0, |former| former.retired);
         let retired = self.ring.as_ref().map_or(before, |ring| ring.dead.count());

@@ -75,6 +75,8 @@ impl Core {
     /// without it.
     pub(in crate::control) fn persist(&mut self, awaited: bool) {
         self.persistence.last += 1;
+        // The register's votes share one file with the rest, so every save must carry their latest
+        // version.
         self.me.state.keep(self.register.kept());
         self.register.handed_out(self.persistence.last);
         if self.persistence.protocol.0 < self.me.state.protocol {
@@ -149,6 +151,7 @@ impl Core {
     }
 
     pub(in crate::control) fn persist_failed(&mut self, number: u64, why: String) {
+        // The register's votes and rings stay held back until a later save succeeds.
         self.register.refused(number);
         let since = match &self.persistence.refusal {
             Some(refusal) => refusal.since,
@@ -172,6 +175,7 @@ impl Core {
         hasher.write(&self.random.random::<u128>().to_le_bytes());
         self.me.state.id = NodeId(hasher.finish128().as_u128());
         self.me.state.share = Secret(self.random.random());
+        // The new ID has not voted. The old vote belongs to the old ID, which is never used again.
         self.me.state.vote = None;
         self.register = Register::new(self.me.state.id, self.me.run_id, Kept::default());
         let sentence = format!(

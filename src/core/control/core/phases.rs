@@ -27,6 +27,7 @@ impl Core {
     pub(in crate::control) fn adopt(&mut self, ring: &Arc<Ring>) -> Option<Arc<Ring>> {
         self.joiners.retain(|id, _| ring.member_by_id(*id).is_none());
         self.step_times.on_ring_adopted(ring, self.me.now);
+        // The new ring may allow the next step at once, so do not wait for the timer.
         self.next_ring_check = self.me.now;
         let before = match &mut self.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => return None,
@@ -141,6 +142,8 @@ impl Core {
         let alone = ring.members.len() == 1;
         self.next_call = self.me.now + if alone { Duration::ZERO } else { SEED_CALL_INTERVAL };
         self.check_until = self.me.now + SEED_CHECK_TIME;
+        // The first acks show whether this node's disk was rolled back, in which case it must not
+        // vote.
         self.votes_from = self.me.now + VOTE_DELAY_AFTER_START;
         let (moved, seed) = (&self.me.state.moved, self.random.random());
         self.step_times.on_ring_adopted(ring, self.me.now);

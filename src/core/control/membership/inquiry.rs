@@ -258,6 +258,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(known) = self.others.get(&errand.target) else { return };
+        // The table must stay bounded. The requester has other relays.
         if self.detector.relayed.len() >= MAX_RELAYED_PROBES {
             return;
         }
@@ -277,6 +278,7 @@ impl Membership {
     /// Handles a relay's ack or nack.
     pub(super) fn on_indirect_probe_result(&mut self, by: MemberNumber, errand: &IndirectProbe) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&errand.target) else { return };
+        // Only a relay that was asked may vouch for the member.
         if !inquiry.relays.contains(&by) {
             return;
         }

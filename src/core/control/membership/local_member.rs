@@ -122,6 +122,8 @@ impl Membership {
         let known = self.others.get(&of)?;
         let claim = known.claim?;
         let there = claim.state == MemberState::Alive;
+        // An address from an earlier boot may be out of date, and that of a down member is of no
+        // use.
         let essentials = known.essentials.filter(|it| there && it.stamp.boot == claim.boot);
         Some(News {
             of,
@@ -184,6 +186,8 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(beat) = self.beat(to, seq) else { return };
+        // Only acks carry the time, because the prober needs a round trip to estimate the clock
+        // offset.
         let beat = Heartbeat { time_ms: self.local.wall_ms, ..beat };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }

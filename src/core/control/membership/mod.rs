@@ -167,6 +167,8 @@ impl Membership {
         };
         membership.local.announced = membership.current_details();
         membership.rebuild_members(moved, now);
+        // The new boot counter outranks every claim about earlier runs, so the incarnation starts
+        // at 0.
         membership.announce_alive(0);
         membership.probe_at_start(now, effects);
         membership
@@ -219,6 +221,7 @@ impl Membership {
         let mut members = Vec::from_iter(&ring.members);
         members.sort_by_key(|member| (member.since, member.number));
         self.by_age = members.into_iter().map(|member| member.number).collect();
+        // This node's ring has changed, so every member's ring must be compared with it again.
         self.to_compare = self.others.keys().copied().collect();
         // Rebuild the hashes, so that removed members no longer contribute to them.
         self.fingerprints = Fingerprints::new();
@@ -307,9 +310,11 @@ impl Membership {
             }
             return Err(Ignored::Stranger);
         };
+        // Addresses are reused, so the datagram may be meant for a node that had this one before.
         if head.to != self.local.id {
             return Err(Ignored::Misdirected);
         }
+        // Remember where the newer ring can be pulled from.
         if head.epoch > self.ring.epoch {
             self.ahead = Some(from);
         }
@@ -323,6 +328,7 @@ impl Membership {
             }
             return Err(why);
         }
+        // Log a fork once, and not for every heartbeat that shows it.
         if forked && known.ring != head.ring {
             effects.push(Effect::Log(log::Level::Error, two_rings(&known.name, head.epoch)));
         }

@@ -140,6 +140,8 @@ impl Membership {
         root: &BucketHashes,
         effects: &mut Vec<Effect>,
     ) {
+        // The rate limit bounds the work that other members can cause here. A dropped request is
+        // repeated while the fingerprints differ.
         if !self.reconciliation.may_answer(now) {
             return;
         }
@@ -167,6 +169,8 @@ impl Membership {
     /// Answers a member's digests with a pull, which asks for what is newer there and offers what
     /// is newer here.
     pub(super) fn digests(&self, from: MemberNumber, digests: &Digests, effects: &mut Vec<Effect>) {
+        // Only one comparison runs at a time, so digests from another member are late or were never
+        // asked for.
         if self.reconciliation.asked.is_none_or(|asked| asked.with != from) {
             return;
         }
@@ -181,6 +185,8 @@ impl Membership {
             first.extend(more);
             second.extend(rest);
         }
+        // The pull must fit into one datagram. What is left out still differs, and is found by the
+        // next comparison.
         let mut room = WANT_MAX;
         want.retain(|digest| {
             let fits = digest.bytes() <= room;
@@ -340,6 +346,7 @@ impl Membership {
         if self.details_due().is_some_and(|due| due <= now) {
             self.reconciliation.details = now + DETAILS_INTERVAL;
             self.local.announced = self.current_details();
+            // The higher version makes other members replace the old details.
             self.local.version += 1;
             self.update_fingerprint(self.me);
         }

@@ -264,6 +264,8 @@ impl RemoteMember {
     }
 
     fn moves(&mut self, boot: u64, addr: SocketAddr) {
+        // Gossip may arrive in any order, and an address from an earlier boot must not replace a
+        // later one.
         if self.addr_boot <= boot {
             (self.addr, self.addr_boot) = (addr, boot);
         }

@@ -116,6 +116,7 @@ impl Membership {
             let up = known.answers();
             if up != known.up {
                 (known.up, known.since) = (up, now);
+                // The rings of down members are not compared, so one that comes up is compared now.
                 self.to_compare.insert(*number);
                 effects.push(liveness_log(known, now));
             }
@@ -126,6 +127,7 @@ impl Membership {
             addr: known.addr,
         };
         let routes: Vec<Route> = self.others.iter().map(route).collect();
+        // Down members stay in the list, so that their lanes reopen as soon as they are back.
         if routes != self.dialled {
             self.dialled.clone_from(&routes);
             effects.push(Effect::Dial(routes));

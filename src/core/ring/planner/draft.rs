@@ -177,6 +177,7 @@ impl<'a> Draft<'a> {
     pub(super) fn fill(&mut self) {
         let mut lacking = Lacking::of(self);
         let mut order: Vec<usize> = (0..self.parts.len()).collect();
+        // Large partitions go first, so that the small ones can even out what is left.
         order.sort_by_key(|at| (Reverse(self.parts[*at].slots), self.parts[*at].first));
         for at in order {
             while let Some(position) = self.parts[at].replica_set.iter().position(Option::is_none) {
