@@ -27,7 +27,7 @@ use super::dial::DialedConnection;
 use super::permits::{Permit, Permits};
 use crate::rt::{self, TcpStream};
 use crate::security::{ReadingHalf, WritingHalf};
-use crate::wire::{self, Frame, Message, Way, Welcome, WireError};
+use crate::wire::{self, Frame, Request, Response, Welcome, WireError};
 
 /// Requests under way on one connection: as many as a node serves at a time.
 const IN_FLIGHT_MAX: usize = 256;
@@ -112,7 +112,7 @@ enum Progress {
     Sent(Option<Waker>),
     /// The node was silent for too long, and the request's future has not reported it yet.
     NodeSilent,
-    Answered(Box<Message>),
+    Answered(Box<Response>),
     TimedOut,
 }
 
@@ -208,7 +208,7 @@ impl Connection {
     /// Sends a request, once there is room for it. If this future is dropped early, nothing was sent.
     pub(super) async fn send(
         self: &Arc<Self>,
-        frame: &mut Frame,
+        frame: &mut Frame<Request>,
         patience: Deadlines,
     ) -> Result<SentRequest, SendError> {
         let permit = self.shared.permits.acquire().await.ok_or(SendError::Unusable)?;
@@ -265,7 +265,7 @@ impl SentRequest {
 }
 
 impl Future for SentRequest {
-    type Output = Result<Message, NoReply>;
+    type Output = Result<Response, NoReply>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.connection.shared.state();
@@ -353,8 +353,7 @@ async fn read(
 }
 
 fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
-    while let Some(frame) = wire::split(buffer)? {
-        frame.message.kind().must_go(&[Way::Reply])?;
+    while let Some(frame) = Frame::<Response>::split(buffer)? {
         let mut state = shared.state();
         // The caller may have dropped the request; then the answer is dropped, too.
         let Some(waiting) = state.waiting.get_mut(&frame.request) else { continue };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::connection::NoReply;
 use super::{ClientError, PutResponse, Unknown};
-use crate::wire::{Answer, Message, Outcome, Question};
+use crate::wire::{Answer, Outcome, Response, SideEffect};
 
 /// The least time that the client waits for the outcome of a change of the ring. A node waits 20 seconds for it,
 /// because it may have to wait for the next leader; when nothing can be decided it reports that soon.
@@ -19,54 +19,30 @@ pub(super) struct RetryPolicy {
     pub(super) side_effect: SideEffect,
 }
 
-/// The thing that a request changes. A request that changes something is sent once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SideEffect {
-    /// Nothing: the request may be retried anywhere.
-    Nothing,
-    /// A key's value, by the write with this operation ID.
-    Value { operation: u128, repeatable: bool, strict: bool },
-    /// The ring.
-    Ring,
-}
-
-impl SideEffect {
-    pub(super) fn of(question: &Question) -> Self {
-        match question {
-            Question::Change { .. } | Question::Force { .. } => SideEffect::Ring,
-            Question::Explain { .. }
-            | Question::Siblings { .. }
-            | Question::Keys { .. }
-            | Question::Status
-            | Question::Members
-            | Question::Ring
-            | Question::Plan { .. }
-            | Question::Doctor => SideEffect::Nothing,
-        }
-    }
-}
-
 impl RetryPolicy {
     /// The least time that the node may take once it has the request.
     pub(super) fn min_timeout(&self) -> Duration {
         match self.side_effect {
             SideEffect::Ring => RING_CHANGE_TIMEOUT,
-            SideEffect::Nothing | SideEffect::Value { .. } => Duration::ZERO,
+            SideEffect::None | SideEffect::Write { .. } => Duration::ZERO,
         }
     }
 
-    pub(super) fn outcome(&self, ended: Result<Message, NoReply>) -> Result<Message, ClientError> {
-        if let Ok(Message::Failure(failure)) = ended {
+    pub(super) fn outcome(
+        &self,
+        ended: Result<Response, NoReply>,
+    ) -> Result<Response, ClientError> {
+        if let Ok(Response::Failure(failure)) = ended {
             return Err(ClientError::Refused(failure));
         }
         match self.side_effect {
-            SideEffect::Nothing => ended.map_err(|lost| match lost {
+            SideEffect::None => ended.map_err(|lost| match lost {
                 NoReply::TimedOut | NoReply::Silent => ClientError::Timeout { after: self.timeout },
                 NoReply::Broken(why) => ClientError::Broken(why),
                 NoReply::Protocol(why) => ClientError::Protocol(why),
             }),
-            SideEffect::Value { operation, repeatable, strict } => match ended {
-                Ok(Message::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
+            SideEffect::Write { operation, repeatable, strict } => match ended {
+                Ok(Response::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
                     let (who, said) = if strict {
                         ("replicas", reply.owners)
                     } else {
@@ -85,8 +61,8 @@ impl RetryPolicy {
                 }
             },
             SideEffect::Ring => match ended {
-                Ok(Message::Answer(Answer::Undecided(why))) => Err(ClientError::Undecided(why)),
-                Ok(message @ Message::Answer(Answer::Changed(_))) => Ok(message),
+                Ok(Response::Answer(Answer::Undecided(why))) => Err(ClientError::Undecided(why)),
+                Ok(message @ Response::Answer(Answer::Changed(_))) => Ok(message),
                 Ok(other) => {
                     let why = format!("the node answered with {}", other.kind());
                     Err(undecided(&why))

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 use futures_lite::{FutureExt, future};
 
-use super::checks::{check_level, check_protocol, check_put};
+use super::checks::{check_protocol, check_request};
 use super::connection::{Deadlines, NoReply, SendError, SentRequest};
 use super::request::millis;
-use super::retry_policy::{RetryPolicy, SideEffect};
+use super::retry_policy::RetryPolicy;
 use super::{Client, ClientError};
-use crate::ring::{Epoch, Slot, Token};
+use crate::ring::{Epoch, Token};
 use crate::rt;
-use crate::wire::{Basis, Failure, FailureCode, Frame, Get, Message, Put};
+use crate::wire::{Failure, FailureCode, Frame, Message, Request, Response, SideEffect};
 
 /// The client waits this much longer than the time that it gives the node, so that the node's own report of a time-out
 /// arrives.
@@ -35,7 +35,12 @@ impl Client {
     /// had no effect; it is retried elsewhere, or there after a moment. A write that a node has no room for is retried
     /// elsewhere. All retries stop when the time is over.
     pub async fn submit(&self, message: Message) -> Result<Message, ClientError> {
-        let (mut frame, terms) = self.prepare(message)?;
+        self.execute(as_request(message)?).await.map(Message::from)
+    }
+
+    /// Sends any request and waits for its response, with the retries of [`Client::submit`].
+    pub(crate) async fn execute(&self, request: Request) -> Result<Response, ClientError> {
+        let (mut frame, terms) = self.prepare(request)?;
         let deadline = Instant::now() + terms.timeout;
         let mut tries = self.pool.len() + 1;
         // The earlier attempt of a read, at a silent node. That node may still be the first to answer.
@@ -62,8 +67,8 @@ impl Client {
                     earlier = Some(sent);
                 }
                 Err(NoReply::Broken(_) | NoReply::Protocol(_))
-                    if terms.side_effect == SideEffect::Nothing && tries > 0 => {}
-                Ok(Message::Failure(failure)) if is_node_local(failure) => {
+                    if terms.side_effect == SideEffect::None && tries > 0 => {}
+                Ok(Response::Failure(failure)) if is_node_local(failure) => {
                     let elsewhere = self.pool.len() > 1;
                     if elsewhere {
                         self.pool.abandon(&connection);
@@ -87,7 +92,7 @@ impl Client {
     /// under way without a task for each. It waits only while 256 are under way. Requests that are lost with the
     /// connection are not retried.
     pub async fn start(&self, message: Message) -> Result<Pending, ClientError> {
-        let (mut frame, terms) = self.prepare(message)?;
+        let (mut frame, terms) = self.prepare(as_request(message)?)?;
         let deadline = Instant::now() + terms.timeout;
         let sent = self.send_by(deadline, &mut frame, &terms, false).await?;
         Ok(Pending { sent, policy: terms })
@@ -97,7 +102,7 @@ impl Client {
     async fn send_by(
         &self,
         deadline: Instant,
-        frame: &mut Frame,
+        frame: &mut Frame<Request>,
         terms: &RetryPolicy,
         elsewhere: bool,
     ) -> Result<SentRequest, ClientError> {
@@ -105,44 +110,29 @@ impl Client {
         let half = deadline.saturating_duration_since(now) / 2;
         let patience = Deadlines {
             reply: deadline.max(now + terms.min_timeout()),
-            silence: (elsewhere && terms.side_effect == SideEffect::Nothing)
+            silence: (elsewhere && terms.side_effect == SideEffect::None)
                 .then(|| now + half.max(HEDGE_DELAY_MIN)),
         };
         let sent = within(deadline, self.send(frame, patience)).await;
         sent.unwrap_or(Err(ClientError::Timeout { after: terms.timeout }))
     }
 
-    fn prepare(&self, message: Message) -> Result<(Frame, RetryPolicy), ClientError> {
-        let (key, timeout, stake) = match &message {
-            Message::Put(put) => {
-                check_put(put)?;
-                let repeatable = put.basis != Basis::Overwrite;
-                let (operation, strict) = (put.operation, put.strict);
-                let stake = SideEffect::Value { operation, repeatable, strict };
-                (Some(&put.key), duration_of(put.timeout_ms), stake)
-            }
-            Message::Get(get) => {
-                check_level(get.level)?;
-                (Some(&get.key), duration_of(get.timeout_ms), SideEffect::Nothing)
-            }
-            Message::Question(question) => (None, self.options.timeout, SideEffect::of(question)),
-            other => {
-                let words = format!(
-                    "clients cannot send {}; send a read, a write or a question",
-                    other.kind()
-                );
-                return Err(ClientError::Invalid(words));
-            }
+    fn prepare(&self, request: Request) -> Result<(Frame<Request>, RetryPolicy), ClientError> {
+        check_request(&request)?;
+        let spec = request.spec();
+        let (token, timeout) = match spec.keyed() {
+            Some(keyed) => (Token::of(keyed.key), duration_of(keyed.timeout_ms)),
+            None => (Token(0), self.options.timeout),
         };
-        let token = key.map_or(Token(0), Token::of);
-        let slot: Slot = token.slot();
-        let frame = Frame { slot, epoch: Epoch(0), request: 0, token, message };
-        Ok((frame, RetryPolicy { timeout: timeout + TIMEOUT_GRACE, side_effect: stake }))
+        let policy = RetryPolicy { timeout: timeout + TIMEOUT_GRACE, side_effect: spec.effect };
+        let frame =
+            Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message: request };
+        Ok((frame, policy))
     }
 
     async fn send(
         &self,
-        frame: &mut Frame,
+        frame: &mut Frame<Request>,
         patience: Deadlines,
     ) -> Result<SentRequest, ClientError> {
         loop {
@@ -172,7 +162,7 @@ impl Future for Pending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let ended = std::task::ready!(Pin::new(&mut self.sent).poll(context));
-        Poll::Ready(self.policy.outcome(ended))
+        Poll::Ready(self.policy.outcome(ended).map(Message::from))
     }
 }
 
@@ -191,7 +181,7 @@ fn is_node_local(failure: &Failure) -> bool {
 }
 
 /// The answer to a request. If there is none, this future never ends.
-async fn reply_or_pending(sent: SentRequest) -> Result<Message, NoReply> {
+async fn reply_or_pending(sent: SentRequest) -> Result<Response, NoReply> {
     match sent.await {
         Ok(message) => Ok(message),
         Err(_) => future::pending().await,
@@ -208,10 +198,19 @@ async fn within<T>(deadline: Instant, future: impl Future<Output = T>) -> Result
 }
 
 /// Limits the node's time to the time left, so that its own report of a time-out still arrives.
-fn cap_timeout(message: &mut Message, left: Duration) {
-    if let Message::Put(Put { timeout_ms, .. }) | Message::Get(Get { timeout_ms, .. }) = message {
-        *timeout_ms = millis(left).min(*timeout_ms);
+fn cap_timeout(request: &mut Request, left: Duration) {
+    if let Some(hop) = request.hop_mut() {
+        *hop.timeout_ms = millis(left).min(*hop.timeout_ms);
     }
+}
+
+fn as_request(message: Message) -> Result<Request, ClientError> {
+    let kind = message.kind();
+    Request::try_from(message).map_err(|_| {
+        ClientError::Invalid(format!(
+            "clients cannot send {kind}; send a read, a write or a question"
+        ))
+    })
 }
 
 fn duration_of(timeout_ms: u32) -> Duration {

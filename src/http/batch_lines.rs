@@ -12,7 +12,7 @@ use super::writes::{WriteSummary, basis, operation_of, with_ttl_header, writer};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{get_json, put_json};
 use crate::text::{Decoder, NotText};
-use crate::wire::{Get, Level, Message, Outcome, Put};
+use crate::wire::{Get, Level, Outcome, Put, Request, Response};
 
 /// The parameters that all lines of a batch share.
 #[derive(Debug, Clone)]
@@ -107,7 +107,7 @@ pub(crate) enum LineRequest {
 pub(crate) fn request(
     line: &[u8],
     shared: &BatchParameters,
-) -> Result<(Message, LineRequest), Problem> {
+) -> Result<(Request, LineRequest), Problem> {
     let line = std::str::from_utf8(line).map_err(|_| {
         let hint = format!("{}; send other bytes as `value_base64`", NotText::Line(1).advice(None));
         Problem::invalid(
@@ -144,7 +144,7 @@ pub(crate) fn request(
         let floor = token(line.floor)?.unwrap_or_default().into();
         let (level, timeout_ms) = (shared.read, shared.timeout_ms);
         let get = Get { key: key.clone(), floor, level, timeout_ms, forwarded: false };
-        return Ok((Message::Get(get), LineRequest::Read(key)));
+        return Ok((Request::Get(get), LineRequest::Read(key)));
     }
     if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
         let message =
@@ -166,7 +166,7 @@ pub(crate) fn request(
     };
     let put = with_ttl_header(put, line.ttl)?;
     let asked = LineRequest::Write(WriteSummary::of(&put));
-    Ok((Message::Put(put), asked))
+    Ok((Request::Put(put), asked))
 }
 
 /// The bytes of a field that is text, or base64 under another name.
@@ -191,16 +191,16 @@ fn bytes(
 }
 
 /// The line for an answer; `None` when the node stopped before it could answer.
-pub(crate) fn result(asked: &LineRequest, reply: Option<Message>) -> String {
+pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
     let problem = match (asked, reply) {
-        (LineRequest::Read(key), Some(Message::GetReply(reply))) => {
+        (LineRequest::Read(key), Some(Response::GetReply(reply))) => {
             return get_json(key, &reply.into());
         }
-        (LineRequest::Write(written), Some(Message::PutReply(reply))) => match reply.outcome {
+        (LineRequest::Write(written), Some(Response::PutReply(reply))) => match reply.outcome {
             Outcome::Ok => return put_json(&written.done(reply), None),
             Outcome::Unknown => written.timed_out(&reply),
         },
-        (_, Some(Message::Failure(failure))) => failure.into(),
+        (_, Some(Response::Failure(failure))) => failure.into(),
         (LineRequest::Write(written), _) => written.node_stopped(),
         (LineRequest::Read(_), None) => Problem::stopping(),
         (LineRequest::Read(_), Some(_)) => Problem::wrong_answer(),
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
     use crate::wire::Basis;
 
-    fn read(line: &str) -> Result<Message, Problem> {
+    fn read(line: &str) -> Result<Request, Problem> {
         let shared =
             BatchParameters::of("b".to_owned(), Query::default(), &hyper::HeaderMap::new())
                 .unwrap();
@@ -222,15 +222,15 @@ mod tests {
 
     #[test]
     fn a_line_is_a_request() {
-        let Ok(Message::Get(get)) = read(r#"{"op":"get","key":"k","floor":"AQL_"}"#) else {
+        let Ok(Request::Get(get)) = read(r#"{"op":"get","key":"k","floor":"AQL_"}"#) else {
             panic!("a read");
         };
         assert_eq!((get.key.key(), get.floor.as_ref()), (&b"k"[..], &[1, 2, 255][..]));
         let line = r#"{"op":"put","key_base64":"/w==","value":"v\n","context":"AQL_"}"#;
-        let Ok(Message::Put(put)) = read(line) else { panic!("a write") };
+        let Ok(Request::Put(put)) = read(line) else { panic!("a write") };
         assert_eq!((put.key.key(), put.value.as_deref()), (&[255][..], Some(&b"v\n"[..])));
         assert_eq!(put.basis, Basis::Context(vec![1, 2, 255].into()));
-        let Ok(Message::Put(put)) = read(r#"{"op":"delete","key":"k"}"#) else {
+        let Ok(Request::Put(put)) = read(r#"{"op":"delete","key":"k"}"#) else {
             panic!("a delete")
         };
         assert_eq!((put.value, put.basis), (None, Basis::Overwrite));

@@ -19,7 +19,7 @@ use crate::key::Key;
 use crate::render;
 use crate::render::words::{self, parse_ttl};
 use crate::wire::{
-    Basis, Message, NAME_BYTES_MAX, Outcome, Put, PutReply, check_writer, ttl_of, with_ttl,
+    Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, Request, check_writer, ttl_of, with_ttl,
 };
 
 /// The writer's name if the client has none.
@@ -142,12 +142,14 @@ impl BatchTtl {
     }
 
     /// The request of a line, with the TTL if it needs one.
-    pub(crate) fn apply(&self, message: Message) -> Result<Message, Problem> {
+    pub(crate) fn apply(&self, message: Request) -> Result<Request, Problem> {
         match message {
-            Message::Put(put) if put.value.is_some() && ttl_of(&put).is_none() => {
-                with_ttl_header(put, self.0.clone()).map(Message::Put)
+            Request::Put(put) if put.value.is_some() && ttl_of(&put).is_none() => {
+                with_ttl_header(put, self.0.clone()).map(Request::Put)
             }
-            other => Ok(other),
+            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Operation(_) => {
+                Ok(message)
+            }
         }
     }
 }
@@ -225,14 +227,6 @@ impl WriteSummary {
         )
     }
 
-    /// The error when the node's shard did not answer at all.
-    pub(crate) fn stalled(self) -> Problem {
-        self.unknown(
-            "a thread of this node does not answer, perhaps because its disk hangs; the write may yet happen"
-                .to_owned(),
-        )
-    }
-
     /// The error when too few replicas confirmed it in time.
     pub(super) fn timed_out(self, reply: &PutReply) -> Problem {
         let (who, said) = match self.strict {
@@ -246,15 +240,7 @@ impl WriteSummary {
     }
 
     fn unknown(self, message: String) -> Problem {
-        let hint = match self.repeatable {
-            true => format!(
-                "read the key, or repeat the request with the header idempotency-key: {:032x}",
-                self.operation
-            ),
-            false => "read the key; repeating it may replace values written since".to_owned(),
-        };
-        let problem = Problem::unknown("outcome_unknown", message, hint);
-        Problem { retryable: self.repeatable, ..problem }
+        outcome_unknown(self.operation, self.repeatable, message)
     }
 
     /// The answer to a write.
@@ -279,6 +265,24 @@ impl WriteSummary {
         }
         response
     }
+}
+
+/// The error when the node's shard did not answer a write at all.
+pub(crate) fn stalled(operation: u128, repeatable: bool) -> Problem {
+    let message = "a thread of this node does not answer, perhaps because its disk hangs; the write may \
+                   yet happen";
+    outcome_unknown(operation, repeatable, message.to_owned())
+}
+
+fn outcome_unknown(operation: u128, repeatable: bool, message: String) -> Problem {
+    let hint = match repeatable {
+        true => format!(
+            "read the key, or repeat the request with the header idempotency-key: {operation:032x}"
+        ),
+        false => "read the key; repeating it may replace values written since".to_owned(),
+    };
+    let problem = Problem::unknown("outcome_unknown", message, hint);
+    Problem { retryable: repeatable, ..problem }
 }
 
 #[cfg(test)]

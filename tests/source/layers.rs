@@ -35,7 +35,7 @@ const LAYERS: [(&str, &str); 20] = [
     ),
 ];
 
-fn source() -> PathBuf {
+pub(super) fn source() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
@@ -47,7 +47,7 @@ fn place(part: &str) -> PathBuf {
 }
 
 /// All source files under a path.
-fn files(path: &Path) -> Vec<PathBuf> {
+pub(super) fn files(path: &Path) -> Vec<PathBuf> {
     if path.is_file() {
         let is_code = path.extension().is_some_and(|extension| extension == "rs");
         return is_code.then(|| path.to_owned()).into_iter().collect();
@@ -57,7 +57,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
 }
 
 /// The code of a file without comments, which may name any part.
-fn code(file: &Path) -> String {
+pub(super) fn code(file: &Path) -> String {
     let text = read_to_string(file).expect("a source file");
     text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
 }

@@ -3,4 +3,5 @@
 mod layers;
 mod links;
 mod released;
+mod requests;
 mod words;

@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::super::*;
 use super::node::{Node, node, serving, welcome};
 use super::{block_on, connect, key, put_reply};
-use crate::wire::{Greeting, Outcome, PROTOCOL_TTLS, ttl_of, writer_of};
+use crate::wire::{
+    Action, Greeting, Operation, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS, Renew, Request,
+    ttl_of, writer_of,
+};
 
 const AN_HOUR: Duration = Duration::from_secs(3600);
 
@@ -39,6 +42,25 @@ fn a_node_that_would_keep_the_value_for_ever_is_not_sent_it() {
     let refused = block_on(client.put(&key("ann"), "tea").ttl(AN_HOUR).send());
     let error = refused.expect_err("the node has an earlier release");
     assert!(matches!(&error, ClientError::Invalid(why) if why.contains("n7")), "{error}");
+    drop(client);
+    script.join().expect("the script ran");
+}
+
+#[test]
+fn a_node_without_operations_is_not_sent_a_renewal() {
+    let (addr, script) = node(|listener| {
+        let mut node = Node::accept(&listener);
+        node.hello();
+        let protocol = PROTOCOL_OPERATIONS - 1;
+        node.greet(&Greeting::Welcome(Welcome { protocol, ..welcome(true) }));
+        node.closed();
+    });
+    let client = connect(&[&addr]).expect("let in");
+    let renewal = Operation::new(key("ann"), Action::Renew(Renew::new(None, Level::Quorum)));
+    let error = block_on(client.execute(Request::Operation(renewal))).expect_err("an old node");
+    let expected =
+        "node n7 has an earlier release, which cannot renew a TTL; upgrade all nodes first";
+    assert!(matches!(&error, ClientError::Invalid(why) if why == expected), "{error}");
     drop(client);
     script.join().expect("the script ran");
 }

@@ -5,7 +5,7 @@ use super::reply::{Reply, Version};
 use super::step::{
     Settings, Step, StepResult, number, refusal, syntax, unknown_subcommand, wrong_arity,
 };
-use crate::wire::{Answer, Message, Question, Status};
+use crate::wire::{Answer, Question, Request, Response, Status};
 
 /// The Redis version that the node reports. Some clients choose their commands by it.
 pub(super) const COMPATIBLE: &str = "7.2.0";
@@ -201,15 +201,15 @@ pub fn time(settings: &mut Settings, _: &Arguments) -> StepResult {
 /// `DBSIZE`: counts the keys in all buckets of the cluster.
 pub fn dbsize(_: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Ask(
-        Message::Question(Question::Status),
+        Request::Question(Question::Status),
         Box::new(|answer, _| Ok(Step::Done(Reply::Number(status(answer)?.keys as i64)))),
     ))
 }
 
 /// Extracts the status from the answer to a status request.
-pub(super) fn status(answer: Message) -> Result<Status, Reply> {
+pub(super) fn status(answer: Response) -> Result<Status, Reply> {
     match answer {
-        Message::Answer(Answer::Status(status)) => Ok(status),
+        Response::Answer(Answer::Status(status)) => Ok(status),
         other => Err(refusal(other)),
     }
 }

@@ -17,7 +17,7 @@ use super::times::{Expiry, ExpiryOption, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
 use crate::wire::{
-    Basis, Conditions, GetReply, Message, Put, PutReply, Renew, check_writer, with_ttl,
+    Action, Basis, Conditions, GetReply, Put, PutReply, Renew, Request, check_writer, with_ttl,
 };
 
 /// Gives a write its TTL. `old` is the metadata of the previous value, for `KEEPTTL`. A deadline in
@@ -27,7 +27,7 @@ pub fn with_expiry(
     expiry: Expiry,
     old: Option<&Meta>,
     now_ms: u64,
-) -> Result<Message, Reply> {
+) -> Result<Request, Reply> {
     let deadline = match expiry {
         Expiry::Never => None,
         Expiry::Kept => old.and_then(Meta::expires_at).map(signed),
@@ -40,7 +40,7 @@ pub fn with_expiry(
         Some(ms) => with_ttl(put, ms.max(1).unsigned_abs()),
     };
     check_writer(&put).map_err(Reply::error)?;
-    Ok(Message::Put(put))
+    Ok(Request::Put(put))
 }
 
 /// The metadata of the value that expires last. Its deadline is that of the key.
@@ -127,8 +127,8 @@ fn ask_for(
     key: Key,
     reply: impl FnOnce(PutReply) -> Reply + Send + 'static,
 ) -> StepResult {
-    let put = Message::Put(renew.into_put(settings.put(key, None, Basis::Blind)));
-    Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(reply).map(Step::Done))))
+    let request = settings.operation(key, Action::Renew(renew));
+    Ok(Step::Ask(request, Box::new(|answer, _| written(answer).map(reply).map(Step::Done))))
 }
 
 /// The deadline of each value of a key.

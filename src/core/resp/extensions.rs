@@ -12,19 +12,20 @@ use super::step::{
 };
 use super::times::{Expiry, ExpiryOption, signed};
 use crate::causality::{Dot, Value};
-use crate::wire::{Answer, Basis, GetReply, Level, Message, PutReply, Question};
+use crate::wire::{Answer, Basis, GetReply, Level, PutReply, Question, Request, Response};
 
 /// `RD.GET key [LEVEL level]`: all values, and the context with which a write replaces exactly
 /// these.
 pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let mut get = settings.get(&arguments[1])?;
+    let (key, mut read_level) = (settings.key(&arguments[1])?, settings.read);
     let mut options = Options::from(arguments, 2);
     while let Some(option) = options.next() {
-        match (option.as_str(), &mut get) {
-            ("LEVEL", Message::Get(get)) => get.level = level(options.value()?)?,
+        match option.as_str() {
+            "LEVEL" => read_level = level(options.value()?)?,
             _ => return Err(syntax()),
         }
     }
+    let get = settings.get_at(key, read_level);
     Ok(Step::Ask(get, Box::new(|answer, _| Ok(Step::Done(shown(&read(answer)?))))))
 }
 
@@ -119,11 +120,11 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         }
     }
     let bucket = Some(settings.bucket.clone());
-    let question = Message::Question(Question::Siblings { bucket, limit });
+    let question = Request::Question(Question::Siblings { bucket, limit });
     Ok(Step::Ask(
         question,
         Box::new(|answer, _| {
-            let Message::Answer(Answer::Siblings(list)) = answer else {
+            let Response::Answer(Answer::Siblings(list)) = answer else {
                 return Err(refusal(answer));
             };
             let keys = list.keys.into_iter();

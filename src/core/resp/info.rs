@@ -9,7 +9,7 @@ use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Settings, Step, StepResult};
-use crate::wire::{Message, Question, Status};
+use crate::wire::{Question, Request, Status};
 
 /// `INFO [section ...]`
 pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
@@ -17,7 +17,7 @@ pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let sections: Vec<String> = arguments[1..].iter().map(lower).collect();
     let figures = settings.figures;
     Ok(Step::Ask(
-        Message::Question(Question::Status),
+        Request::Question(Question::Status),
         Box::new(move |answer, _| {
             Ok(Step::Done(Reply::text(render(&status(answer)?, figures, &sections))))
         }),

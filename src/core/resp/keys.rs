@@ -13,19 +13,19 @@ use super::reply::Reply;
 use super::step::{Options, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
 use super::times::{Expiry, ExpiryOption, Unit};
 use crate::key::Key;
-use crate::wire::{Basis, GetReply, Message};
+use crate::wire::{Basis, GetReply, Request, Response};
 
 /// `MGET key [key ...]`
 pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let gets = gets(settings, &arguments[1..])?;
-    let then = |answers: Vec<Message>| {
+    let then = |answers: Vec<Response>| {
         let values = answers.into_iter().map(|answer| value(&read(answer)?));
         values.collect::<Result<Vec<_>, _>>().map(Reply::Array)
     };
     Ok(Step::AskAll(gets, Box::new(move |answers, _| Ok(Step::Done(then(answers)?)))))
 }
 
-fn gets(settings: &Settings, keys: &[Bytes]) -> Result<Vec<Message>, Reply> {
+fn gets(settings: &Settings, keys: &[Bytes]) -> Result<Vec<Request>, Reply> {
     keys.iter().map(|key| settings.get(key)).collect()
 }
 
@@ -135,7 +135,7 @@ pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
 }
 
 /// The `OK` or the error that answers a write.
-pub fn ok(answer: Message) -> StepResult {
+pub fn ok(answer: Response) -> StepResult {
     written(answer).map(|_| Step::Done(Reply::OK))
 }
 
@@ -170,7 +170,7 @@ pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut puts = Vec::new();
     for pair in pairs.rev().filter(|pair| seen.insert(&pair[0])) {
         let key = settings.key(&pair[0])?;
-        puts.push(Message::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
+        puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
     }
     puts.reverse();
     Ok(Step::AskAll(
@@ -195,8 +195,8 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         Box::new(move |answers, settings| {
             let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
             let there = keys.into_iter().zip(got).filter(|(_, got)| !got.values.is_empty());
-            let deletes: Vec<Message> =
-                there.map(|(key, got)| Message::Put(delete(settings, key, &got))).collect();
+            let deletes: Vec<Request> =
+                there.map(|(key, got)| Request::Put(delete(settings, key, &got))).collect();
             let count = deletes.len() as i64;
             Ok(Step::AskAll(
                 deletes,
@@ -235,7 +235,7 @@ pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             if reply == Reply::Null {
                 return Ok(Step::Done(reply));
             }
-            let put = Message::Put(delete(settings, key, &got));
+            let put = Request::Put(delete(settings, key, &got));
             Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
         }),
     ))

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::reply::Reply;
 use super::step::{Continuation, Settings, Step, StepResult};
-use crate::wire::{Failure, Message, Outcome};
+use crate::wire::{Failure, Request, RequestOutcome, Response, SideEffect};
 
 /// The maximum number of requests in flight for one command.
 pub const REQUESTS_MAX: usize = 128;
@@ -30,27 +30,27 @@ pub struct Running {
 
 /// The answers that the next step needs.
 enum Awaited {
-    One(Continuation<Message>),
+    One(Continuation<Response>),
     Many(Box<Many>),
 }
 
 /// A step with several requests.
 struct Many {
-    answers: Vec<(usize, Message)>,
+    answers: Vec<(usize, Response)>,
     in_flight: usize,
     /// The requests that are not sent yet, each with its index in the step.
-    unsent: Enumerate<IntoIter<Message>>,
+    unsent: Enumerate<IntoIter<Request>>,
     /// Whether the requests are reads.
     reads: bool,
     /// Whether the next step needs the bytes of the values.
     keeps_values: bool,
-    then: Continuation<Vec<Message>>,
+    then: Continuation<Vec<Response>>,
 }
 
 /// Where the requests of a command go.
 pub struct Sender<'a> {
     /// Sends a request, given with its index in its step.
-    pub send: &'a mut dyn FnMut(usize, Message),
+    pub send: &'a mut dyn FnMut(usize, Request),
     /// The limit on one command's reads in flight, derived from the size of recent values.
     pub reads_max: usize,
 }
@@ -89,7 +89,7 @@ impl Running {
             Step::AskAll(requests, then) => (requests, then, true),
             Step::Inspect(requests, then) => (requests, then, false),
         };
-        let reads = matches!(requests.first(), Some(Message::Get(_)));
+        let reads = requests.first().is_some_and(|first| first.spec().effect == SideEffect::None);
         let (answers, unsent) = (Vec::new(), requests.into_iter().enumerate());
         let many = Many { answers, in_flight: 0, unsent, reads, keeps_values, then };
         self.send_more(Box::new(many), settings, sender)
@@ -98,7 +98,7 @@ impl Running {
     /// Handles the answer to the request with this index in the current step.
     pub fn answer(
         &mut self,
-        (place, mut answer): (usize, Message),
+        (place, mut answer): (usize, Response),
         settings: &mut Settings,
         sender: &mut Sender<'_>,
     ) -> Option<Finished> {
@@ -151,18 +151,13 @@ impl Running {
     }
 
     /// Records the effect of a request. Returns whether it failed or its outcome is unknown.
-    fn note_effect(&mut self, answer: &Message) -> bool {
-        match answer {
-            Message::PutReply(reply) => {
-                self.writes += 1;
-                reply.outcome != Outcome::Ok
-            }
-            Message::Failure(failure) => {
-                self.refusal.get_or_insert_with(|| Box::new(failure.clone()));
-                true
-            }
-            _ => false,
+    fn note_effect(&mut self, answer: &Response) -> bool {
+        let spec = answer.spec();
+        self.writes += usize::from(spec.wrote);
+        if let Response::Failure(failure) = answer {
+            self.refusal.get_or_insert_with(|| Box::new(failure.clone()));
         }
+        spec.outcome != RequestOutcome::Ok
     }
 
     /// Turns an error into `UNKNOWN` if another request of the command has written something. A
@@ -182,13 +177,13 @@ impl Running {
 }
 
 /// The bytes of the values in the answer to a read.
-pub fn value_bytes(answer: &Message) -> usize {
-    let Message::GetReply(got) = answer else { return 0 };
+pub fn value_bytes(answer: &Response) -> usize {
+    let Response::GetReply(got) = answer else { return 0 };
     got.values.iter().map(|(_, value)| value.bytes.len()).sum()
 }
 
-fn drop_values(answer: &mut Message) {
-    let Message::GetReply(got) = answer else { return };
+fn drop_values(answer: &mut Response) {
+    let Response::GetReply(got) = answer else { return };
     got.values.iter_mut().for_each(|(_, value)| value.bytes = Bytes::new());
     // Copy the context, because it may share the frame that brought the values and would keep it in
     // memory.

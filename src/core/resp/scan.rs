@@ -8,7 +8,7 @@ use super::reply::Reply;
 use super::step::{Options, Settings, Step, StepResult, number, refusal, syntax};
 use crate::key::Key;
 use crate::ring::Token;
-use crate::wire::{Answer, KeyPage, Message, Question};
+use crate::wire::{Answer, KeyPage, Question, Request, Response};
 
 /// The number of a token's low bits that a cursor leaves out. JavaScript clients keep a cursor as a
 /// floating-point number, which is exact only below 2^53.
@@ -111,15 +111,15 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
     ))
 }
 
-fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Message {
+fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {
     let (bucket, prefix) = (Some(settings.bucket.clone()), glob::prefix(pattern));
-    Message::Question(Question::Keys { bucket, prefix, after, limit })
+    Request::Question(Question::Keys { bucket, prefix, after, limit })
 }
 
-fn listed(answer: Message) -> Result<KeyPage, Reply> {
+fn listed(answer: Response) -> Result<KeyPage, Reply> {
     match answer {
-        Message::Answer(Answer::Keys(page)) if page.missing.is_empty() => Ok(page),
-        Message::Answer(Answer::Keys(page)) => Err(Reply::Error(format!(
+        Response::Answer(Answer::Keys(page)) if page.missing.is_empty() => Ok(page),
+        Response::Answer(Answer::Keys(page)) => Err(Reply::Error(format!(
             "NOREPLICAS keys may be missing, because these members did not answer: {}",
             page.missing.join(", ")
         ))),

@@ -25,7 +25,7 @@ use super::step::Settings;
 use super::table::{Footprint, begin};
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::ring::{Feature, Token, View};
-use crate::wire::Message;
+use crate::wire::{self, Response};
 
 /// A request's number is its command's number, followed by this many bits for its index in the
 /// command's step.
@@ -109,7 +109,7 @@ impl Load {
 }
 
 /// A numbered request to the cluster. Pass its answer to [`Session::answer`] with the same number.
-pub type Request = (u64, Message);
+pub type Request = (u64, wire::Request);
 
 impl Session {
     /// A new connection.
@@ -271,7 +271,7 @@ impl Session {
     pub fn answer(
         &mut self,
         request: u64,
-        answer: Message,
+        answer: Response,
         now_ms: u64,
         ask: &mut Vec<Request>,
         out: &mut Vec<u8>,
@@ -279,7 +279,7 @@ impl Session {
         let (number, place) =
             (request >> REQUEST_INDEX_BITS, (request % (1 << REQUEST_INDEX_BITS)) as usize);
         self.settings.now_ms = now_ms;
-        if matches!(answer, Message::GetReply(_)) {
+        if matches!(answer, Response::GetReply(_)) {
             let bytes = value_bytes(&answer);
             // The estimates rise at once and decay gradually, so that a few small values do not
             // admit many large ones.
@@ -311,7 +311,7 @@ impl Session {
     fn advance(
         &mut self,
         number: u64,
-        answer: Option<(usize, Message)>,
+        answer: Option<(usize, Response)>,
         ask: &mut Vec<Request>,
         out: &mut Vec<u8>,
     ) {

@@ -13,7 +13,8 @@ use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::wire::{
-    Basis, Failure, FailureCode, Get, GetReply, Level, Message, Outcome, Put, PutReply,
+    Action, Basis, Failure, FailureCode, Get, GetReply, Level, Operation, Outcome, Put, PutReply,
+    Request, Response,
 };
 
 /// The next step of a command.
@@ -27,12 +28,12 @@ pub enum Step {
     /// The command is done, and the connection closes after this reply.
     Close(Reply),
     /// The command needs the answer to one request.
-    Ask(Message, Continuation<Message>),
+    Ask(Request, Continuation<Response>),
     /// The command needs several answers, which it gets in the order of the requests. After a
     /// failure, the requests that are not sent yet are dropped.
-    AskAll(Vec<Message>, Continuation<Vec<Message>>),
+    AskAll(Vec<Request>, Continuation<Vec<Response>>),
     /// Like `AskAll`, but the bytes of the values are dropped from the answers, to save memory.
-    Inspect(Vec<Message>, Continuation<Vec<Message>>),
+    Inspect(Vec<Request>, Continuation<Vec<Response>>),
 }
 
 /// The function that turns an answer into the next step.
@@ -104,15 +105,26 @@ impl Settings {
         Key::new(&self.bucket, key).map_err(Reply::error)
     }
 
-    /// Builds a read request.
-    pub fn get(&self, key: &[u8]) -> Result<Message, Reply> {
-        Ok(Message::Get(Get {
-            key: self.key(key)?,
+    /// A read with the connection's level.
+    pub fn get(&self, key: &[u8]) -> Result<Request, Reply> {
+        Ok(self.get_at(self.key(key)?, self.read))
+    }
+
+    /// A read with this level.
+    pub fn get_at(&self, key: Key, level: Level) -> Request {
+        Request::Get(Get {
+            key,
             floor: Bytes::new(),
-            level: self.read,
+            level,
             timeout_ms: TIMEOUT_MS,
             forwarded: false,
-        }))
+        })
+    }
+
+    /// An operation with the connection's write level.
+    pub fn operation(&self, key: Key, action: Action) -> Request {
+        let operation = Operation::new(key, action).with_level(self.write, self.strict);
+        Request::Operation(operation.with_timeout_ms(TIMEOUT_MS))
     }
 
     /// Builds a write request, which is a delete if there is no value.
@@ -134,18 +146,18 @@ impl Settings {
 }
 
 /// Extracts the result of a read, or the error to reply with.
-pub fn read(answer: Message) -> Result<GetReply, Reply> {
+pub fn read(answer: Response) -> Result<GetReply, Reply> {
     match answer {
-        Message::GetReply(reply) => Ok(reply),
+        Response::GetReply(reply) => Ok(reply),
         other => Err(refusal(other)),
     }
 }
 
 /// Extracts the result of a write that reached its level, or the error to reply with.
-pub fn written(answer: Message) -> Result<PutReply, Reply> {
+pub fn written(answer: Response) -> Result<PutReply, Reply> {
     match answer {
-        Message::PutReply(reply) if reply.outcome == Outcome::Ok => Ok(reply),
-        Message::PutReply(PutReply { owners: replicas, fallbacks, needed, .. }) => {
+        Response::PutReply(reply) if reply.outcome == Outcome::Ok => Ok(reply),
+        Response::PutReply(PutReply { owners: replicas, fallbacks, needed, .. }) => {
             let said = u16::from(replicas) + u16::from(fallbacks);
             Err(Reply::Error(format!(
                 "UNKNOWN {said} of {needed} nodes confirmed the write in time; it may have happened, and may still spread; \
@@ -158,8 +170,8 @@ pub fn written(answer: Message) -> Result<PutReply, Reply> {
 
 /// The error reply for a refused request. It uses the Redis error codes by which clients decide
 /// whether to retry.
-pub fn refusal(answer: Message) -> Reply {
-    let Message::Failure(failure) = answer else {
+pub fn refusal(answer: Response) -> Reply {
+    let Response::Failure(failure) = answer else {
         return Reply::error("the node gave an answer that does not fit the command");
     };
     let is_forbidden = failure.is_forbidden();

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use super::Shard;
 use super::core::reply::{Head, ReplyTo, WRONG_SHARD};
-use super::event::{Now, Origin};
+use super::event::Now;
 use super::get::Purpose;
 use super::metrics::Metrics;
+use crate::causality::DotSet;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Failure, FailureCode, Get, Header, KeyFilter, Kind, Put, Question, Renew, check_writer,
+    self, Action, Failure, FailureCode, Header, KeyFilter, Keyed, Kind, Question, Request,
+    Requirement, check_writer,
 };
 
 /// The error for a request that would have to wait for too long.
@@ -21,8 +23,6 @@ const BUSY: &str = "this node is overloaded; nothing was done; try later, or ano
 /// The error when a forwarded request reaches no replica.
 const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is \
                                    rebalancing; nothing was done; try again";
-/// The error for a renewal before the ring is switched.
-const NOT_SWITCHED: &str = "the cluster cannot renew a TTL yet; nothing was written; `ringdove status` shows who holds the upgrade back";
 
 impl<D: Disk> Shard<D> {
     /// Whether there is room for a request about a key, and it came to the right shard.
@@ -34,7 +34,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Whether there is a ring, and room for a request that holds this many bytes.
-    pub(super) fn admit_work(&mut self, bytes: usize) -> Result<(), Failure> {
+    fn admit_work(&mut self, bytes: usize) -> Result<(), Failure> {
         let not_ready = match &self.core.view {
             None => Some(
                 "this node has no ring yet; nothing was done; try another node, or see `ringdove status`",
@@ -114,70 +114,103 @@ impl<D: Disk> Shard<D> {
         self.core.load_shedder.record_round(time, left);
     }
 
-    /// A client's write, from the client or forwarded by a member.
-    pub(super) fn on_put(&mut self, reply_to: ReplyTo, put: Put) {
-        let token = Token::of(&put.key);
-        let value = put.value.as_ref().map_or(0, bytes::Bytes::len);
-        if let Err(failure) = self.admit(token, put.key.as_bytes().len() + value) {
-            return self.core.refuse(reply_to, token, failure.code, failure.message);
-        }
-        if let Err(why) = check_writer(&put) {
-            let message = format!("{why}; nothing was written");
-            return self.core.refuse(reply_to, token, FailureCode::Refused, message);
-        }
-        let renew = Renew::of(&put);
-        // A node that forwards a renewal has checked this, and may have heard of the switch before this one.
-        if renew.is_some() && !put.forwarded && !self.has_renewals() {
-            return self.core.refuse(reply_to, token, FailureCode::Refused, NOT_SWITCHED);
-        }
-        let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
-        match (replica, put.forwarded) {
-            (true, _) => match renew {
-                Some(renew) => self.begin_renewal(reply_to, put, renew),
-                None => self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put),
-            },
-            (false, false) => self.forwards.put(&mut self.core, reply_to, put),
-            (false, true) => {
-                self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA)
-            }
-        }
-    }
-
-    /// A client's read, from the client or forwarded by a member.
-    pub(super) fn on_get(&mut self, reply_to: ReplyTo, get: Get) {
-        let token = Token::of(&get.key);
-        if let Err(failure) = self.admit(token, get.key.as_bytes().len()) {
-            return self.core.refuse(reply_to, token, failure.code, failure.message);
-        }
-        let floor = match self.core.floor_of(&get) {
+    /// Handles a request that a client has sent, or that a member has forwarded: refuses it,
+    /// forwards it to a replica, or starts to coordinate it.
+    pub(super) fn on_request(&mut self, reply_to: ReplyTo, head: Head, request: Request) {
+        let keyed = request.spec().keyed();
+        let token = keyed.map_or(head.token, |keyed| Token::of(keyed.key));
+        let floor = match self.check_request(&request, token) {
             Ok(floor) => floor,
             Err(failure) => {
                 return self.core.refuse(reply_to, token, failure.code, failure.message);
             }
         };
-        let replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
-        match (replica, get.forwarded) {
-            (true, _) => {
-                self.gets.coordinate(&mut self.core, reply_to, token, get, floor, Purpose::Show);
-            }
-            (false, false) => self.forwards.get(&mut self.core, reply_to, get),
-            (false, true) => {
+        let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
+        match keyed.filter(|_| !is_replica) {
+            None => self.coordinate(reply_to, Head { token, ..head }, request, floor),
+            // Two nodes with different rings could otherwise pass a request back and forth.
+            Some(Keyed { forwarded: true, .. }) => {
                 self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA);
+            }
+            Some(Keyed { forwarded: false, .. }) => {
+                self.forwards.forward(&mut self.core, reply_to, token, request);
             }
         }
     }
 
-    /// A client asks a question that several members must answer.
-    pub(super) fn on_question(&mut self, origin: Origin, head: Head, question: Question) {
-        if let Err(failure) = self.admit_work(0) {
-            let reply_to = ReplyTo::Client(origin);
-            return self.core.refuse(reply_to, head.token, failure.code, failure.message);
+    /// Refuses a request that this shard has no room for, or that no replica would accept. Returns
+    /// the dots that the answer to a read must cover; for other requests the set is empty.
+    fn check_request(&mut self, request: &Request, token: Token) -> Result<DotSet, Failure> {
+        let spec = request.spec();
+        match spec.keyed() {
+            Some(_) => self.admit(token, spec.bytes)?,
+            None => self.admit_work(spec.bytes)?,
         }
-        let (core, gathers) = (&mut self.core, &mut self.gathers);
-        if let Question::Keys { bucket, prefix, after, limit } = question {
-            let wanted = KeyFilter { bucket, prefix };
-            return self.lists.on_question(core, &self.hints, origin, wanted, (&after, limit));
+        // The forwarding node has checked the switch, and may have heard of it before this node.
+        if !spec.keyed().is_some_and(|keyed| keyed.forwarded)
+            && let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
+            && !self.core.view.as_ref().is_some_and(|view| view.ring.has(feature))
+        {
+            let message = format!(
+                "the cluster cannot {ability} yet; nothing was written; `ringdove status` shows who \
+                 holds the upgrade back"
+            );
+            return Err(Failure::new(FailureCode::Refused, message));
         }
-        gathers.on_question(core, &self.hints, &self.anti_entropy, origin, head, question);
+        match request {
+            Request::Get(get) => self.core.floor_of(get),
+            Request::Put(put) => check_writer(put).map(|()| DotSet::EMPTY).map_err(|why| {
+                Failure::new(FailureCode::Refused, format!("{why}; nothing was written"))
+            }),
+            Request::Operation(_) | Request::Question(_) => Ok(DotSet::EMPTY),
+        }
+    }
+
+    /// Gives a request to the part of the shard that coordinates its kind.
+    fn coordinate(&mut self, reply_to: ReplyTo, head: Head, request: Request, floor: DotSet) {
+        let core = &mut self.core;
+        match request {
+            Request::Put(put) => self.puts.coordinate(core, &mut self.hints, reply_to, put),
+            Request::Get(get) => {
+                self.gets.coordinate(core, reply_to, head.token, get, floor, Purpose::Show);
+            }
+            Request::Operation(operation) => {
+                let put = operation.to_put();
+                match operation.action {
+                    Action::Renew(renew) => self.begin_renewal(reply_to, put, renew),
+                }
+            }
+            Request::Question(question) => self.on_question(reply_to, head, question),
+        }
+    }
+
+    /// Starts to collect the answers of several members to a client's question.
+    fn on_question(&mut self, reply_to: ReplyTo, head: Head, question: Question) {
+        let ReplyTo::Client(origin) = reply_to else { unreachable!("only clients ask questions") };
+        let core = &mut self.core;
+        match question {
+            Question::Keys { bucket, prefix, after, limit } => {
+                let filter = KeyFilter { bucket, prefix };
+                self.lists.on_question(core, &self.hints, origin, filter, (&after, limit));
+            }
+            Question::Explain { .. }
+            | Question::Siblings { .. }
+            | Question::Status
+            | Question::Doctor
+            | Question::Members
+            | Question::Ring
+            | Question::Plan { .. }
+            | Question::Change { .. }
+            | Question::Force { .. } => {
+                self.gathers.on_question(
+                    core,
+                    &self.hints,
+                    &self.anti_entropy,
+                    origin,
+                    head,
+                    question,
+                );
+            }
+        }
     }
 }

@@ -7,7 +7,7 @@ use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, View};
 use crate::storage::{Batch, ReadTicket};
-use crate::wire::{Frame, RecoveryState};
+use crate::wire::{Frame, Payload, RecoveryState, Request, Response};
 
 /// The time, as the driver gives it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,9 +39,9 @@ pub enum Event {
     /// `Explain` goes to the shard of the key. `Siblings` and `Status` go to every shard of the
     /// node, each answering for its own class of slots (`slot mod shards`) over all members: the
     /// edge merges the `Answer::Siblings`, and builds the status from the [`Effect::Gathered`].
-    Client(Origin, Frame),
+    Client(Origin, Frame<Request>),
     /// A member's frame came in on a data lane.
-    Peer(MemberNumber, Frame),
+    Peer(MemberNumber, Frame<Payload>),
     /// Frames sent to this member since it was last up may be lost: its lane broke.
     LaneLost(MemberNumber),
     /// All batches up to this one are in the log, not synced yet. Only acknowledgements go by that, where this node is
@@ -66,9 +66,9 @@ pub enum Event {
 #[derive(Debug)]
 pub enum Effect {
     /// Answer a client of this node.
-    Reply(Origin, Frame),
+    Reply(Origin, Frame<Response>),
     /// Send a frame to a member's shard (`slot mod shards` there). May be lost.
-    Send(MemberNumber, Frame),
+    Send(MemberNumber, Frame<Payload>),
     /// What all members hold in this shard's class of slots: the data part of a `Status`.
     Gathered(Origin, Gathered),
     /// This shard has reached a step of a replica change of this node. The node has when all its shards have. It is

@@ -33,7 +33,7 @@ use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};
 use crate::rules;
 use crate::storage::Disk;
-use crate::wire::{self, FailureCode, Frame, Header, Kind, Message, MessageRef};
+use crate::wire::{self, Content, FailureCode, Frame, Header, Kind, MessageRef, Payload, Response};
 
 /// The sender of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -214,14 +214,18 @@ impl<D: Disk> Shard<D> {
 
     /// The same as [`Shard::take`] for an event with a message.
     pub fn take_event(&mut self, now: Now, event: &Event) -> bool {
-        let (from, frame) = match event {
-            Event::Client(origin, frame) => (Sender::Client(*origin), frame),
-            Event::Peer(member, frame) => (Sender::Member(*member), frame),
-            _ => return false,
-        };
-        if !frame.message.kind().may_take_fast_path() {
-            return false;
+        match event {
+            Event::Client(origin, frame) if frame.message.kind().may_take_fast_path() => {
+                self.take_frame(now, Sender::Client(*origin), frame)
+            }
+            Event::Peer(member, frame) if frame.message.kind().may_take_fast_path() => {
+                self.take_frame(now, Sender::Member(*member), frame)
+            }
+            _ => false,
         }
+    }
+
+    fn take_frame<M: Content>(&mut self, now: Now, from: Sender, frame: &Frame<M>) -> bool {
         let mut bytes = Vec::with_capacity(FRAME_BYTES);
         let header = wire::encode(frame, &mut bytes).and_then(|()| wire::peek(&bytes));
         let Ok(Some(header)) = header else { return false };
@@ -229,17 +233,26 @@ impl<D: Disk> Shard<D> {
     }
 
     fn as_effect(&self, to: To, frame: &[u8]) -> Effect {
-        let frame = wire::split(&mut frame.into()).expect("a frame of this shard");
-        let mut frame: Frame = frame.expect("all of it");
-        let dead = self.core.store.retired();
-        frame.message.resolve(dead).expect("the list only grows");
-        if let Message::GetReply(reply) = &mut frame.message {
-            let values = reply.values.iter_mut().map(|(_, value)| value);
-            values.for_each(|value| value.resolve(dead).expect("the list only grows"));
-        }
+        let frame = Frame::<Payload>::split(&mut frame.into()).expect("a frame of this shard");
+        let mut frame = frame.expect("all of it");
+        let retired = self.core.store.retired();
+        let resolved = match &mut frame.message {
+            Payload::Response(Response::GetReply(reply)) => {
+                reply.values.iter_mut().try_for_each(|(_, value)| value.resolve(retired))
+            }
+            Payload::Peer(message) => message.resolve(retired),
+            Payload::Request(_) | Payload::Response(_) => Ok(()),
+        };
+        resolved.expect("the list of retired actors only grows");
         match to {
-            To::Client(origin) => Effect::Reply(origin, frame),
             To::Member(member) => Effect::Send(member, frame),
+            To::Client(origin) => Effect::Reply(
+                origin,
+                frame.map(|payload| match payload {
+                    Payload::Response(response) => response,
+                    Payload::Request(_) | Payload::Peer(_) => unreachable!("clients get responses"),
+                }),
+            ),
         }
     }
 }

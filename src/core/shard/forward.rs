@@ -11,12 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::core::continuations::{Ready, Request};
+use super::core::continuations::Ready;
 use super::core::reply::{Head, ReplyTo};
 use super::core::waiting::Waiting;
 use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Get, Message, Outcome, Put, PutReply};
+use crate::wire::{
+    Failure, FailureCode, Keyed, Level, Outcome, PutReply, Request, Response, SideEffect,
+};
 
 /// A client's request that was forwarded to a replica.
 #[derive(Debug)]
@@ -24,6 +26,10 @@ pub(super) struct Forward {
     reply_to: ReplyTo,
     token: Token,
     request: Request,
+    /// How many nodes the request needs.
+    level: Level,
+    /// Whether a second replica may get the request while the first may still act on it.
+    is_safe_to_retry: bool,
     /// Replicas asked whose answer may still come.
     pending: BTreeSet<MemberNumber>,
     /// Replicas not asked yet.
@@ -41,45 +47,35 @@ pub(super) struct Forwards {
 }
 
 impl Forwards {
-    /// A client's write of a key of which this node is no replica.
-    pub(super) fn put<D: Disk>(&mut self, core: &mut Core<D>, reply_to: ReplyTo, put: Put) {
-        let (token, timeout_ms) = (Token::of(&put.key), put.timeout_ms);
-        let bytes = put.value.as_ref().map_or(0, Bytes::len) + put.key.as_bytes().len();
-        self.forward(core, reply_to, token, Request::Put(put), timeout_ms, bytes as u64);
-    }
-
-    /// A client's read of a key of which this node is no replica.
-    pub(super) fn get<D: Disk>(&mut self, core: &mut Core<D>, reply_to: ReplyTo, get: Get) {
-        let (token, timeout_ms) = (Token::of(&get.key), get.timeout_ms);
-        let bytes = get.key.as_bytes().len() as u64;
-        self.forward(core, reply_to, token, Request::Get(get), timeout_ms, bytes);
-    }
-
-    fn forward<D: Disk>(
+    /// Forwards a client's request about a key of which this node is not a replica.
+    pub(super) fn forward<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         reply_to: ReplyTo,
         token: Token,
-        what: Request,
-        timeout_ms: u32,
-        bytes: u64,
+        request: Request,
     ) {
+        let spec = request.spec();
+        let (bytes, is_safe_to_retry) = (spec.bytes as u64, spec.effect == SideEffect::None);
+        let Keyed { level, timeout_ms, .. } = spec.keyed().expect("a request about a key");
         let replicas = self.replicas(core, token);
         let timeout = core.config.timeout(timeout_ms);
-        let patience = timeout / core.config.hedge_divisor;
+        let hedge_delay = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
             token,
-            request: what,
+            request,
+            level,
+            is_safe_to_retry,
             pending: BTreeSet::new(),
             untried: replicas,
             deadline: core.now.elapsed + timeout,
-            hedge_delay: patience,
+            hedge_delay,
             failure: None,
         };
         core.metrics.forwards += 1;
         let id = core.ids.draw();
-        let wake = core.now.elapsed + patience;
+        let wake = core.now.elapsed + hedge_delay;
         self.waiting.begin(id, wake, bytes);
         self.try_next_replica(core, id, forward);
     }
@@ -135,14 +131,14 @@ impl Forwards {
         id: u64,
         mut forward: Forward,
         from: MemberNumber,
-        message: Message,
+        message: Response,
     ) {
         if !forward.pending.remove(&from) {
             return self.waiting.restore(id, forward);
         }
         match message {
             // It did nothing, for a reason that may not apply to another replica.
-            Message::Failure(failure) if is_node_specific(failure.code) => {
+            Response::Failure(failure) if is_node_specific(failure.code) => {
                 forward.failure = Some(failure);
                 self.try_next_replica(core, id, forward);
             }
@@ -164,9 +160,10 @@ impl Forwards {
         if !forward.pending.remove(&from) {
             return self.waiting.restore(id, forward);
         }
-        match forward.request {
-            Request::Put(_) => self.reply_unknown(core, id, forward),
-            Request::Get(_) => self.try_next_replica(core, id, forward),
+        if forward.is_safe_to_retry {
+            self.try_next_replica(core, id, forward);
+        } else {
+            self.reply_unknown(core, id, forward);
         }
     }
 
@@ -174,20 +171,20 @@ impl Forwards {
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
         core.silent.mark_late(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
-        match forward.request {
-            Request::Put(_) if over => self.reply_unknown(core, id, forward),
-            Request::Get(_) if over => {
+        match (forward.is_safe_to_retry, over) {
+            (false, true) => self.reply_unknown(core, id, forward),
+            (true, true) => {
                 forward.failure = Some(Failure::new(
                     FailureCode::LevelNotMet,
                     "no replica of the key answered in time; a read changes nothing; try again",
                 ));
                 self.give_up_on_replicas(core, id, forward);
             }
-            Request::Put(_) => {
+            (false, false) => {
                 self.waiting.rearm(id, forward.deadline);
                 self.waiting.restore(id, forward);
             }
-            Request::Get(_) => {
+            (true, false) => {
                 let wake = (core.now.elapsed + forward.hedge_delay).min(forward.deadline);
                 self.waiting.rearm(id, wake);
                 self.try_next_replica(core, id, forward);
@@ -199,7 +196,6 @@ impl Forwards {
     fn reply_unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
         self.waiting.remove(id);
         core.metrics.unknowns += 1;
-        let Request::Put(put) = forward.request else { return };
         let replica_set =
             core.view.as_ref().map_or(0, |view| view.ring.replica_set(forward.token.slot()).len());
         let reply = PutReply {
@@ -208,21 +204,21 @@ impl Forwards {
             context: Bytes::new(),
             owners: 0,
             fallbacks: 0,
-            needed: u8::try_from(put.level.needed(replica_set)).unwrap_or(u8::MAX),
+            needed: u8::try_from(forward.level.needed(replica_set)).unwrap_or(u8::MAX),
             siblings: 0,
         };
-        core.reply(forward.reply_to, forward.token, Message::PutReply(reply));
+        core.reply(forward.reply_to, forward.token, Response::PutReply(reply));
     }
 }
 
 /// The request as a replica gets it. It must answer a little before this node's own deadline.
-fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Message {
+fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Request {
     let left = forward.deadline.saturating_sub(core.now.elapsed) * 9 / 10;
-    let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
-    match &forward.request {
-        Request::Put(put) => Message::Put(Put { timeout_ms, forwarded: true, ..put.clone() }),
-        Request::Get(get) => Message::Get(Get { timeout_ms, forwarded: true, ..get.clone() }),
-    }
+    let mut request = forward.request.clone();
+    let hop = request.hop_mut().expect("a request about a key");
+    *hop.timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
+    *hop.forwarded = true;
+    request
 }
 
 /// Whether a failure is about the node and not about the request.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Shard;
 use super::anti_entropy::{push_values, send_page};
-use super::core::continuations::{AfterFsync, AfterRead, Ready, Request};
+use super::core::continuations::{AfterFsync, AfterRead, Ready};
 use super::core::loads::{Load, Values};
 use super::core::reply::ReplyTo;
 use super::expiry::note_expiries;
@@ -14,11 +14,11 @@ use super::get::{get_from_hints, reply_from_hints, send_fetched};
 use super::read_repair::send_repairs;
 use crate::causality::Dot;
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{Decline, Failure, FailureCode, Get, Level, PeerMessage, Put, Renew};
+use crate::wire::{Decline, Failure, FailureCode, Level, PeerMessage, Request};
 
 impl<D: Disk> Shard<D> {
     /// Goes on with every step that can, until none is left.
@@ -120,19 +120,20 @@ impl<D: Disk> Shard<D> {
         request: Request,
         failure: Option<Failure>,
     ) {
-        let token = request.token();
+        let keyed = request.spec().keyed().expect("only requests about a key are forwarded");
+        let (token, level) = (Token::of(keyed.key), keyed.level);
         // Replicas count fallbacks themselves: this node would find no more.
         let counted =
             failure.as_ref().is_some_and(|failure| failure.code == FailureCode::LevelNotMet);
         match request {
-            // A renewal must know the key's values, so a fallback cannot coordinate it.
-            Request::Put(put) if !put.strict && !counted && Renew::of(&put).is_none() => {
+            Request::Put(put) if !put.strict && !counted => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put)
             }
             Request::Get(get) if get.level == Level::One && self.hints.has_any(&get.key) => {
                 get_from_hints(&mut self.core, &self.hints, reply_to, get);
             }
-            Request::Put(Put { level, .. }) | Request::Get(Get { level, .. }) => {
+            // An operation must know the key's values, so a fallback cannot coordinate it.
+            Request::Put(_) | Request::Get(_) | Request::Operation(_) | Request::Question(_) => {
                 let none = || {
                     let message = format!(
                         "this node reaches no replica of the key, and level {level} needs some; nothing was \

@@ -15,10 +15,10 @@ use super::core::continuations::{PendingRenewal, RenewRequest};
 use super::core::reply::ReplyTo;
 use super::get::Purpose;
 use crate::causality::{Dot, DotSet, Renewal, Seen};
-use crate::ring::{Feature, Token, View};
+use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
-use crate::wire::{Basis, Failure, FailureCode, Get, Message, Outcome, Put, PutReply, Renew};
+use crate::wire::{Basis, Failure, FailureCode, Get, Outcome, Put, PutReply, Renew, Response};
 
 /// The error when the replica set has changed during the read.
 const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is rebalancing; the TTL is unchanged; try again";
@@ -28,11 +28,6 @@ impl<D: Disk> Shard<D> {
     #[inline]
     pub fn view(&self) -> Option<&View> {
         self.core.view.as_ref()
-    }
-
-    /// Whether TTLs are changed by renewals. Until the ring is switched, some members would not know them.
-    pub(super) fn has_renewals(&self) -> bool {
-        self.core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Renewals))
     }
 
     /// Begins with the read. This node is a replica of the key.
@@ -80,8 +75,8 @@ impl<D: Disk> Shard<D> {
         }
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-        // Without an operation ID: a retry reads again, and is not compared with an earlier attempt.
-        let put = Put { basis: Basis::Blind, operation: 0, timeout_ms, ..put };
+        // The put has no operation ID: a retry reads again, and is not matched with an earlier attempt.
+        let put = Put { timeout_ms, ..put };
         if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
             let basis =
                 Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
@@ -108,8 +103,8 @@ fn renewals_of<D: Disk>(
 }
 
 /// The answer when nothing was written: the key has no value, or a condition does not hold.
-fn unchanged(values: usize) -> Message {
-    Message::PutReply(PutReply {
+fn unchanged(values: usize) -> Response {
+    Response::PutReply(PutReply {
         outcome: Outcome::Ok,
         dot: None,
         context: Bytes::new(),

@@ -5,7 +5,8 @@
 
 use super::core::Core;
 use super::core::continuations::{AfterFsync, Coordinator};
-use super::core::reply::{Head, ReplyTo};
+use super::core::reply::Head;
+use super::core::unsynced::DeferredAnswer;
 use super::put::check_uncovered;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
@@ -38,12 +39,8 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     let live = core.apply(head.slot, &key, delta);
     if overwrites && core.is_still_copying(head.slot) {
         // When this copy counts it will have more values than it could name now: it must be asked again then.
-        let reply_to = ReplyTo::Member(from, head.request);
-        return core.reply_when_synced(
-            reply_to,
-            head.token,
-            PeerMessage::Declined(Decline::Unsettled),
-        );
+        let message = PeerMessage::Declined(Decline::Unsettled);
+        return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
     }
     if let (true, true, Some(dot)) = (overwrites, live.others, dot) {
         return check_uncovered(core, head.slot, key, dot, Coordinator::Member(from, head));

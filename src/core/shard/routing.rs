@@ -17,7 +17,9 @@ use super::replica_write::on_store;
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
-use crate::wire::{Decline, ExchangeRole, FailureCode, Fetched, Frame, Message, PeerMessage};
+use crate::wire::{
+    Decline, ExchangeRole, Fetched, Frame, Kind, Payload, PeerMessage, Request, Traffic,
+};
 
 /// Calls a method of the waiting list of each part.
 macro_rules! each_list {
@@ -41,9 +43,6 @@ impl<D: Disk> Shard<D> {
     pub fn handle(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
-        if let Event::Client(_, frame) | Event::Peer(_, frame) = &event {
-            self.core.metrics.slow += u64::from(frame.message.kind().may_take_fast_path());
-        }
         match event {
             Event::View(view) => self.on_view(view),
             Event::Client(origin, frame) => self.on_client(origin, frame),
@@ -76,25 +75,23 @@ impl<D: Disk> Shard<D> {
         effects.append(&mut self.core.effects);
     }
 
-    fn on_client(&mut self, origin: Origin, frame: Frame) {
-        let (head, reply_to) = (Head::of(&frame), ReplyTo::Client(origin));
-        match frame.message {
-            Message::Put(put) => self.on_put(reply_to, put),
-            Message::Get(get) => self.on_get(reply_to, get),
-            Message::Question(question) => self.on_question(origin, head, question),
-            _ => {
-                let message = "clients can send only Put, Get and Question; nothing was done";
-                self.core.refuse(reply_to, head.token, FailureCode::Refused, message);
-            }
-        }
+    /// Counts a frame that has missed the fast path although its kind can take it.
+    fn count_slow_path(&mut self, kind: Kind) {
+        self.core.metrics.slow += u64::from(kind.may_take_fast_path());
     }
 
-    fn on_peer(&mut self, from: MemberNumber, mut frame: Frame) {
+    fn on_client(&mut self, origin: Origin, frame: Frame<Request>) {
+        self.count_slow_path(frame.message.kind());
+        self.on_request(ReplyTo::Client(origin), Head::of(&frame), frame.message);
+    }
+
+    fn on_peer(&mut self, from: MemberNumber, mut frame: Frame<Payload>) {
+        self.count_slow_path(frame.message.kind());
         let head = Head::of(&frame);
         if frame.message.kind().part() == ExchangeRole::Answers {
             self.move_to_slow_path(head.request);
         }
-        let fits = frame.message.key().is_none_or(|key| Token::of(key).slot() == head.slot);
+        let fits = frame.message.spec().key.is_none_or(|key| Token::of(key).slot() == head.slot);
         if !self.core.is_peer(from) || !self.core.is_in_shard(head.slot) || !fits {
             log::debug!("shard {}: a misplaced frame of member {from}", self.core.config.shard);
             return;
@@ -106,18 +103,19 @@ impl<D: Disk> Shard<D> {
         if self.core.is_of_another_epoch(&frame) {
             return self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing));
         }
-        let core = &mut self.core;
+        if frame.message.spec().traffic == Traffic::ClientsOnly {
+            return;
+        }
         match frame.message {
-            Message::Put(put) => self.on_put(ReplyTo::Member(from, head.request), put),
-            Message::Get(get) => self.on_get(ReplyTo::Member(from, head.request), get),
-            answer @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
+            Payload::Request(request) => {
+                self.on_request(ReplyTo::Member(from, head.request), head, request);
+            }
+            Payload::Response(response) => {
                 if let Some(forward) = self.forwards.waiting.take(head.request) {
-                    self.forwards.on_answer(core, head.request, forward, from, answer);
+                    self.forwards.on_answer(&mut self.core, head.request, forward, from, response);
                 }
             }
-            Message::Peer(message) => self.on_peer_message(from, head, message),
-            // Clients ask these; between members they mean nothing.
-            Message::Question(_) | Message::Answer(_) => {}
+            Payload::Peer(message) => self.on_peer_message(from, head, message),
         }
     }
 

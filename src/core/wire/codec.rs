@@ -1,130 +1,117 @@
-//! From messages to frames and back.
+//! Encodes messages as frames, and decodes them.
 //!
-//! Puts and gets have fixed bodies (`body`); rare questions, and comparisons made once a round, are MessagePack with
-//! named fields, so that fields can be added.
+//! Frequent messages have fixed bodies (`body`). Operations, questions and the comparisons of
+//! anti-entropy are MessagePack with named fields, so that fields can be added.
 //!
-//! Invariant: `decode(encode(frame)) == frame`, and the worst outcome of any bytes is an error that names the problem.
-//! Memory taken while decoding is bounded by the frame's own length (a small multiple of it; for MessagePack at most 1
-//! MiB more per level of nesting).
+//! Invariant: `decode(encode(frame)) == frame`, and the worst outcome of any bytes is an error that
+//! names the problem. Decoding takes at most a small multiple of the frame's length in memory, and
+//! for MessagePack at most 1 MiB more per level of nesting. Not here: old encodings (`legacy`).
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 
-use super::body::{self, Body};
-use super::frame::{FLAG_FORWARDED, FLAG_OVERWRITES, Header, seal, split_raw};
+use super::frame::{Header, seal, split_raw};
+use super::legacy;
 use super::{
-    Count, Counted, Frame, Get, Kind, Message, PROTOCOL_KEYS, PROTOCOL_MAX, PROTOCOL_STORED_BESIDE,
-    PeerMessage, Put, Store, WireError,
+    Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response, Way, WireError,
 };
 use crate::fields::Malformed;
-use crate::pack::pack_into;
+
+/// A type that frames carry.
+pub trait Content: Sized {
+    /// Appends a frame for a receiver that speaks `protocol`. The kind and the flags of `header` are
+    /// replaced by those of the message.
+    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError>;
+
+    /// Reads the body of a frame. A frame that this type cannot hold is [`WireError::OutOfPlace`].
+    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError>;
+}
 
 /// Appends a frame.
 ///
-/// Fails only when the message is too long for a frame, and leaves `out` as it was then. A read of
-/// many large siblings may be: answer it with a failure that says so.
-pub fn encode(frame: &Frame, out: &mut Vec<u8>) -> Result<(), WireError> {
+/// Fails only when the message is too long for a frame, and leaves `out` unchanged then. The result of
+/// a read of many large siblings may be too long: answer that read with a failure that says so.
+pub fn encode<M: Content>(frame: &Frame<M>, out: &mut Vec<u8>) -> Result<(), WireError> {
     encode_for(PROTOCOL_MAX, frame, out)
 }
 
-/// Appends a frame for a peer that speaks this protocol. An earlier release gets only what it understands: nothing
-/// about values that an overwrite did not cover. It cannot list keys, and is asked for its counts instead: it answers at once,
-/// and that tells the sender.
-pub fn encode_for(protocol: u16, frame: &Frame, out: &mut Vec<u8>) -> Result<(), WireError> {
-    let names = protocol >= PROTOCOL_STORED_BESIDE;
-    let instead;
-    let message = match &frame.message {
-        Message::Peer(PeerMessage::StoredBeside(_)) if !names => {
-            &Message::Peer(PeerMessage::Stored)
-        }
-        Message::Peer(PeerMessage::Counted(known)) if !names && known.behind > 0 => {
-            instead = PeerMessage::Counted(Counted { behind: 0, ..known.clone() }).into();
-            &instead
-        }
-        Message::Peer(PeerMessage::List(list)) if protocol < PROTOCOL_KEYS => {
-            let (class, classes) = (list.class, list.classes);
-            instead = PeerMessage::Count(Count { class, classes, bucket: None, limit: 0 }).into();
-            &instead
-        }
-        message => message,
-    };
-    let flags = match message {
-        Message::Put(Put { forwarded: true, .. }) | Message::Get(Get { forwarded: true, .. }) => {
-            FLAG_FORWARDED
-        }
-        Message::Peer(PeerMessage::Store(Store { overwrites: true, .. })) if names => {
-            FLAG_OVERWRITES
-        }
-        _ => 0,
-    };
-    let header = Header {
-        flags,
-        slot: frame.slot,
-        epoch: frame.epoch,
-        request: frame.request,
-        token: frame.token,
-        ..Header::new(message.kind())
-    };
-    seal(header, out, |out| message.put_body(out))
+/// Appends a frame for a receiver that speaks this protocol. A message that the receiver could not
+/// read is replaced by an older one: see [`legacy`].
+pub fn encode_for<M: Content>(
+    protocol: u16,
+    frame: &Frame<M>,
+    out: &mut Vec<u8>,
+) -> Result<(), WireError> {
+    let Frame { slot, epoch, request, token, ref message } = *frame;
+    // The message sets the kind.
+    let header = Header { slot, epoch, request, token, ..Header::new(Kind::Failure) };
+    message.encode(protocol, header, out)
 }
 
-/// Takes the first frame off `buffer`, once all of it is there, and reads its message.
-///
-/// Greetings are out of place here: see [`super::Greeting`].
+/// [`Frame::split`] for the released [`Message`], which cannot hold an operation.
 pub fn split(buffer: &mut BytesMut) -> Result<Option<Frame>, WireError> {
-    match split_raw(buffer)? {
-        Some((header, body)) => decode(header, body).map(Some),
-        None => Ok(None),
+    Frame::split(buffer)
+}
+
+/// [`Frame::decode`] for the released [`Message`], which cannot hold an operation.
+pub fn decode(header: Header, body: Bytes) -> Result<Frame, WireError> {
+    Frame::decode(header, &body)
+}
+
+impl<M: Content> Frame<M> {
+    /// Takes the first frame off `buffer`, once all of it is there, and reads its message.
+    ///
+    /// The frames of the handshake are out of place here: see [`super::Greeting`].
+    pub fn split(buffer: &mut BytesMut) -> Result<Option<Self>, WireError> {
+        match split_raw(buffer)? {
+            Some((header, body)) => Self::decode(header, &body).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Reads the message of a frame that [`split_raw`] took off a buffer.
+    pub fn decode(header: Header, body: &Bytes) -> Result<Self, WireError> {
+        let Header { slot, epoch, request, token, .. } = header;
+        Ok(Frame { slot, epoch, request, token, message: M::decode(&header, body)? })
     }
 }
 
-/// Reads the message of a frame that [`split_raw`] took off a buffer.
-pub fn decode(header: Header, body: Bytes) -> Result<Frame, WireError> {
-    Ok(Frame {
-        slot: header.slot,
-        epoch: header.epoch,
-        request: header.request,
-        token: header.token,
-        message: take_message(header, &body)?,
-    })
-}
-
-/// Implements an enum of messages from a list of its variants, by the form of their bodies.
+/// Implements `kind`, `write` and `read` for an enum whose variants are named like their [`Kind`]s.
+///
+/// Each line names a module with the functions `write` and `read`, and the variants whose bodies
+/// have that form. `or` names a variant that holds another enum of messages.
 macro_rules! messages {
     (
-        $messages:ident or $(|$other:ident|)? $kind:ident, $body:ident => $rest:expr;
-        fixed: $($fixed:ident)*; packed: $($packed:ident)*; empty: $($empty:ident)*;
+        $messages:ident $(or $other:ident)? { $($form:ident: $($variant:ident)*;)* }
+        $(empty: $($empty:ident)*)?
     ) => {
         impl $messages {
             /// The kind of its frame.
             pub fn kind(&self) -> Kind {
                 match self {
-                    $($messages::$fixed(_) => Kind::$fixed,)*
-                    $($messages::$packed(_) => Kind::$packed,)*
-                    $($messages::$empty => Kind::$empty,)*
+                    $($($messages::$variant(_) => Kind::$variant,)*)*
+                    $($($messages::$empty => Kind::$empty,)*)?
                     $($messages::$other(message) => message.kind(),)?
                 }
             }
 
-            fn put_body(&self, out: &mut Vec<u8>) {
+            fn write(&self, _protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+                let header = Header { kind: self.kind(), ..header };
                 match self {
-                    $($messages::$fixed(body) => body.put(out),)*
-                    $($messages::$packed(body) => pack_into(body, out),)*
-                    $($messages::$empty => {})*
-                    $($messages::$other(message) => message.put_body(out),)?
+                    $($($messages::$variant(body) => $form::write(header, body, out),)*)*
+                    $($($messages::$empty => seal(header, out, |_| {}),)*)?
+                    $($messages::$other(message) => message.encode(_protocol, header, out),)?
                 }
             }
 
-            fn take($kind: Kind, $body: &Bytes) -> Result<Self, WireError> {
-                match $kind {
-                    $(Kind::$fixed => fixed($kind, $body).map($messages::$fixed),)*
-                    $(Kind::$packed => unpack($kind, $body).map($messages::$packed),)*
-                    $(Kind::$empty if $body.is_empty() => Ok($messages::$empty),)*
-                    $(Kind::$empty => {
-                        let why = Malformed("it has no body, and here is one");
-                        Err(WireError::Body { kind: Kind::$empty, why })
-                    })*
-                    _ => $rest,
+            fn read(header: &Header, body: &Bytes) -> Result<Self, WireError> {
+                match header.kind {
+                    $($(Kind::$variant => $form::read(header, body).map($messages::$variant),)*)*
+                    $($(Kind::$empty => check_empty(header, body).map(|()| $messages::$empty),)*)?
+                    $(kind if kind.way() == Way::Lane => {
+                        Content::decode(header, body).map($messages::$other)
+                    })?
+                    kind => Err(WireError::OutOfPlace { kind }),
                 }
             }
         }
@@ -132,36 +119,166 @@ macro_rules! messages {
 }
 
 messages! {
-    Message or |Peer| kind, body => PeerMessage::take(kind, body).map(Message::Peer);
-    fixed: Put PutReply Get GetReply;
-    packed: Failure Question Answer;
-    empty: ;
+    Request {
+        fixed: Put Get;
+        packed: Question;
+        operation: Operation;
+    }
 }
 
 messages! {
-    PeerMessage or kind, body => Err(WireError::OutOfPlace { kind });
-    fixed: Store KeepHint StoredBeside Declined Fetch Fetched ClocksWanted Clocks ClosingWanted Closing Ask Page Inspect
-        Inspected Counted Listed;
-    packed: Summary SlotHashes Count List;
-    empty: Stored Kept;
-}
-
-fn take_message(header: Header, body: &Bytes) -> Result<Message, WireError> {
-    let mut message = Message::take(header.kind, body)?;
-    match &mut message {
-        Message::Put(Put { forwarded, .. }) | Message::Get(Get { forwarded, .. }) => {
-            *forwarded = header.flags & FLAG_FORWARDED != 0;
-        }
-        Message::Peer(PeerMessage::Store(store)) => {
-            store.overwrites = header.flags & FLAG_OVERWRITES != 0
-        }
-        _ => {}
+    Response {
+        fixed: PutReply GetReply;
+        packed: Failure Answer;
     }
-    Ok(message)
 }
 
-fn fixed<T: Body>(kind: Kind, bytes: &Bytes) -> Result<T, WireError> {
-    body::take(bytes).map_err(|why| WireError::Body { kind, why })
+messages! {
+    PeerMessage {
+        fixed: Store KeepHint StoredBeside Declined Fetch Fetched ClocksWanted Clocks ClosingWanted
+            Closing Ask Page Inspect Inspected Counted Listed;
+        packed: Summary SlotHashes Count List;
+    }
+    empty: Stored Kept
+}
+
+messages! {
+    Message or Peer {
+        fixed: Put PutReply Get GetReply;
+        packed: Failure Question Answer;
+    }
+}
+
+impl Content for Request {
+    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        legacy::request_for(protocol, self).as_ref().unwrap_or(self).write(protocol, header, out)
+    }
+
+    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
+        Self::read(header, body).map(legacy::upgrade)
+    }
+}
+
+impl Content for Response {
+    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        self.write(protocol, header, out)
+    }
+
+    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
+        Self::read(header, body)
+    }
+}
+
+impl Content for PeerMessage {
+    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        let older = legacy::peer_message_for(protocol, self);
+        older.as_ref().unwrap_or(self).write(protocol, header, out)
+    }
+
+    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
+        Self::read(header, body)
+    }
+}
+
+impl Content for Payload {
+    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        match self {
+            Payload::Request(request) => request.encode(protocol, header, out),
+            Payload::Response(response) => response.encode(protocol, header, out),
+            Payload::Peer(message) => message.encode(protocol, header, out),
+        }
+    }
+
+    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
+        match header.kind.way() {
+            Way::Request => Request::decode(header, body).map(Payload::Request),
+            Way::Reply => Response::decode(header, body).map(Payload::Response),
+            Way::Lane => PeerMessage::decode(header, body).map(Payload::Peer),
+            Way::Opening | Way::Opened | Way::Control => {
+                Err(WireError::OutOfPlace { kind: header.kind })
+            }
+        }
+    }
+}
+
+impl Content for Message {
+    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        self.write(protocol, header, out)
+    }
+
+    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
+        Self::read(header, body)
+    }
+}
+
+/// Bodies with a fixed layout.
+mod fixed {
+    use super::{Bytes, Header, WireError, seal};
+    use crate::wire::body::{self, Body};
+
+    pub(super) fn write<T: Body>(
+        header: Header,
+        body: &T,
+        out: &mut Vec<u8>,
+    ) -> Result<(), WireError> {
+        seal(Header { flags: body.flags(), ..header }, out, |out| body.put(out))
+    }
+
+    pub(super) fn read<T: Body>(header: &Header, bytes: &Bytes) -> Result<T, WireError> {
+        let kind = header.kind;
+        let mut message: T = body::take(bytes).map_err(|why| WireError::Body { kind, why })?;
+        message.set_flags(header.flags);
+        Ok(message)
+    }
+}
+
+/// Bodies in MessagePack.
+mod packed {
+    use serde::Serialize;
+
+    use super::{Bytes, DeserializeOwned, Header, WireError, seal, unpack};
+    use crate::pack::pack_into;
+
+    pub(super) fn write<T: Serialize>(
+        header: Header,
+        body: &T,
+        out: &mut Vec<u8>,
+    ) -> Result<(), WireError> {
+        seal(header, out, |out| pack_into(body, out))
+    }
+
+    pub(super) fn read<T: DeserializeOwned>(
+        header: &Header,
+        bytes: &Bytes,
+    ) -> Result<T, WireError> {
+        unpack(header.kind, bytes)
+    }
+}
+
+/// Operations: MessagePack, with `forwarded` in the header as for other requests about a key.
+mod operation {
+    use super::{Bytes, Header, WireError, packed};
+    use crate::wire::{FLAG_FORWARDED, Operation};
+
+    pub(super) fn write(
+        header: Header,
+        body: &Operation,
+        out: &mut Vec<u8>,
+    ) -> Result<(), WireError> {
+        let flags = if body.forwarded { FLAG_FORWARDED } else { 0 };
+        packed::write(Header { flags, ..header }, body, out)
+    }
+
+    pub(super) fn read(header: &Header, bytes: &Bytes) -> Result<Operation, WireError> {
+        let operation: Operation = packed::read(header, bytes)?;
+        operation.check().map_err(|why| WireError::Body { kind: header.kind, why })?;
+        Ok(Operation { forwarded: header.flags & FLAG_FORWARDED != 0, ..operation })
+    }
+}
+
+fn check_empty(header: &Header, body: &[u8]) -> Result<(), WireError> {
+    let why = Malformed("it has no body, and here is one");
+    if body.is_empty() { Ok(()) } else { Err(WireError::Body { kind: header.kind, why }) }
 }
 
 /// Reads MessagePack that fills the body.

@@ -15,10 +15,6 @@ use crate::ring::{Epoch, Slot, Token};
 pub const HEADER_BYTES: usize = 32;
 /// The longest frame, header and body: the longest value, its key, and ample room for contexts.
 pub const FRAME_BYTES_MAX: usize = 9 * 1024 * 1024;
-/// The flag of a request that a node forwarded: it is not forwarded again.
-pub const FLAG_FORWARDED: u8 = 1;
-/// The flag of a `Store` whose answer must name the live values that it did not cover. Since protocol 5.
-pub const FLAG_OVERWRITES: u8 = 2;
 
 const CHECKED_FROM: usize = 8;
 
@@ -31,7 +27,7 @@ pub struct Header {
     pub checksum: u32,
     /// The kind of body.
     pub kind: Kind,
-    /// See [`FLAG_FORWARDED`] and [`FLAG_OVERWRITES`].
+    /// See [`FLAG_FORWARDED`](super::FLAG_FORWARDED) and [`FLAG_OVERWRITES`](super::FLAG_OVERWRITES).
     pub flags: u8,
     /// The slot it is about.
     pub slot: Slot,
@@ -110,18 +106,6 @@ fn array<const N: usize>(bytes: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
     let mut array = [0; N];
     array.copy_from_slice(&bytes[at..at + N]);
     array
-}
-
-impl Kind {
-    /// The flags that its frames may carry.
-    #[inline]
-    fn flags(self) -> u8 {
-        match self {
-            Kind::Put | Kind::Get => FLAG_FORWARDED,
-            Kind::Store => FLAG_OVERWRITES,
-            _ => 0,
-        }
-    }
 }
 
 /// The header at the front of `bytes`, once all of it is there. The body need not be, and is not checked: use this to

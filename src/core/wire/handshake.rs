@@ -33,6 +33,8 @@ pub const PROTOCOL_STORED_BESIDE: u16 = 5;
 pub const PROTOCOL_TTLS: u16 = 6;
 /// The first protocol with lists of keys.
 pub const PROTOCOL_KEYS: u16 = 6;
+/// The first protocol with [`Operation`](super::Operation)s.
+pub const PROTOCOL_OPERATIONS: u16 = 7;
 /// The longest name of a client or node, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 

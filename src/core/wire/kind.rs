@@ -5,6 +5,12 @@
 
 use super::WireError;
 
+/// The flag of a request that a node has forwarded. Such a request is not forwarded again.
+pub const FLAG_FORWARDED: u8 = 1;
+/// The flag of a `Store` whose answer must name the live values that it did not cover. Since
+/// protocol 5.
+pub const FLAG_OVERWRITES: u8 = 2;
+
 /// The route of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
@@ -34,7 +40,7 @@ pub enum ExchangeRole {
 }
 
 macro_rules! kinds {
-    ($($(#[$doc:meta])* $name:ident = $number:literal, $way:ident, $part:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $way:ident, $part:ident, $flags:expr;)*) => {
         /// A frame's kind: the fifth byte of its header.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
@@ -75,6 +81,14 @@ macro_rules! kinds {
                 }
             }
 
+            /// The flags that frames of this kind may carry.
+            #[inline]
+            pub(super) fn flags(self) -> u8 {
+                match self {
+                    $(Kind::$name => $flags,)*
+                }
+            }
+
             /// Its name, as in the table.
             pub fn name(self) -> &'static str {
                 match self {
@@ -87,76 +101,78 @@ macro_rules! kinds {
 
 kinds! {
     /// Opens a connection.
-    Hello = 1, Opening, Asks;
+    Hello = 1, Opening, Asks, 0;
     /// The connection is open; names the node.
-    Welcome = 2, Opened, Answers;
+    Welcome = 2, Opened, Answers, 0;
     /// Why the connection is refused.
-    Refused = 3, Opened, Answers;
+    Refused = 3, Opened, Answers, 0;
 
     /// Write or delete one key.
-    Put = 16, Request, Brings;
+    Put = 16, Request, Brings, FLAG_FORWARDED;
     /// A put's outcome.
-    PutReply = 17, Reply, Answers;
+    PutReply = 17, Reply, Answers, 0;
     /// Read one key.
-    Get = 18, Request, Asks;
+    Get = 18, Request, Asks, FLAG_FORWARDED;
     /// A read's result.
-    GetReply = 19, Reply, Answers;
+    GetReply = 19, Reply, Answers, 0;
     /// The request had no effect.
-    Failure = 20, Reply, Answers;
+    Failure = 20, Reply, Answers, 0;
     /// Ask about the cluster or a key's history.
-    Question = 21, Request, Asks;
+    Question = 21, Request, Asks, 0;
     /// The answer to a question.
-    Answer = 22, Reply, Answers;
+    Answer = 22, Reply, Answers, 0;
+    /// Any other request about one key. Since protocol 7.
+    Operation = 23, Request, Brings, FLAG_FORWARDED;
 
     /// Join this delta into your copy.
-    Store = 32, Lane, Brings;
+    Store = 32, Lane, Brings, FLAG_OVERWRITES;
     /// Keep this delta for a down replica.
-    KeepHint = 33, Lane, Brings;
+    KeepHint = 33, Lane, Brings, 0;
     /// It is on my synced disk.
-    Stored = 34, Lane, Answers;
+    Stored = 34, Lane, Answers, 0;
     /// I did not do it, and will not.
-    Declined = 35, Lane, Answers;
+    Declined = 35, Lane, Answers, 0;
     /// Send me your copy of this key.
-    Fetch = 36, Lane, Asks;
+    Fetch = 36, Lane, Asks, 0;
     /// My copy of it.
-    Fetched = 37, Lane, Answers;
+    Fetched = 37, Lane, Answers, 0;
     /// My synced disk keeps it until its replica has it.
-    Kept = 38, Lane, Answers;
+    Kept = 38, Lane, Answers, 0;
     /// It is on my synced disk, beside values that it did not cover. Since protocol 5.
-    StoredBeside = 39, Lane, Answers;
+    StoredBeside = 39, Lane, Answers, 0;
 
     /// Fingerprints of partitions.
-    Summary = 48, Lane, Asks;
+    Summary = 48, Lane, Asks, 0;
     /// Fingerprints of slots.
-    SlotHashes = 49, Lane, Answers;
+    SlotHashes = 49, Lane, Answers, 0;
     /// Send me data I lack of this slot.
-    Ask = 50, Lane, Asks;
+    Ask = 50, Lane, Asks, 0;
     /// Part of a slot.
-    Page = 51, Lane, Answers;
+    Page = 51, Lane, Answers, 0;
     /// Tell me your clocks of these slots.
-    ClocksWanted = 52, Lane, Asks;
+    ClocksWanted = 52, Lane, Asks, 0;
     /// My clocks.
-    Clocks = 53, Lane, Answers;
+    Clocks = 53, Lane, Answers, 0;
     /// Report your dots of retired actors in these slots.
-    ClosingWanted = 54, Lane, Asks;
+    ClosingWanted = 54, Lane, Asks, 0;
     /// My dots of them.
-    Closing = 55, Lane, Answers;
+    Closing = 55, Lane, Answers, 0;
 
     /// Show everything you have of this key.
-    Inspect = 64, Lane, Asks;
+    Inspect = 64, Lane, Asks, 0;
     /// Everything I have of it.
-    Inspected = 65, Lane, Answers;
+    Inspected = 65, Lane, Answers, 0;
     /// Count and list your keys.
-    Count = 66, Lane, Asks;
+    Count = 66, Lane, Asks, 0;
     /// My counts.
-    Counted = 67, Lane, Answers;
+    Counted = 67, Lane, Answers, 0;
     /// List your keys with these tokens. Since protocol 6.
-    List = 68, Lane, Asks;
+    List = 68, Lane, Asks, 0;
     /// My keys, with their dots. Since protocol 6.
-    Listed = 69, Lane, Answers;
+    Listed = 69, Lane, Answers, 0;
 
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].
-    Control = 80, Control, Brings;
+    Control = 80, Control, Brings, 0;
 }
 
 impl Kind {

@@ -33,7 +33,7 @@ use crate::ring::{Epoch, Slot, Token};
 
 /// A message with its frame's header fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Frame {
+pub struct Frame<M = Message> {
     /// The slot it is about. For messages about no single slot, one that leads to the right shard.
     pub slot: Slot,
     /// The epoch of the sender's ring.
@@ -43,7 +43,15 @@ pub struct Frame {
     /// The key's token, so that it is hashed only once; 0 where there is no key.
     pub token: Token,
     /// The message.
-    pub message: Message,
+    pub message: M,
+}
+
+impl<M> Frame<M> {
+    /// The frame with the same header and a converted message.
+    pub fn map<N>(self, convert: impl FnOnce(M) -> N) -> Frame<N> {
+        let Frame { slot, epoch, request, token, message } = self;
+        Frame { slot, epoch, request, token, message: convert(message) }
+    }
 }
 
 /// All messages of nodes and clients on the data plane. See the table at the top.
@@ -85,13 +93,26 @@ impl Message {
 
     /// Whether it is part of slot sync, which replicas run by themselves.
     pub fn is_sync(&self) -> bool {
-        matches!(self, Message::Peer(message) if message.is_sync())
+        self.as_peer().is_some_and(PeerMessage::is_sync)
     }
 
     /// Whether it is bulk: values that the sender sends again by itself, or that slot sync brings later, so that losing
     /// it does no lasting harm.
     pub fn is_bulk(&self) -> bool {
-        matches!(self, Message::Peer(message) if message.is_bulk())
+        self.as_peer().is_some_and(PeerMessage::is_bulk)
+    }
+
+    fn as_peer(&self) -> Option<&PeerMessage> {
+        match self {
+            Message::Peer(message) => Some(message),
+            Message::Put(_)
+            | Message::PutReply(_)
+            | Message::Get(_)
+            | Message::GetReply(_)
+            | Message::Failure(_)
+            | Message::Question(_)
+            | Message::Answer(_) => None,
+        }
     }
 }
 

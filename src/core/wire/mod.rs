@@ -20,34 +20,40 @@ pub mod gossip;
 mod handshake;
 mod keys;
 mod kind;
+pub mod legacy;
 mod level;
 mod limits;
 mod message;
+mod operation;
+mod payload;
 mod peer;
 mod plan;
 mod question;
 mod renew;
 mod resolve;
+mod table;
 mod ttl;
 
-pub use codec::{decode, encode, encode_for, split};
+pub use codec::{Content, decode, encode, encode_for, split};
 pub use error::WireError;
 pub use explanation::*;
 pub use failure::{Failure, FailureCode};
 pub use fast_path::*;
 pub use frame::{
-    FLAG_FORWARDED, FLAG_OVERWRITES, FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact,
-    peek, seal, slot_of, split_raw,
+    FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,
 };
 pub use handshake::*;
 pub use keys::*;
-pub use kind::{ExchangeRole, Kind, Way};
+pub use kind::{ExchangeRole, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
 pub use level::Level;
 pub use message::*;
+pub use operation::{Action, Operation};
+pub use payload::{Hop, Payload, Request, Response};
 pub use peer::*;
 pub use plan::*;
 pub use question::*;
 pub use renew::{Conditions, Renew};
+pub use table::*;
 pub use ttl::{BadWriter, check_writer, ttl_of, with_ttl, writer_of};
 
 crate::released_names!(wire);

@@ -62,47 +62,6 @@ pub enum PeerMessage {
     Listed(Listed),
 }
 
-impl PeerMessage {
-    /// The key that it is about, if it names one.
-    pub fn key(&self) -> Option<&Key> {
-        match self {
-            PeerMessage::Store(store) => Some(&store.key),
-            PeerMessage::KeepHint(hint) => Some(&hint.key),
-            PeerMessage::Fetch(fetch) => Some(&fetch.key),
-            PeerMessage::Inspect(inspect) => Some(&inspect.key),
-            _ => None,
-        }
-    }
-
-    /// Whether it is part of slot sync, which replicas run by themselves.
-    pub fn is_sync(&self) -> bool {
-        matches!(
-            self,
-            PeerMessage::Summary(_)
-                | PeerMessage::SlotHashes(_)
-                | PeerMessage::ClocksWanted(_)
-                | PeerMessage::Clocks(_)
-                | PeerMessage::ClosingWanted(_)
-                | PeerMessage::Closing(_)
-                | PeerMessage::Ask(_)
-                | PeerMessage::Page(_)
-        )
-    }
-
-    /// Whether it is bulk: values that the sender sends again by itself, or that slot sync brings later, so that losing
-    /// it does no lasting harm.
-    pub fn is_bulk(&self) -> bool {
-        match self {
-            PeerMessage::Page(_) => true,
-            PeerMessage::Store(store) => match store.reason {
-                StoreReason::Hint | StoreReason::Repair | StoreReason::Sync => true,
-                StoreReason::Write => false,
-            },
-            _ => false,
-        }
-    }
-}
-
 /// Join this delta into your copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Store {

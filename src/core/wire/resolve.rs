@@ -4,7 +4,7 @@
 //! node only passes on, and tokens, which are opened where they are used.
 
 use super::{
-    AntiEntropyPage, Clocks, Fetched, Inspected, ListedSlot, Message, PageRequest, PeerMessage,
+    AntiEntropyPage, Clocks, Fetched, Inspected, ListedSlot, PageRequest, Payload, PeerMessage,
     RetiredDotsReport, ValuePreview,
 };
 use crate::causality::{Resolve, RetiredActors, Unresolved};
@@ -48,10 +48,13 @@ impl Resolve for PeerMessage {
     }
 }
 
-impl Resolve for Message {
-    /// Clients' own messages have no sets that this node looks at.
+impl Resolve for Payload {
     fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        if let Message::Peer(message) = self { message.resolve(dead) } else { Ok(()) }
+        match self {
+            Payload::Peer(message) => message.resolve(dead),
+            // A node only passes on the dot sets in the messages of clients.
+            Payload::Request(_) | Payload::Response(_) => Ok(()),
+        }
     }
 }
 

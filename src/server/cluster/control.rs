@@ -30,7 +30,7 @@ use crate::server::shared::driver_context::Clock;
 use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
-use crate::wire::{Answer, Failure, FailureCode, Frame, LogStats, Message, Question};
+use crate::wire::{Answer, Failure, FailureCode, LogStats, ProposedChange, Question, Response};
 
 /// Plans that are worked out at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;
@@ -126,18 +126,7 @@ impl ControlLoop {
                     Input::Datagram(Err(error)) => log::debug!("UDP: {error}"),
                     Input::Event(news) => self.on_event(news).await,
                     Input::Message((from, message)) => self.step(Event::Told(from, message)).await,
-                    Input::Ask(asked) => match ask(&asked.frame.message) {
-                        Some(ask) => {
-                            let waits = self.waiting.add(asked.origin);
-                            self.step(Event::Asked(waits, ask)).await;
-                        }
-                        None => {
-                            if let Some(recovering) = asked.recovering {
-                                self.control.set_recovering(recovering);
-                            }
-                            self.answer(asked.origin, &asked.frame);
-                        }
-                    },
+                    Input::Ask(asked) => self.on_question(*asked).await,
                     Input::Stop { orderly } => {
                         if orderly {
                             self.step(Event::Stop).await;
@@ -352,11 +341,11 @@ impl ControlLoop {
                 self.reply(
                     origin,
                     match outcome {
-                        Outcome::Decided(changed) => Message::Answer(Answer::Changed(changed)),
+                        Outcome::Decided(changed) => Response::Answer(Answer::Changed(changed)),
                         Outcome::Refused(why) => {
-                            Message::Failure(Failure::new(FailureCode::Refused, why))
+                            Response::Failure(Failure::new(FailureCode::Refused, why))
                         }
-                        Outcome::Undecided(why) => Message::Answer(Answer::Undecided(why)),
+                        Outcome::Undecided(why) => Response::Answer(Answer::Undecided(why)),
                     },
                 );
             }
@@ -364,67 +353,84 @@ impl ControlLoop {
         }
     }
 
-    fn answer(&self, origin: Origin, frame: &Frame) {
-        if let Message::Question(Question::Plan { changes }) = &frame.message {
-            let (held, context) = (Arc::clone(&self.waiting.plan), Arc::clone(&self.context));
-            if Arc::strong_count(&held) > MAX_CONCURRENT_PLANS + 1 {
-                let words = "another plan is being worked out here; try again in a moment";
-                let failure = Failure::new(FailureCode::Overloaded, words);
-                return self.reply(origin, Message::Failure(failure));
-            }
-            let draft = self.control.draft(changes);
-            // Heartbeats do not wait for the plan.
-            let plan = async move {
-                let plan = rt::blocking(|| draft?.work_out()).await;
-                drop(held);
-                let refused = |why| Message::Failure(Failure::new(FailureCode::Refused, why));
-                reply(
-                    &context,
-                    origin,
-                    plan.map_or_else(refused, |it| Message::Answer(Answer::Plan(it))),
-                );
-            };
-            return rt::spawn(plan).detach();
+    async fn on_question(&mut self, asked: PendingQuestion) {
+        let PendingQuestion { origin, question, recovering } = asked;
+        if let Some(recovering) = recovering {
+            self.control.set_recovering(recovering);
         }
-        let answer = match &frame.message {
-            Message::Question(Question::Status) => {
+        let answer = match question {
+            Question::Change { basis, changes } => {
+                return self.change_ring(origin, Ask::Change { basis, changes }).await;
+            }
+            Question::Force { left } => return self.change_ring(origin, Ask::Force { left }).await,
+            Question::Plan { changes } => return self.plan(origin, &changes),
+            Question::Status => {
                 let mut status = self.control.status_part();
                 status.node_log.bytes = key_file_bytes(self.directory.path());
                 Some(Answer::Status(status))
             }
-            Message::Question(Question::Doctor) => Some(Answer::Doctor(self.control.doctor())),
-            Message::Question(Question::Members) => {
+            Question::Doctor => Some(Answer::Doctor(self.control.doctor())),
+            Question::Members => {
                 // The answer has no field for them, and the page of metrics asks this question first.
                 self.context.set_clock_offsets(self.control.clock_offsets());
                 Some(Answer::Members(self.control.members()))
             }
-            Message::Question(Question::Ring) => {
+            Question::Ring => {
                 // Without a ring there is nothing to show yet.
                 let ring = self.control.view().map(|_| self.control.ring_shown());
                 ring.map(Answer::Ring)
             }
-            other => {
-                log::error!("a {} is no question for the control machine", other.kind());
+            Question::Explain { .. } | Question::Siblings { .. } | Question::Keys { .. } => {
+                log::error!("a question for the shards has reached the control machine");
                 None
             }
         };
         let message = match answer {
-            Some(answer) => Message::Answer(answer),
+            Some(answer) => Response::Answer(answer),
             None => {
                 let waiting = self.control.status_part().waiting;
                 let words = format!("there is no ring yet: {waiting}");
-                Message::Failure(Failure::new(FailureCode::NotReady, words))
+                Response::Failure(Failure::new(FailureCode::NotReady, words))
             }
         };
         self.reply(origin, message);
     }
 
-    fn reply(&self, origin: Origin, message: Message) {
+    /// Starts a change of the ring. It is answered once it is decided or refused.
+    async fn change_ring(&mut self, origin: Origin, change: Ask) {
+        let id = self.waiting.add(origin);
+        self.step(Event::Asked(id, change)).await;
+    }
+
+    /// Works out the plan of a change on another thread, and answers from there.
+    fn plan(&self, origin: Origin, changes: &[ProposedChange]) {
+        let (held, context) = (Arc::clone(&self.waiting.plan), Arc::clone(&self.context));
+        if Arc::strong_count(&held) > MAX_CONCURRENT_PLANS + 1 {
+            let words = "another plan is being worked out here; try again in a moment";
+            let failure = Failure::new(FailureCode::Overloaded, words);
+            return self.reply(origin, Response::Failure(failure));
+        }
+        let draft = self.control.draft(changes);
+        // Heartbeats do not wait for the plan.
+        let plan = async move {
+            let plan = rt::blocking(|| draft?.work_out()).await;
+            drop(held);
+            let refused = |why| Response::Failure(Failure::new(FailureCode::Refused, why));
+            reply(
+                &context,
+                origin,
+                plan.map_or_else(refused, |it| Response::Answer(Answer::Plan(it))),
+            );
+        };
+        rt::spawn(plan).detach();
+    }
+
+    fn reply(&self, origin: Origin, message: Response) {
         reply(&self.context, origin, message);
     }
 }
 
-fn reply(context: &NodeContext, origin: Origin, message: Message) {
+fn reply(context: &NodeContext, origin: Origin, message: Response) {
     let reply = Completion::Reply(origin, Box::new(frame_of(origin.request, message)));
     context.drivers[usize::from(origin.driver)].complete(reply);
 }
@@ -435,15 +441,4 @@ fn reaches_quorums(view: &View) -> bool {
         replica_set.iter().filter(|replica| view.is_up(**replica)).count()
     };
     view.ring.partitions.iter().all(|partition| up(&partition.row) > partition.row.len() / 2)
-}
-
-/// The request in a question that takes a while to answer; `None` for other questions.
-fn ask(message: &Message) -> Option<Ask> {
-    match message {
-        Message::Question(Question::Change { basis, changes }) => {
-            Some(Ask::Change { basis: basis.clone(), changes: changes.clone() })
-        }
-        Message::Question(Question::Force { left }) => Some(Ask::Force { left: left.clone() }),
-        _ => None,
-    }
 }

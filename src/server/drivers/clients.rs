@@ -9,15 +9,14 @@ use bytes::BytesMut;
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
-use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::audit;
 use crate::server::shared::gathers::GATHER_CONNECTION;
 use crate::server::shared::inbox::{Completion, DrainGuard, frame_of};
 use crate::server::shared::local_client::LOCAL_CONNECTION;
-use crate::server::shared::validation::{Destination, InvalidRequest, validate};
+use crate::server::shared::validation::{Destination, validate};
 use crate::shard::event::{Event, Origin};
 use crate::storage::Disk;
-use crate::wire::{self, Answer, Failure, FailureCode, Frame, Message, WireError};
+use crate::wire::{self, Failure, FailureCode, Frame, Request, Response};
 
 impl<D: Disk> Driver<D> {
     /// A whole frame came in from a client.
@@ -26,7 +25,7 @@ impl<D: Disk> Driver<D> {
         let len = bytes.len();
         // If only the body is invalid, the header can be read, and the client can be told which request failed.
         let request = wire::peek(&bytes).ok().flatten().map_or(0, |header| header.request);
-        let frame = match wire::split(&mut bytes) {
+        let frame = match Frame::<Request>::split(&mut bytes) {
             Ok(Some(frame)) => frame,
             Ok(None) => return self.malformed(at, 0, "a frame is shorter than its header says"),
             Err(error) => {
@@ -40,9 +39,9 @@ impl<D: Disk> Driver<D> {
         else {
             return;
         };
-        let allowed = access.check(&frame.message, self.now.wall_ms);
-        let begun =
-            InFlight { bytes: len, kind: RequestKind::of(&frame.message), at: self.now.elapsed };
+        let spec = frame.message.spec();
+        let allowed = access.check(&spec, self.now.wall_ms);
+        let begun = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed };
         if !waiting.begin(request, begun) {
             let why = format!("request {request} is under way on this connection already");
             return self.malformed(at, request, &why);
@@ -58,27 +57,21 @@ impl<D: Disk> Driver<D> {
         if let Some(client) = self.sockets.connections.get_mut(at) {
             audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
         }
-        match validate(frame) {
+        match validate(request, frame.message) {
             // It was not usual.
-            Ok((frame, Destination::Key(_)))
-                if frame.slot.shard(self.shards) == self.context.number =>
-            {
+            Ok(Destination::Key(frame)) if frame.slot.shard(self.shards) == self.context.number => {
                 self.step(Event::Client(origin, frame));
             }
-            Ok((frame, way)) => self.dispatch(origin, frame, way),
-            Err(InvalidRequest::Key(error)) => {
+            Ok(destination) => self.dispatch(origin, destination),
+            Err(error) => {
                 self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
-            }
-            Err(InvalidRequest::Message(kind)) => {
-                let error = WireError::OutOfPlace { kind };
-                self.malformed(at, request, &error.to_string());
             }
         }
     }
 
-    pub(in crate::server) fn dispatch(&mut self, origin: Origin, frame: Frame, way: Destination) {
+    pub(in crate::server) fn dispatch(&mut self, origin: Origin, way: Destination) {
         match way {
-            Destination::Key(_) => {
+            Destination::Key(frame) => {
                 let shard = frame.slot.shard(self.shards);
                 if shard == self.context.number {
                     return self.step_request(origin, frame);
@@ -90,9 +83,9 @@ impl<D: Disk> Driver<D> {
                     self.fail(origin, Failure::new(FailureCode::Overloaded, words));
                 }
             }
-            Destination::Shards(parts) => self.gather(origin, frame, parts),
-            Destination::Control => {
-                if !self.context.control.ask(origin, frame) {
+            Destination::Shards(question, parts) => self.gather(origin, question, parts),
+            Destination::Control(question) => {
+                if !self.context.control.ask(origin, question) {
                     let words = "too many questions are waiting; nothing was done; try again later";
                     self.fail(origin, Failure::new(FailureCode::Overloaded, words));
                 }
@@ -101,11 +94,11 @@ impl<D: Disk> Driver<D> {
     }
 
     pub(in crate::server) fn fail(&mut self, origin: Origin, failure: Failure) {
-        self.reply(origin, frame_of(origin.request, Message::Failure(failure)));
+        self.reply(origin, frame_of(origin.request, Response::Failure(failure)));
     }
 
     /// Passes a reply to the driver that received the request, and from there to the client.
-    pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame) {
+    pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame<Response>) {
         if origin.connection == LOCAL_CONNECTION {
             return self.local_replies.push((origin.request, frame.message));
         }
@@ -124,20 +117,20 @@ impl<D: Disk> Driver<D> {
         }
         let Role::Client(waiting) = &mut connection.role else { return };
         let begun = waiting.end(origin.request).expect("a request has one reply");
-        let frame = if connection.overfull() && is_repeatable_large_reply(&frame.message) {
+        let frame = if connection.overfull() && frame.message.spec().is_large {
             frame_of(
                 0,
-                Message::Failure(Failure::new(FailureCode::Overloaded, TOO_MANY_UNREAD_REPLIES)),
+                Response::Failure(Failure::new(FailureCode::Overloaded, TOO_MANY_UNREAD_REPLIES)),
             )
         } else {
             frame
         };
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let took = self.now.elapsed.saturating_sub(begun.at);
-        timings.record(begun.kind, RequestOutcome::of(&frame.message), took);
+        timings.record(begun.kind, frame.message.spec().outcome, took);
         if let Err(error) = connection.queue(&Frame { request: origin.request, ..frame }) {
             let words = format!("the answer does not fit into a frame: {error}");
-            let failure = Message::Failure(Failure::new(FailureCode::Refused, words));
+            let failure = Response::Failure(Failure::new(FailureCode::Refused, words));
             let queued = connection.queue(&frame_of(origin.request, failure));
             assert!(queued.is_ok(), "a few words fit into a frame");
         }
@@ -162,7 +155,7 @@ impl<D: Disk> Driver<D> {
         self.context.counters.clients_refused.increment();
         let words = format!("{why}; this request had no effect, and the connection closes");
         let failure = Failure::new(FailureCode::Refused, words);
-        let queued = connection.queue(&frame_of(request, Message::Failure(failure)));
+        let queued = connection.queue(&frame_of(request, Response::Failure(failure)));
         assert!(queued.is_ok(), "a few words fit into a frame");
         self.sockets.close_after_replies(at, self.now.elapsed);
     }
@@ -192,9 +185,3 @@ impl<D: Disk> Driver<D> {
 
 /// Sent instead of values when a client leaves too many answers unread.
 const TOO_MANY_UNREAD_REPLIES: &str = "this connection has too many unread answers; this request had no effect; read them, then ask again";
-
-/// Whether an answer may be large, and the client can get it again by repeating the request.
-fn is_repeatable_large_reply(message: &Message) -> bool {
-    let Message::Answer(answer) = message else { return matches!(message, Message::GetReply(_)) };
-    matches!(answer, Answer::Explain(_) | Answer::Siblings(_) | Answer::Keys(_))
-}

@@ -17,7 +17,7 @@ use crate::server::metrics::metrics::Counters;
 use crate::server::shared::access::Access;
 use crate::server::shared::inbox::{LaneGuard, NewClient, NewLane};
 use crate::server::shared::secrets::NodeSecrets;
-use crate::wire::{self, Frame, WireError};
+use crate::wire::{self, Content, Frame, WireError};
 
 /// The size of the buffer for reading; frames up to this size are parsed in place.
 pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;
@@ -341,7 +341,10 @@ impl Connection {
     }
 
     /// Queues a frame, and returns its length. Fails, with nothing queued, when the message is too large for one frame.
-    pub(in crate::server) fn queue(&mut self, frame: &Frame) -> Result<u64, WireError> {
+    pub(in crate::server) fn queue<M: Content>(
+        &mut self,
+        frame: &Frame<M>,
+    ) -> Result<u64, WireError> {
         let before = self.out.len();
         let protocol = match &self.role {
             Role::Lane(lane) => lane.protocol,

@@ -32,7 +32,7 @@ use crate::server::shared::inbox::{Completion, DrainGuard, Inbox, InboxItem, Sha
 use crate::shard::event::{Effect, Event, Now};
 use crate::shard::{Shard, ShardConfig};
 use crate::storage::{Disk, Store};
-use crate::wire::Message;
+use crate::wire::Response;
 
 /// The most letters that one round takes from the inbox.
 const MAX_INBOX_ITEMS_PER_ROUND: usize = 4096;
@@ -70,7 +70,7 @@ pub(in crate::server) struct Driver<D: Disk> {
     /// Requests of the Redis front, with the IDs of their connections. They are sent as soon as the shard is free.
     pub(in crate::server) redis_requests: VecDeque<(u64, Request)>,
     /// Answers for the node's desk, sent at the same time.
-    pub(in crate::server) local_replies: Vec<(u64, Message)>,
+    pub(in crate::server) local_replies: Vec<(u64, Response)>,
     /// When it closes the lanes that are outdated.
     pub(in crate::server) lanes_expire: Option<Duration>,
     end: Option<End>,
@@ -264,8 +264,8 @@ impl<D: Disk> Driver<D> {
             Completion::Reply(origin, frame) => self.reply(origin, *frame),
             Completion::Gathered(origin, gathered) => self.gathered(origin, gathered),
             Completion::Gather(origin, question) => {
-                let (frame, parts) = *question;
-                self.gather(origin, frame, parts);
+                let (question, parts) = *question;
+                self.gather(origin, question, parts);
             }
             Completion::Synced(upto) => self.step(Event::Synced(upto)),
             Completion::SyncFailed(why) => self.step(Event::SyncFailed(why)),

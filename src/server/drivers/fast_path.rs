@@ -10,15 +10,13 @@ use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
 use crate::ring::MemberNumber;
-use crate::security;
-use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::network::lanes::Direction;
 use crate::server::shared::gathers::GATHER_CONNECTION;
 use crate::server::shared::local_client::LOCAL_CONNECTION;
 use crate::shard::event::{Effect, Event, Origin};
 use crate::shard::{Sender, To};
 use crate::storage::Disk;
-use crate::wire::{self, Frame, Header};
+use crate::wire::{self, Content, Frame, Header, HeaderSpec, Request, RequestOutcome};
 
 impl<D: Disk> Driver<D> {
     /// Handles a whole frame if it is usual. Its answers leave with [`Driver::send_posts`].
@@ -35,15 +33,15 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
         match &mut connection.role {
             Role::Client(waiting) => {
-                let reads = header.kind == wire::Kind::Get;
-                let role = if reads { security::Role::Read } else { security::Role::Write };
+                let Some(HeaderSpec { role, label }) = HeaderSpec::of(header.kind) else {
+                    return false;
+                };
                 let key =
                     || wire::MessageRef::read(header.kind, &frame[wire::HEADER_BYTES..])?.key();
                 if !connection.access.allows_key(role, key, self.now.wall_ms) {
                     return false;
                 }
-                let kind = if reads { RequestKind::Get } else { RequestKind::Put };
-                let begun = InFlight { bytes: frame.len(), kind, at: self.now.elapsed };
+                let begun = InFlight { bytes: frame.len(), kind: label, at: self.now.elapsed };
                 let request = header.request;
                 if self.stopping || !waiting.begin(request, begun) {
                     return false;
@@ -155,7 +153,7 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Gives the shard a client's request that came as a message.
-    pub(in crate::server) fn step_request(&mut self, origin: Origin, frame: Frame) {
+    pub(in crate::server) fn step_request(&mut self, origin: Origin, frame: Frame<Request>) {
         let event = Event::Client(origin, frame);
         if self.shard.take_event(self.now, &event) {
             self.flush_send_buffer();
@@ -182,8 +180,8 @@ impl<D: Disk> Driver<D> {
 }
 
 /// For receivers that need a message: of an earlier release, of another protocol, or of another thread.
-fn as_message(frame: &[u8]) -> Frame {
+fn as_message<M: Content>(frame: &[u8]) -> Frame<M> {
     let header = wire::peek(frame).ok().flatten().expect("a shard writes whole frames");
     let body = Bytes::copy_from_slice(&frame[wire::HEADER_BYTES..]);
-    wire::decode(header, body).expect("it writes valid ones")
+    Frame::decode(header, &body).expect("it writes valid ones")
 }

@@ -10,32 +10,30 @@ use crate::server::shared::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Part
 use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
-use crate::wire::{Failure, FailureCode, Frame, LogStats, Message, PeerMessage};
+use crate::wire::{Failure, FailureCode, LogStats, Question, Request, Response};
 
 /// Shards answer earlier than this even when members do not, so only a stuck node lets it pass.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
     /// Asks all shards of this node, and then the control machine, if it has a part in the answer.
-    pub(in crate::server) fn gather(&mut self, reply_to: Origin, frame: Frame, parts: Parts) {
+    pub(in crate::server) fn gather(&mut self, reply_to: Origin, question: Question, parts: Parts) {
         let (due, missing) = (self.now.elapsed + GATHER_TIMEOUT, usize::from(self.shards));
-        let id = self.gathers.begin(reply_to, due, missing, parts, &frame.message);
+        let id = self.gathers.begin(reply_to, due, missing, parts, &question);
         let origin =
             Origin { driver: self.context.number, connection: GATHER_CONNECTION, request: id };
-        let part = |message| Frame { message, ..frame_of(id, Message::Peer(PeerMessage::Stored)) };
+        let frame = frame_of(id, Request::Question(question));
         let others = (0..).zip(self.context.drivers.iter());
         let others = others.filter(|(number, _)| *number != self.context.number);
-        let busy = others
-            .filter(|(_, driver)| !driver.request(origin, part(frame.message.clone())))
-            .count();
+        let busy = others.filter(|(_, driver)| !driver.request(origin, frame.clone())).count();
         if !self.gathers.tolerates_missing(id, busy) {
             return self.close_gather(id, Some(too_busy()));
         }
-        self.step(Event::Client(origin, part(frame.message)));
+        self.step(Event::Client(origin, frame));
     }
 
     /// A part of an answer, from a shard or the control machine.
-    pub(in crate::server) fn gather_reply(&mut self, origin: Origin, message: Message) {
+    pub(in crate::server) fn gather_reply(&mut self, origin: Origin, message: Response) {
         let then = self.gathers.add(origin.request, message);
         self.advance_gather(origin.request, then);
     }
@@ -60,11 +58,7 @@ impl<D: Disk> Driver<D> {
                     connection: GATHER_CONNECTION,
                     request: id,
                 };
-                if !self.context.control.ask_with_recovering(
-                    origin,
-                    frame_of(id, *question),
-                    recovering,
-                ) {
+                if !self.context.control.ask_with_recovering(origin, *question, recovering) {
                     self.close_gather(id, Some(too_busy()));
                 }
             }
@@ -95,7 +89,9 @@ impl<D: Disk> Driver<D> {
             }
         };
         match answered {
-            Ok(answer) => self.reply(reply_to, frame_of(reply_to.request, Message::Answer(answer))),
+            Ok(answer) => {
+                self.reply(reply_to, frame_of(reply_to.request, Response::Answer(answer)))
+            }
             Err(failure) => self.fail(reply_to, failure),
         }
     }

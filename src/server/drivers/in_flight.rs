@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::server::metrics::timings::RequestKind;
 use crate::server::shared::inbox::Permit;
+use crate::wire::MetricLabel;
 
 /// Requests of one client that may be under way; with more, the node stops reading from it.
 const MAX_CLIENT_REQUESTS: usize = 256;
@@ -29,7 +29,7 @@ pub(in crate::server) struct InFlight {
     /// Its size.
     pub(in crate::server) bytes: usize,
     /// Its kind.
-    pub(in crate::server) kind: RequestKind,
+    pub(in crate::server) kind: MetricLabel,
     /// When it came, on the node's clock.
     pub(in crate::server) at: Duration,
 }
@@ -101,7 +101,7 @@ mod tests {
     fn requests_beyond_the_limit_are_read_only_to_be_refused() {
         let permit = Permit::try_acquire(&Arc::default(), 1).expect("a place");
         let mut waiting = InFlightRequests::new(permit);
-        let begun = |bytes| InFlight { bytes, kind: RequestKind::Get, at: Duration::ZERO };
+        let begun = |bytes| InFlight { bytes, kind: MetricLabel::Get, at: Duration::ZERO };
         let with = |overloaded| Pressure { low_memory: false, overloaded };
         for request in 0..MAX_CLIENT_REQUESTS as u64 {
             assert!(!waiting.is_full(with(false)));

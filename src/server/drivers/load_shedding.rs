@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use super::connection::Role;
 use super::driver::Driver;
-use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::storage::Disk;
-use crate::wire;
+use crate::wire::{self, HeaderSpec, RequestOutcome};
 
 impl<D: Disk> Driver<D> {
     /// Refuses the reads and writes at the front of a client's bytes, unless there is room for the first. Returns the other bytes.
@@ -31,16 +30,14 @@ impl<D: Disk> Driver<D> {
         let (mut bytes, mut reply) = (all, Vec::new());
         while let Ok(Some(header)) = wire::peek(bytes)
             && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
-            && matches!(header.kind, wire::Kind::Get | wire::Kind::Put)
+            && let Some(spec) = HeaderSpec::of(header.kind)
             && wire::is_intact(&header, frame)
             && !connection.is_in_flight(header.request)
         {
             reply.clear();
             self.shard.shed_request(&header, &mut reply);
             connection.push(&reply);
-            let kind =
-                if header.kind == wire::Kind::Get { RequestKind::Get } else { RequestKind::Put };
-            timings.record_single_writer(kind, RequestOutcome::Refused, Duration::ZERO);
+            timings.record_single_writer(spec.label, RequestOutcome::Refused, Duration::ZERO);
             self.context.counters.client_frames.add_single_writer(1);
             self.context.counters.frames_out.add_single_writer(1);
             bytes = rest;

@@ -1,7 +1,7 @@
 //! Frames between a shard and other members' shards.
 //!
 //! Invariant: a lane delivers everything but bulk, or it is closed: once another frame is lost in it (too many bytes
-//! wait, or a link is cut), the lane is closed and the shard is told. Bulk ([`Message::is_bulk`]) may fill half of a
+//! wait, or a link is cut), the lane is closed and the shard is told. Bulk ([`LaneSpec::is_bulk`](crate::wire::LaneSpec::is_bulk)) may fill half of a
 //! lane. Only the excess is lost, and the lane stays, because one step of a shard may send more bulk than any lane
 //! holds. Not here: which lanes are open (`lanes.rs`).
 
@@ -14,7 +14,7 @@ use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::shared::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::storage::Disk;
-use crate::wire::{self, Frame, Message};
+use crate::wire::{Frame, Payload, Traffic};
 
 impl<D: Disk> Driver<D> {
     /// Handles a new view from the control machine.
@@ -123,15 +123,16 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Sends a frame to a member's shard, or drops it.
-    pub(in crate::server) fn send(&mut self, member: MemberNumber, frame: Frame) {
-        let Some(at) = self.connection_to(member, frame.slot, frame.message.is_bulk()) else {
+    pub(in crate::server) fn send(&mut self, member: MemberNumber, frame: Frame<Payload>) {
+        let spec = frame.message.spec();
+        let Some(at) = self.connection_to(member, frame.slot, spec.is_bulk) else {
             return;
         };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         match connection.queue(&frame) {
             Ok(bytes) => {
                 self.context.counters.frames_out.add_single_writer(1);
-                if frame.message.is_sync() {
+                if spec.traffic == Traffic::AntiEntropy {
                     self.context.counters.sync_bytes_out.add(bytes);
                 }
                 self.sockets.mark_dirty(at);
@@ -154,7 +155,7 @@ impl<D: Disk> Driver<D> {
         if !self.link_allows(at, member, Direction::From) {
             return self.context.counters.frames_lost.increment();
         }
-        let frame = match wire::split(&mut frame) {
+        let frame = match Frame::<Payload>::split(&mut frame) {
             Ok(Some(frame)) => frame,
             Ok(None) => return self.close(at, "a frame is shorter than its header says"),
             Err(error) => return self.close(at, &error.to_string()),
@@ -162,7 +163,7 @@ impl<D: Disk> Driver<D> {
         if frame.slot.shard(self.shards) != self.context.number {
             return self.close(at, "a frame is about a slot of another lane");
         }
-        if matches!(frame.message, Message::Question(_) | Message::Answer(_)) {
+        if frame.message.spec().traffic == Traffic::ClientsOnly {
             return self.close(at, "a member sent a message that only clients send");
         }
         self.step(Event::Peer(member, frame));

@@ -18,14 +18,13 @@ use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::metrics::memory;
 use crate::server::metrics::metrics::Counters;
-use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::Access;
 use crate::server::shared::driver_context::DriverContext;
-use crate::server::shared::inbox::{NewClient, frame_of};
-use crate::server::shared::validation::{InvalidRequest, validate};
+use crate::server::shared::inbox::NewClient;
+use crate::server::shared::validation::validate;
 use crate::shard::event::Origin;
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Message};
+use crate::wire::{Failure, FailureCode, Response};
 
 /// Pipelined commands whose keys are fetched from memory together.
 const PREFETCH_COMMANDS: usize = 16;
@@ -217,10 +216,10 @@ impl<D: Disk> Driver<D> {
         while let Some((connection, (request, message))) = self.redis_requests.pop_front() {
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
             let Some(it) = self.sockets.connections.get_mut(at) else { continue };
-            let allowed = it.access.check(&message, self.now.wall_ms);
+            let spec = message.spec();
+            let allowed = it.access.check(&spec, self.now.wall_ms);
             let Some((redis, _)) = it.as_redis() else { continue };
-            let (bytes, kind) = (message_bytes(&message), RequestKind::of(&message));
-            let begun = InFlight { bytes, kind, at: self.now.elapsed };
+            let begun = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
             assert!(redis.in_flight.begin(request, begun), "a session numbers its requests");
             let origin = Origin { driver: self.context.number, connection, request };
             if self.stopping {
@@ -232,25 +231,24 @@ impl<D: Disk> Driver<D> {
                 self.fail(origin, denied.into());
                 continue;
             }
-            match validate(frame_of(request, message)) {
-                Ok((frame, way)) => self.dispatch(origin, frame, way),
-                Err(InvalidRequest::Key(error)) => {
+            match validate(request, message) {
+                Ok(destination) => self.dispatch(origin, destination),
+                Err(error) => {
                     self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
                 }
-                Err(InvalidRequest::Message(kind)) => unreachable!("no command sends {kind}"),
             }
         }
     }
 
     /// The answer to a request. It may complete a reply, or call for the next request.
-    pub(in crate::server) fn redis_answer(&mut self, at: usize, request: u64, answer: Message) {
+    pub(in crate::server) fn redis_answer(&mut self, at: usize, request: u64, answer: Response) {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
         let begun = redis.in_flight.end(request).expect("a request has one answer");
         let took = self.now.elapsed.saturating_sub(begun.at);
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
-        timings.record(begun.kind, RequestOutcome::of(&answer), took);
+        timings.record(begun.kind, answer.spec().outcome, took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
         self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
@@ -265,14 +263,5 @@ impl<D: Disk> Driver<D> {
         self.context.counters.frames_out.add_single_writer(1);
         self.sockets.mark_dirty(at);
         self.sockets.resume(at);
-    }
-}
-
-/// The memory that a request takes, roughly.
-fn message_bytes(message: &Message) -> usize {
-    match message {
-        Message::Put(put) => put.key.as_bytes().len() + put.value.as_ref().map_or(0, |it| it.len()),
-        Message::Get(get) => get.key.as_bytes().len(),
-        _ => 0,
     }
 }

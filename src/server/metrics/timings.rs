@@ -5,86 +5,19 @@
 use std::time::Duration;
 
 use super::metrics::Counter;
-use crate::wire::{Answer, Message, Outcome, Renew};
+use crate::wire::{MetricLabel, RequestOutcome};
 
 /// The upper bounds of the classes of times, in seconds; one more class has all that took longer.
 pub(in crate::server) const BUCKET_BOUNDS: [f64; 14] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 const BUCKET_COUNT: usize = BUCKET_BOUNDS.len() + 1;
 
-/// The kinds of requests.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::server) enum RequestKind {
-    /// The read of a key.
-    Get,
-    /// The write of a key.
-    Put,
-    /// The delete of a key.
-    Delete,
-    /// A question about the cluster, or a change of the ring.
-    Question,
-}
-
-impl RequestKind {
-    /// All kinds and their names, in the order of their numbers.
-    pub(in crate::server) const ALL: [(RequestKind, &str); 4] = [
-        (RequestKind::Get, "get"),
-        (RequestKind::Put, "put"),
-        (RequestKind::Delete, "delete"),
-        (RequestKind::Question, "question"),
-    ];
-
-    /// The kind of a request.
-    pub(in crate::server) fn of(request: &Message) -> Self {
-        match request {
-            Message::Get(_) => RequestKind::Get,
-            Message::Put(put) if put.value.is_none() && Renew::of(put).is_none() => {
-                RequestKind::Delete
-            }
-            Message::Put(_) => RequestKind::Put,
-            _ => RequestKind::Question,
-        }
-    }
-}
-
-/// The ways in which a request can end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::server) enum RequestOutcome {
-    /// It was answered.
-    Ok,
-    /// It had no effect.
-    Refused,
-    /// Its outcome is unknown.
-    Unknown,
-}
-
-impl RequestOutcome {
-    /// All ends and their names, in the order of their numbers.
-    pub(in crate::server) const ALL: [(RequestOutcome, &str); 3] = [
-        (RequestOutcome::Ok, "ok"),
-        (RequestOutcome::Refused, "refused"),
-        (RequestOutcome::Unknown, "unknown"),
-    ];
-
-    /// The end that a reply tells of.
-    pub(in crate::server) fn of(reply: &Message) -> Self {
-        match reply {
-            Message::Failure(_) => RequestOutcome::Refused,
-            Message::PutReply(reply) if reply.outcome == Outcome::Unknown => {
-                RequestOutcome::Unknown
-            }
-            Message::Answer(Answer::Undecided(_)) => RequestOutcome::Unknown,
-            _ => RequestOutcome::Ok,
-        }
-    }
-}
-
 /// The requests of one front, or of one driver.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Timings {
-    outcomes: [[Counter; RequestOutcome::ALL.len()]; RequestKind::ALL.len()],
-    buckets: [[Counter; BUCKET_COUNT]; RequestKind::ALL.len()],
-    microseconds: [Counter; RequestKind::ALL.len()],
+    outcomes: [[Counter; RequestOutcome::ALL.len()]; MetricLabel::ALL.len()],
+    buckets: [[Counter; BUCKET_COUNT]; MetricLabel::ALL.len()],
+    microseconds: [Counter; MetricLabel::ALL.len()],
 }
 
 /// The sums of the timings of one kind of requests.
@@ -101,14 +34,14 @@ pub(in crate::server) struct Sums {
 
 impl Timings {
     /// Counts a request that has ended.
-    pub(in crate::server) fn record(&self, kind: RequestKind, end: RequestOutcome, took: Duration) {
+    pub(in crate::server) fn record(&self, kind: MetricLabel, end: RequestOutcome, took: Duration) {
         self.counters(kind, end, took).into_iter().for_each(|(counter, more)| counter.add(more));
     }
 
     /// The same where only one thread counts.
     pub(in crate::server) fn record_single_writer(
         &self,
-        kind: RequestKind,
+        kind: MetricLabel,
         end: RequestOutcome,
         took: Duration,
     ) {
@@ -119,7 +52,7 @@ impl Timings {
 
     fn counters(
         &self,
-        kind: RequestKind,
+        kind: MetricLabel,
         end: RequestOutcome,
         took: Duration,
     ) -> [(&Counter, u64); 3] {
@@ -137,7 +70,7 @@ impl Timings {
 
     /// Adds the counts of one kind to `sums`.
     #[cfg(feature = "http")]
-    pub(in crate::server) fn add_to(&self, kind: RequestKind, sums: &mut Sums) {
+    pub(in crate::server) fn add_to(&self, kind: MetricLabel, sums: &mut Sums) {
         let add = |sums: &mut [u64], counters: &[Counter]| {
             sums.iter_mut().zip(counters).for_each(|(sum, counter)| *sum += counter.get());
         };
@@ -155,16 +88,16 @@ mod tests {
     fn a_request_is_in_one_class_and_one_end() {
         let timings = Timings::default();
         for took in [0, 500, 501, 2_000_000, 60_000_000] {
-            timings.record(RequestKind::Put, RequestOutcome::Ok, Duration::from_micros(took));
+            timings.record(MetricLabel::Put, RequestOutcome::Ok, Duration::from_micros(took));
         }
-        timings.record(RequestKind::Put, RequestOutcome::Unknown, Duration::from_secs(5));
+        timings.record(MetricLabel::Put, RequestOutcome::Unknown, Duration::from_secs(5));
         let mut sums = Sums::default();
-        timings.add_to(RequestKind::Put, &mut sums);
+        timings.add_to(MetricLabel::Put, &mut sums);
         assert_eq!(sums.outcomes, [5, 0, 1]);
         assert_eq!(sums.buckets, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 1]);
         assert!((sums.seconds - 67.001_001).abs() < 1e-9, "{}", sums.seconds);
         let mut others = Sums::default();
-        timings.add_to(RequestKind::Get, &mut others);
+        timings.add_to(MetricLabel::Get, &mut others);
         assert_eq!(others, Sums::default());
     }
 }

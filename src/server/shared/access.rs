@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::security::{Grant, Role, SecretId, TokenError, number_text};
-use crate::wire::{Failure, Message, ProposedChange, Question};
+use crate::wire::{Failure, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope};
 
 /// The rights of a connection's caller.
 #[derive(Debug, Clone)]
@@ -36,14 +36,6 @@ impl From<Denied> for Failure {
     fn from(denied: Denied) -> Self {
         Failure::forbidden(&denied.0)
     }
-}
-
-/// The buckets that a request concerns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scope<'a> {
-    One(&'a str),
-    All,
-    Any,
 }
 
 impl Access {
@@ -69,30 +61,30 @@ impl Access {
     }
 
     /// Refuses a request that the caller may not make at this time, in milliseconds since 1970.
-    pub(in crate::server) fn check(&self, message: &Message, now_ms: u64) -> Result<(), Denied> {
-        if matches!(self, Access::Unrestricted) {
-            return Ok(());
-        }
-        let (role, scope) = required_access(message);
-        self.has(role, scope, now_ms)
+    pub(in crate::server) fn check(
+        &self,
+        spec: &RequestSpec<'_>,
+        now_ms: u64,
+    ) -> Result<(), Denied> {
+        self.has(token_role(spec.role), spec.scope, now_ms)
     }
 
     /// Refuses a caller that may not look at the cluster.
     #[cfg(feature = "http")]
     pub(in crate::server) fn check_cluster_read(&self, now_ms: u64) -> Result<(), Denied> {
-        self.has(Role::Read, Scope::Any, now_ms)
+        self.has(Role::Read, Scope::Cluster, now_ms)
     }
 
     /// Whether the caller may use a key in this way. The key is as in [`Key::as_bytes`](crate::key::Key::as_bytes), and only
     /// asked for if it matters.
     pub(in crate::server) fn allows_key<'a>(
         &self,
-        role: Role,
+        role: RequiredRole,
         key: impl FnOnce() -> Option<&'a [u8]>,
         now_ms: u64,
     ) -> bool {
         let Access::Granted(grant, _) = self else { return matches!(self, Access::Unrestricted) };
-        grant.role >= role
+        grant.role >= token_role(role)
             && !grant.is_over(now_ms)
             && (grant.buckets.are_all()
                 || key().and_then(bucket_of).is_some_and(|bucket| grant.buckets.have(bucket)))
@@ -115,17 +107,16 @@ impl Access {
                 grant.role
             ));
         }
-        let allowed = match scope {
-            Scope::One(bucket) => grant.buckets.have(bucket),
-            Scope::All => grant.buckets.are_all(),
-            Scope::Any => true,
+        let bucket = match scope {
+            Scope::Key(keyed) => Some(keyed.key.bucket()),
+            Scope::Bucket(bucket) => Some(bucket),
+            Scope::AllBuckets => None,
+            Scope::Cluster => return Ok(()),
         };
-        if allowed {
-            return Ok(());
-        }
-        let what = match scope {
-            Scope::One(bucket) => format!("bucket {bucket}"),
-            Scope::All | Scope::Any => "all buckets".to_owned(),
+        let what = match bucket {
+            Some(bucket) if !grant.buckets.have(bucket) => format!("bucket {bucket}"),
+            None if !grant.buckets.are_all() => "all buckets".to_owned(),
+            Some(_) | None => return Ok(()),
         };
         refused(format!(
             "this needs the role {role} for {what}, and token {number} has it for {}",
@@ -140,14 +131,25 @@ impl Access {
 pub(in crate::server) fn audit(
     access: &Access,
     from: impl FnOnce() -> Option<SocketAddr>,
-    message: &Message,
+    request: &Request,
 ) {
-    let what = match message {
-        Message::Question(Question::Change { changes, .. }) => {
+    let question = match request {
+        Request::Question(question) => question,
+        Request::Put(_) | Request::Get(_) | Request::Operation(_) => return,
+    };
+    let what = match question {
+        Question::Change { changes, .. } => {
             format!("[{}]", changes.iter().map(change).collect::<Vec<_>>().join(", "))
         }
-        Message::Question(Question::Force { left }) => format!("force-epoch, left are {left:?}"),
-        _ => return,
+        Question::Force { left } => format!("force-epoch, left are {left:?}"),
+        Question::Explain { .. }
+        | Question::Siblings { .. }
+        | Question::Keys { .. }
+        | Question::Status
+        | Question::Members
+        | Question::Ring
+        | Question::Plan { .. }
+        | Question::Doctor => return,
     };
     let who = match access.token() {
         Some(number) => format!("token {}", number_text(number)),
@@ -178,23 +180,12 @@ fn bucket_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(rest.get(..usize::from(len))?).ok()
 }
 
-fn required_access(message: &Message) -> (Role, Scope<'_>) {
-    match message {
-        Message::Get(get) => (Role::Read, Scope::One(get.key.bucket())),
-        Message::Put(put) => (Role::Write, Scope::One(put.key.bucket())),
-        Message::Question(question) => match question {
-            Question::Explain { bucket, .. } => (Role::Read, Scope::One(bucket)),
-            Question::Siblings { bucket, .. } | Question::Keys { bucket, .. } => {
-                (Role::Read, bucket.as_deref().map_or(Scope::All, Scope::One))
-            }
-            Question::Status
-            | Question::Members
-            | Question::Ring
-            | Question::Doctor
-            | Question::Plan { .. } => (Role::Read, Scope::Any),
-            Question::Change { .. } | Question::Force { .. } => (Role::Admin, Scope::All),
-        },
-        // Clients cannot send these, whatever they may do.
-        _ => (Role::Admin, Scope::All),
+/// The role of a token that allows what the table of requests demands.
+#[inline]
+fn token_role(required: RequiredRole) -> Role {
+    match required {
+        RequiredRole::Read => Role::Read,
+        RequiredRole::Write => Role::Write,
+        RequiredRole::Admin => Role::Admin,
     }
 }

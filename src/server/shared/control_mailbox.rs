@@ -12,7 +12,7 @@ use crate::security::Stream;
 use crate::shard::event::Origin;
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
-use crate::wire::{Frame, RecoveryState};
+use crate::wire::{Question, RecoveryState};
 
 /// Questions that may wait.
 const MAX_QUEUED_QUESTIONS: usize = 1024;
@@ -43,7 +43,7 @@ pub(in crate::server) struct ControlInbox {
 #[derive(Debug)]
 pub(in crate::server) struct PendingQuestion {
     pub(in crate::server) origin: Origin,
-    pub(in crate::server) frame: Frame,
+    pub(in crate::server) question: Question,
     pub(in crate::server) recovering: Option<BTreeMap<MemberNumber, RecoveryState>>,
 }
 
@@ -75,8 +75,8 @@ pub(in crate::server) fn control_channel()
 impl ControlMailbox {
     /// Asks a question; the answer goes to the driver that the origin names. `false` when too many questions wait.
     #[must_use]
-    pub(in crate::server) fn ask(&self, origin: Origin, frame: Frame) -> bool {
-        self.questions.try_send(PendingQuestion { origin, frame, recovering: None }).is_ok()
+    pub(in crate::server) fn ask(&self, origin: Origin, question: Question) -> bool {
+        self.questions.try_send(PendingQuestion { origin, question, recovering: None }).is_ok()
     }
 
     /// The same for questions about the state of the cluster. Only the shards know which members are catching up.
@@ -84,11 +84,11 @@ impl ControlMailbox {
     pub(in crate::server) fn ask_with_recovering(
         &self,
         origin: Origin,
-        frame: Frame,
+        question: Question,
         recovering: BTreeMap<MemberNumber, RecoveryState>,
     ) -> bool {
         self.questions
-            .try_send(PendingQuestion { origin, frame, recovering: Some(recovering) })
+            .try_send(PendingQuestion { origin, question, recovering: Some(recovering) })
             .is_ok()
     }
 

@@ -9,8 +9,8 @@ use crate::ring::{MemberNumber, Ring};
 use crate::shard::event::{Gathered, Origin};
 use crate::shard::merge_pages;
 use crate::wire::{
-    Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Message, RecoveryState,
-    SiblingInfo, SiblingList, Status,
+    Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Question, RecoveryState,
+    Response, SiblingInfo, SiblingList, Status,
 };
 
 /// The connection number that marks parts of an answer; no real connection has it.
@@ -32,7 +32,7 @@ struct Gather {
     missing: usize,
     parts: Parts,
     /// The question to the control thread, once the shards have answered, because it needs their answers.
-    control_question: Option<Message>,
+    control_question: Option<Question>,
 }
 
 /// What follows from a part.
@@ -41,7 +41,7 @@ pub(in crate::server) enum NextStep {
     /// Others are still missing.
     Wait,
     /// The control thread must be asked, and told how much the members miss that are catching up.
-    Ask(Box<Message>, BTreeMap<MemberNumber, RecoveryState>),
+    Ask(Box<Question>, BTreeMap<MemberNumber, RecoveryState>),
     /// The answer is complete, or cannot be given.
     Finish(Option<Failure>),
 }
@@ -63,7 +63,7 @@ impl Gathers {
         deadline: Duration,
         missing: usize,
         parts: Parts,
-        question: &Message,
+        question: &Question,
     ) -> u64 {
         self.last += 1;
         let of_shards = matches!(parts, Parts::Siblings { .. } | Parts::Keys { .. });
@@ -85,7 +85,7 @@ impl Gathers {
     }
 
     /// Adds a part that a shard or the control machine has sent.
-    pub(in crate::server) fn add(&mut self, id: u64, message: Message) -> NextStep {
+    pub(in crate::server) fn add(&mut self, id: u64, message: Response) -> NextStep {
         let Some(gather) = self.open.get_mut(&id) else { return NextStep::Wait };
         gather.missing -= 1;
         match gather.parts.add(message) {
@@ -166,29 +166,29 @@ impl Parts {
 
 impl Parts {
     /// Adds a part that a shard or the control machine has sent, or returns why there is none.
-    pub(in crate::server) fn add(&mut self, message: Message) -> Option<Failure> {
+    pub(in crate::server) fn add(&mut self, message: Response) -> Option<Failure> {
         match (message, self) {
-            (Message::Answer(Answer::Siblings(part)), Parts::Siblings { list, lines, .. }) => {
+            (Response::Answer(Answer::Siblings(part)), Parts::Siblings { list, lines, .. }) => {
                 lines.extend(part.keys);
                 list.more |= part.more;
                 list.missing.extend(part.missing);
                 None
             }
-            (Message::Answer(Answer::Keys(part)), Parts::Keys { pages, .. }) => {
+            (Response::Answer(Answer::Keys(part)), Parts::Keys { pages, .. }) => {
                 pages.push(part);
                 None
             }
-            (Message::Answer(Answer::Status(part)), Parts::Status { status, .. }) => {
+            (Response::Answer(Answer::Status(part)), Parts::Status { status, .. }) => {
                 *status = Some(Box::new(part));
                 None
             }
-            (Message::Answer(Answer::Doctor(part)), Parts::Doctor { findings, .. }) => {
+            (Response::Answer(Answer::Doctor(part)), Parts::Doctor { findings, .. }) => {
                 *findings = Some(part);
                 None
             }
             // Without a ring shards count nothing, but the status still says why the node is waiting.
-            (Message::Failure(_), Parts::Status { .. } | Parts::Doctor { .. }) => None,
-            (Message::Failure(failure), Parts::Siblings { .. } | Parts::Keys { .. }) => {
+            (Response::Failure(_), Parts::Status { .. } | Parts::Doctor { .. }) => None,
+            (Response::Failure(failure), Parts::Siblings { .. } | Parts::Keys { .. }) => {
                 Some(failure)
             }
             (other, _) => {

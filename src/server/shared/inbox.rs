@@ -25,7 +25,7 @@ use crate::server::metrics::metrics::Counters;
 use crate::server::metrics::timings::Timings;
 use crate::shard::event::{Gathered, Origin};
 use crate::storage::{Batch, SegmentJobResult};
-use crate::wire::{Frame, HintStats, LogStats, Message};
+use crate::wire::{Frame, HintStats, LogStats, Question, Request, Response};
 
 /// Requests from other drivers that may wait for this one.
 const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
@@ -34,10 +34,10 @@ const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
 #[derive(Debug)]
 pub(in crate::server) enum Completion {
     /// The answer to a request that came in at this driver.
-    Reply(Origin, Box<Frame>),
+    Reply(Origin, Box<Frame<Response>>),
     /// A question of the node's desk to all shards.
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP front asks one"))]
-    Gather(Origin, Box<(Frame, Parts)>),
+    Gather(Origin, Box<(Question, Parts)>),
     /// All batches up to this one are durable.
     Synced(Batch),
     /// A sync failed.
@@ -136,7 +136,7 @@ pub(in crate::server) type LaneGuard = async_channel::Sender<std::convert::Infal
 /// The sending end of a driver's inbox, for other threads.
 #[derive(Debug, Clone)]
 pub(in crate::server) struct Mailbox {
-    requests: Sender<(Origin, Frame)>,
+    requests: Sender<(Origin, Frame<Request>)>,
     completions: Sender<Completion>,
     shared: Arc<InboxState>,
 }
@@ -176,13 +176,13 @@ pub(in crate::server) enum InboxItem {
     /// A completed event, or a change of the driver's connections.
     Completion(Completion),
     /// A request of another driver.
-    Request(Origin, Frame),
+    Request(Origin, Frame<Request>),
 }
 
 /// The driver's end of its inbox.
 #[derive(Debug)]
 pub(in crate::server) struct Inbox {
-    requests: Receiver<(Origin, Frame)>,
+    requests: Receiver<(Origin, Frame<Request>)>,
     completions: Receiver<Completion>,
     /// A letter that has to wait for the view published before it.
     deferred: Option<InboxItem>,
@@ -216,7 +216,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
 impl Mailbox {
     /// Hands over a client's request. `false` when there is no room for it.
     #[must_use]
-    pub(in crate::server) fn request(&self, origin: Origin, frame: Frame) -> bool {
+    pub(in crate::server) fn request(&self, origin: Origin, frame: Frame<Request>) -> bool {
         let taken = self.requests.try_send((origin, frame)).is_ok();
         if taken {
             self.wake();
@@ -305,7 +305,7 @@ impl Inbox {
 }
 
 /// A frame that concerns no slot in particular.
-pub(in crate::server) fn frame_of(request: u64, message: Message) -> Frame {
+pub(in crate::server) fn frame_of<M>(request: u64, message: M) -> Frame<M> {
     let token = Token(0);
     Frame { slot: token.slot(), epoch: Epoch(0), request, token, message }
 }
@@ -317,7 +317,6 @@ mod tests {
     use super::*;
     use crate::ring::Ring;
     use crate::rings::{member, ring_of};
-    use crate::wire::Question;
 
     fn view(epoch: u32) -> View {
         let ring = Arc::new(Ring { epoch: Epoch(epoch), ..ring_of([member(1)]) });
@@ -329,7 +328,7 @@ mod tests {
         let (_poll, waker) = crate::server::drivers::driver::poll().expect("a poll");
         let (mailbox, mut inbox) = inbox(waker, Arc::default());
         let origin = Origin { driver: 0, connection: 0, request: 0 };
-        let question = Message::Question(Question::Status);
+        let question = Request::Question(Question::Status);
         mailbox.complete(Completion::Synced(Batch(1)));
         assert!(matches!(inbox.next(), Some(InboxItem::Completion(Completion::Synced(_)))));
         // The driver is still reading when a view is published and lets a client in.

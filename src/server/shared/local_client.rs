@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::wire::Message;
+use crate::wire::Response;
 
 /// The connection number that marks requests from the desk; no real connection has it.
 pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;
@@ -22,17 +22,17 @@ pub(in crate::server) struct LocalClient(Mutex<PendingRequests>);
 #[derive(Debug, Default)]
 struct PendingRequests {
     last: u64,
-    waiting: HashMap<u64, async_channel::Sender<Message>>,
+    waiting: HashMap<u64, async_channel::Sender<Response>>,
     closed: bool,
 }
 
 /// A request under way.
 #[derive(Debug)]
-pub(in crate::server) struct PendingReply(async_channel::Receiver<Message>);
+pub(in crate::server) struct PendingReply(async_channel::Receiver<Response>);
 
 impl PendingReply {
     /// Waits for the reply. A call that is given up loses nothing; the next one gets the reply.
-    pub(in crate::server) async fn reply(&self) -> Result<Message, Stopped> {
+    pub(in crate::server) async fn reply(&self) -> Result<Response, Stopped> {
         self.0.recv().await.map_err(|_| Stopped)
     }
 }
@@ -56,7 +56,7 @@ impl LocalClient {
     }
 
     /// Hands an answer to the task that waits for it, if it still does.
-    pub(in crate::server) fn answer(&self, request: u64, message: Message) {
+    pub(in crate::server) fn answer(&self, request: u64, message: Response) {
         if let Some(reply_to) = self.lock().waiting.remove(&request) {
             let _ = reply_to.try_send(message);
         }

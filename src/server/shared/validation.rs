@@ -6,60 +6,49 @@
 use super::gathers::Parts;
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
-use crate::wire::{self, Frame, Message, Question};
+use crate::wire::{Frame, Get, Operation, Put, Question, Request, legacy};
 
-/// The destination of a request.
+/// A valid request, by where it goes.
 pub(in crate::server) enum Destination {
-    /// To the shard of this key.
-    Key(Key),
-    /// To all shards of this node; their parts are merged into the answer.
-    Shards(Parts),
+    /// To the shard of the frame's slot.
+    Key(Frame<Request>),
+    /// To all shards of this node. Their parts are merged into the answer.
+    Shards(Question, Parts),
     /// To the control machine.
-    Control,
+    Control(Question),
 }
 
-/// The reason why a client's frame is refused.
-pub(in crate::server) enum InvalidRequest {
-    /// It names an invalid key.
-    Key(KeyError),
-    /// Clients must not send this kind of message.
-    Message(wire::Kind),
-}
-
-/// The request, with every field recomputed that a client could get wrong, and its destination.
-pub(in crate::server) fn validate(
-    mut frame: Frame,
-) -> Result<(Frame, Destination), InvalidRequest> {
-    let way = match &mut frame.message {
-        Message::Put(put) => {
-            put.forwarded = false;
-            Destination::Key(put.key.clone())
-        }
-        Message::Get(get) => {
-            get.forwarded = false;
-            Destination::Key(get.key.clone())
-        }
-        Message::Question(question) => match question {
-            Question::Explain { bucket, key } => {
-                Destination::Key(Key::new(bucket, key).map_err(InvalidRequest::Key)?)
-            }
-            Question::Siblings { limit, .. } => Destination::Shards(Parts::siblings(*limit)),
-            Question::Keys { limit, .. } => Destination::Shards(Parts::keys(*limit)),
-            Question::Status => Destination::Shards(Parts::status()),
-            Question::Doctor => Destination::Shards(Parts::doctor()),
-            Question::Members
-            | Question::Ring
-            | Question::Plan { .. }
-            | Question::Change { .. }
-            | Question::Force { .. } => Destination::Control,
-        },
-        other => return Err(InvalidRequest::Message(other.kind())),
+/// Recomputes every field of a request that a client could get wrong, and finds its destination. `id`
+/// is the client's ID for the request.
+pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destination, KeyError> {
+    // The HTTP and Redis fronts pass contexts on as they got them, without the decoder of frames.
+    let mut request = legacy::upgrade(request);
+    if let Some(hop) = request.hop_mut() {
+        *hop.forwarded = false;
+    }
+    let to_key = |token: Token, message| {
+        Destination::Key(Frame { slot: token.slot(), epoch: Epoch(0), request: id, token, message })
     };
-    frame.epoch = Epoch(0);
-    frame.token = match &way {
-        Destination::Key(key) => Token::of(key),
-        Destination::Shards(_) | Destination::Control => Token(0),
+    let question = match request {
+        Request::Put(Put { ref key, .. })
+        | Request::Get(Get { ref key, .. })
+        | Request::Operation(Operation { ref key, .. }) => {
+            return Ok(to_key(Token::of(key), request));
+        }
+        Request::Question(question) => question,
     };
-    frame.slot = frame.token.slot();
-    Ok((frame, way))
+    Ok(match question {
+        Question::Explain { ref bucket, ref key } => {
+            to_key(Token::of(&Key::new(bucket, key)?), Request::Question(question))
+        }
+        Question::Siblings { limit, .. } => Destination::Shards(question, Parts::siblings(limit)),
+        Question::Keys { limit, .. } => Destination::Shards(question, Parts::keys(limit)),
+        Question::Status => Destination::Shards(question, Parts::status()),
+        Question::Doctor => Destination::Shards(question, Parts::doctor()),
+        Question::Members
+        | Question::Ring
+        | Question::Plan { .. }
+        | Question::Change { .. }
+        | Question::Force { .. } => Destination::Control(question),
+    })
 }

@@ -27,6 +27,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Failure
         | Kind::Question
         | Kind::Answer
+        | Kind::Operation
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -254,7 +255,16 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
         let greets = matches!(kind.way(), Way::Opening | Way::Opened);
         let controls = kind.way() == Way::Control;
         let unless = |fits: bool| (!fits).then_some(WireError::OutOfPlace { kind });
-        assert_eq!(wire::decode(header, body.clone()).err(), unless(!greets && !controls));
+        assert_eq!(
+            wire::decode(header, body.clone()).err(),
+            unless(!greets && !controls && kind != Kind::Operation)
+        );
+        let as_payload = Frame::<Payload>::decode(header, &body);
+        assert_eq!(as_payload.err(), unless(!greets && !controls));
+        let as_request = Frame::<Request>::decode(header, &body);
+        assert_eq!(as_request.err(), unless(kind.way() == Way::Request));
+        let as_response = Frame::<Response>::decode(header, &body);
+        assert_eq!(as_response.err(), unless(kind.way() == Way::Reply));
         assert_eq!(Greeting::decode(header, &body).err(), unless(greets));
         assert_eq!(ControlMessage::decode(header, &body).err(), unless(controls));
     }

@@ -2,13 +2,15 @@
 
 mod broken;
 mod handshake;
+mod operations;
 mod random;
 mod samples;
+mod table;
 mod vectors;
 
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{self, Frame, Greeting, Header, Kind, WireError};
+use ringdove::wire::{self, Frame, Greeting, Header, Kind, Request, WireError};
 
 /// Anything that a frame can carry.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,6 +18,8 @@ use ringdove::wire::{self, Frame, Greeting, Header, Kind, WireError};
 pub enum Spoken {
     /// Once the connection is open.
     Message(Frame),
+    /// A request that the released `Message` cannot hold.
+    Request(Frame<Request>),
     /// While it opens.
     Greeting(Greeting),
     /// On the connection of two control machines.
@@ -26,6 +30,7 @@ impl Spoken {
     fn kind(&self) -> Kind {
         match self {
             Spoken::Message(frame) => frame.message.kind(),
+            Spoken::Request(frame) => frame.message.kind(),
             Spoken::Greeting(Greeting::Hello(_)) => Kind::Hello,
             Spoken::Greeting(Greeting::Welcome(_)) => Kind::Welcome,
             Spoken::Greeting(Greeting::Refused(_)) => Kind::Refused,
@@ -37,6 +42,7 @@ impl Spoken {
         let mut out = Vec::new();
         match self {
             Spoken::Message(frame) => wire::encode(frame, &mut out),
+            Spoken::Request(frame) => wire::encode(frame, &mut out),
             Spoken::Greeting(greeting) => greeting.encode(&mut out),
             Spoken::Control(message) => message.encode(&mut out),
         }
@@ -52,6 +58,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
             Greeting::decode(header, &body).map(Spoken::Greeting)
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
+        Kind::Operation => Frame::decode(header, &body).map(Spoken::Request),
         _ => wire::decode(header, body).map(Spoken::Message),
     }
 }

@@ -14,11 +14,11 @@ use ringdove::wire::{self, *};
 
 use super::{Spoken, read};
 
-fn bytes(most: usize) -> impl Strategy<Value = Bytes> {
+pub fn bytes(most: usize) -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..most).prop_map(Bytes::from)
 }
 
-fn key() -> impl Strategy<Value = Key> {
+pub fn key() -> impl Strategy<Value = Key> {
     ("[a-zA-Z0-9._-]{1,64}", vec(any::<u8>(), 1..100))
         .prop_map(|(bucket, key)| Key::new(&bucket, &key).expect("within the limits"))
 }
@@ -88,7 +88,7 @@ fn entry<V: std::fmt::Debug>(value: impl Strategy<Value = V>) -> impl Strategy<V
     })
 }
 
-fn level() -> impl Strategy<Value = Level> {
+pub fn level() -> impl Strategy<Value = Level> {
     prop_oneof![
         Just(Level::One),
         Just(Level::Quorum),

@@ -78,6 +78,26 @@ const SET: usize = 2 + 8 + 3;
 const DELTA: usize = SET + (1 + 16) + (1 + 16 + VALUE);
 const ENTRY: usize = SET + 1 + (16 + 1) + (16 + 1 + VALUE);
 
+/// A renewal until 900 ms, if that is later than the key's deadline.
+pub fn renew() -> Renew {
+    let mut renew = Renew::new(Some(900), Level::Quorum);
+    renew.conditions.later = true;
+    renew
+}
+
+/// The operation that says the same as the vector `renewal-put`.
+fn operation() -> Sample {
+    let Spoken::Message(frame) = sample(Kind::Put).spoken else { panic!("a put") };
+    let mut operation = Operation::new(key(), Action::Renew(renew()))
+        .with_level(Level::Count(2), true)
+        .with_timeout_ms(5_000);
+    operation.forwarded = true;
+    Sample {
+        spoken: Spoken::Request(frame.map(|_| Request::Operation(operation))),
+        fields: Vec::new(),
+    }
+}
+
 /// The forms that only renewals have, each with the name of its vector.
 pub fn with_renewals() -> Vec<(&'static str, Sample)> {
     const RENEWALS: usize = 1 + 1 + 9 + 9 + 1 + 2 + SET;
@@ -101,9 +121,7 @@ pub fn with_renewals() -> Vec<(&'static str, Sample)> {
     let Spoken::Message(Frame { message: Message::Put(put), .. }) = sample(Kind::Put).spoken else {
         panic!("a put")
     };
-    let mut renew = Renew::new(Some(900), Level::Quorum);
-    renew.conditions.later = true;
-    let put = renew.into_put(Put { writer: String::new(), ..put });
+    let put = legacy::renewal_put(&renew(), Put { writer: String::new(), ..put });
     let put_fields = [
         ("level", 2),
         ("options", 1),
@@ -203,6 +221,7 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::Refused => {
             greeting(Greeting::Refused(Refused::new(Refusal::OtherCluster, "no, because")))
         }
+        Kind::Operation => operation(),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {
             bucket: "cart".to_owned(),

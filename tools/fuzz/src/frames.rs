@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
-    Greeting, HEADER_BYTES, Header, Kind, Message, MessageRef, Renew, WireError, decode, encode,
-    split_raw,
+    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Payload, Request, Way, WireError,
+    decode, encode, split_raw,
 };
 
 use crate::memory;
@@ -30,16 +30,17 @@ pub(crate) fn check(bytes: &[u8]) {
             comes_back(header, &body, Greeting::decode, Greeting::encode)
         }
         Kind::Control => comes_back(header, &body, ControlMessage::decode, ControlMessage::encode),
+        Kind::Operation => comes_back(header, &body, Frame::<Request>::decode, encode),
         _ => comes_back(header, &body, |header, body| decode(header, body.clone()), encode),
     };
     assert!(
         again.is_some() || MessageRef::read(header.kind, &body).is_none(),
         "a usual message is no message"
     );
-    if let Ok(Message::Put(put)) = decode(header, body).map(|frame| frame.message)
-        && let Some(renew) = Renew::of(&put)
-    {
-        assert_eq!(renew.into_put(put.clone()), put, "a renewal has two encodings");
+    // Nodes read the same bytes as a `Payload`, which also translates old encodings.
+    if ![Way::Opening, Way::Opened, Way::Control].contains(&header.kind.way()) {
+        let as_payload = comes_back(header, &body, Frame::<Payload>::decode, encode);
+        assert_eq!(as_payload.is_some(), again.is_some(), "only one decoder accepts the frame");
     }
     if let Some(again) = again
         && !is_packed(header.kind)
@@ -90,6 +91,7 @@ fn is_packed(kind: Kind) -> bool {
             | Kind::Failure
             | Kind::Question
             | Kind::Answer
+            | Kind::Operation
             | Kind::Summary
             | Kind::SlotHashes
             | Kind::Count

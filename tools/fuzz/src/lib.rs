@@ -12,6 +12,7 @@ mod frames;
 mod headers;
 mod http;
 mod memory;
+mod operations;
 mod redis;
 mod seeds;
 mod segments;
@@ -34,8 +35,9 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
+    Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
     Target { name: "control-state", check: control::check_state, seeds: seeds::control_states },
     Target { name: "datagrams", check: datagrams::check, seeds: seeds::datagrams },

@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::security::{ClusterSecret, Grant, Role, Token};
 use ringdove::wire::control::{ChangeRequest, ControlMessage, Vote};
-use ringdove::wire::{HEADER_BYTES, split_raw};
+use ringdove::wire::{Basis, HEADER_BYTES, Message, Put, split, split_raw};
 
 /// The files of a folder in `tests`, by name.
 fn files(folder: &str) -> Vec<PathBuf> {
@@ -32,6 +32,17 @@ fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
 
 pub(crate) fn frames() -> Vec<Vec<u8>> {
     [frozen("vectors/wire", |_| true), frozen("vectors", |file| file.contains("renewal-"))].concat()
+}
+
+/// The body of the frozen operation, and the context of the frozen put that encodes a renewal.
+pub(crate) fn operations() -> Vec<Vec<u8>> {
+    let operation = frozen("vectors/wire", |file| file.contains("Operation")).concat();
+    let put = frozen("vectors", |file| file.contains("renewal-put")).concat();
+    let put = split(&mut BytesMut::from(&put[..])).expect("a frozen frame").expect("all of it");
+    let Message::Put(Put { basis: Basis::Context(renewal), .. }) = put.message else {
+        panic!("the frozen message is another one")
+    };
+    vec![operation[HEADER_BYTES..].to_vec(), renewal.to_vec()]
 }
 
 pub(crate) fn datagrams() -> Vec<Vec<u8>> {

@@ -10,7 +10,7 @@ use ringdove::causality::{DotSet, open_context};
 use ringdove::key::Key;
 use ringdove::ring::{Ring, Slot};
 use ringdove::shard::Origin;
-use ringdove::wire::{FailureCode, Frame, Message};
+use ringdove::wire::{FailureCode, Frame, Request, Response};
 
 use crate::checkers::Violation;
 use crate::history::{History, OpId};
@@ -42,9 +42,9 @@ impl Floors {
         ring: &Ring,
         (place, node): (usize, &Node),
         origin: Origin,
-        frame: &Frame,
+        frame: &Frame<Request>,
     ) -> bool {
-        let Message::Get(get) = &frame.message else { return false };
+        let Request::Get(get) = &frame.message else { return false };
         let Ok(floor) = open_context(&ring.secret, &ring.dead, &get.key, &get.floor) else {
             return false;
         };
@@ -79,11 +79,11 @@ impl Floors {
         history: &History,
         node: usize,
         origin: Origin,
-        frame: &Frame,
+        frame: &Frame<Response>,
     ) -> Option<Violation> {
         let op = OpId(origin.connection as u32);
         let open = self.open.remove(&op);
-        let Message::Failure(failure) = &frame.message else { return None };
+        let Response::Failure(failure) = &frame.message else { return None };
         if failure.code != FailureCode::NotYet {
             return None;
         }

@@ -10,7 +10,7 @@ use ringdove::causality::Actor;
 use ringdove::ring::MemberNumber;
 use ringdove::shard::Origin;
 use ringdove::storage::{MemoryMake, MemorySync, ReadTicket, SegmentJob, SyncJob};
-use ringdove::wire::{Frame, Message, PeerMessage};
+use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect};
 
 use crate::history::OpId;
 
@@ -23,12 +23,12 @@ pub(crate) enum Happening {
         to: usize,
         members: (MemberNumber, MemberNumber),
         breaks: u32,
-        frame: Box<Frame>,
+        frame: Box<Frame<Payload>>,
     },
     /// A client's frame reaches a node.
-    Request { node: usize, start: u64, origin: Origin, frame: Box<Frame> },
+    Request { node: usize, start: u64, origin: Origin, frame: Box<Frame<Request>> },
     /// A node's answer reaches a client.
-    Reply { op: OpId, request: u64, frame: Box<Frame> },
+    Reply { op: OpId, request: u64, frame: Box<Frame<Response>> },
     /// A client waits no longer.
     GiveUp { op: OpId, request: u64 },
     /// A client may do something.
@@ -76,15 +76,13 @@ pub(crate) enum Happening {
 impl Happening {
     /// Whether it may change what a node holds: the cluster is not quiet before it has happened.
     fn may_write(&self) -> bool {
+        let writes = |request: &Request| request.spec().effect != SideEffect::None;
         match self {
-            Happening::Arrive { frame, .. } | Happening::Request { frame, .. } => {
-                matches!(
-                    frame.message,
-                    Message::Put(_)
-                        | Message::Peer(PeerMessage::Store(_))
-                        | Message::Peer(PeerMessage::KeepHint(_))
-                )
-            }
+            Happening::Request { frame, .. } => writes(&frame.message),
+            Happening::Arrive { frame, .. } => match &frame.message {
+                Payload::Request(request) => writes(request),
+                other => other.kind().part() == ExchangeRole::Brings,
+            },
             _ => false,
         }
     }

@@ -8,7 +8,7 @@ use ringdove::causality::DotSet;
 use ringdove::key::Key;
 use ringdove::ring::{Ring, Slot};
 use ringdove::storage::{LogEnd, MemoryDisk, Store};
-use ringdove::wire::{Frame, Message, PeerMessage, encode};
+use ringdove::wire::{Frame, Payload, PeerMessage, encode};
 
 use crate::checkers::Violation;
 use crate::counts::Counts;
@@ -50,12 +50,12 @@ impl Idle {
     }
 
     /// A frame is sent: it should be the beginning of a round.
-    pub(crate) fn overhear(&mut self, from: usize, to: usize, frame: &Frame) {
+    pub(crate) fn overhear(&mut self, from: usize, to: usize, frame: &Frame<Payload>) {
         let mut bytes = Vec::new();
         if encode(frame, &mut bytes).is_ok() {
             self.bytes += bytes.len() as u64;
         }
-        if !matches!(frame.message, Message::Peer(PeerMessage::Summary(_))) && self.talk.is_none() {
+        if !matches!(frame.message, Payload::Peer(PeerMessage::Summary(_))) && self.talk.is_none() {
             self.talk = Some(format!("n{} sends n{} {}", from + 1, to + 1, brief(frame)));
         }
     }

@@ -11,7 +11,9 @@ use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
 use ringdove::storage::{HintHead, MemoryDisk, Store as Log, ValuePointer};
-use ringdove::wire::{Frame, KeepHint, Message, PeerMessage, Store, StoreReason};
+use ringdove::wire::{
+    Frame, KeepHint, Payload, PeerMessage, Request, Response, Store, StoreReason,
+};
 
 use crate::history::{Basis, History, KeyPlace, Kind, Op, OpId};
 use crate::node::Node;
@@ -26,9 +28,9 @@ pub(crate) fn may_mint_late(event: &Event) -> bool {
             let Frame { message, .. } = frame;
             matches!(
                 message,
-                Message::Peer(PeerMessage::Fetched(_))
-                    | Message::Peer(PeerMessage::Declined(_))
-                    | Message::Failure(_)
+                Payload::Peer(PeerMessage::Fetched(_))
+                    | Payload::Peer(PeerMessage::Declined(_))
+                    | Payload::Response(Response::Failure(_))
             )
         }
         Event::Read(..) | Event::Tick | Event::LaneLost(_) | Event::View(_) => true,
@@ -47,9 +49,9 @@ pub(crate) fn may_write_second(event: &Event) -> bool {
         Event::Peer(_, Frame { message, .. }) => {
             matches!(
                 message,
-                Message::Peer(PeerMessage::Stored)
-                    | Message::Peer(PeerMessage::StoredBeside(_))
-                    | Message::Peer(PeerMessage::Kept)
+                Payload::Peer(PeerMessage::Stored)
+                    | Payload::Peer(PeerMessage::StoredBeside(_))
+                    | Payload::Peer(PeerMessage::Kept)
             )
         }
         Event::Appended(_) | Event::Synced(_) => true,
@@ -192,13 +194,13 @@ impl Watch {
         for effect in effects {
             let Effect::Send(_, Frame { slot, message, .. }) = effect else { continue };
             let (key, delta) = match message {
-                Message::Peer(PeerMessage::Store(Store {
+                Payload::Peer(PeerMessage::Store(Store {
                     key,
                     delta,
                     reason: StoreReason::Write,
                     ..
                 }))
-                | Message::Peer(PeerMessage::KeepHint(KeepHint { key, delta, .. })) => (key, delta),
+                | Payload::Peer(PeerMessage::KeepHint(KeepHint { key, delta, .. })) => (key, delta),
                 _ => continue,
             };
             let Some(dot) = delta.dots().next().filter(|dot| delta.context.contains(*dot)) else {
@@ -337,8 +339,11 @@ pub(crate) fn before_mint(
     shard: usize,
     event: &Event,
 ) -> Option<(OpId, Glimpse)> {
-    let (Event::Client(_, frame) | Event::Peer(_, frame)) = event else { return None };
-    let Message::Put(put) = &frame.message else { return None };
+    let (Event::Client(_, Frame { message: Request::Put(put), .. })
+    | Event::Peer(_, Frame { message: Payload::Request(Request::Put(put)), .. })) = event
+    else {
+        return None;
+    };
     let op = history.by_operation(put.operation)?;
     let running = &node.process.as_ref()?.shards[shard].shard;
     Some((op, Glimpse::of(history, running, history.op(op).key)))

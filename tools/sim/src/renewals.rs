@@ -13,7 +13,7 @@ use ringdove::causality::{Dot, Renewals};
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Shard};
 use ringdove::storage::MemoryDisk;
-use ringdove::wire::{Frame, Message, PeerMessage};
+use ringdove::wire::{Frame, Payload, PeerMessage};
 
 use crate::history::{History, Kind, Op, OpId, Outcome};
 
@@ -44,7 +44,7 @@ impl Observed {
         now: Duration,
     ) -> Option<String> {
         for effect in effects {
-            let Effect::Send(_, Frame { message: Message::Peer(PeerMessage::Store(store)), .. }) =
+            let Effect::Send(_, Frame { message: Payload::Peer(PeerMessage::Store(store)), .. }) =
                 effect
             else {
                 continue;

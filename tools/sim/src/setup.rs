@@ -14,7 +14,7 @@ use ringdove::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, Slot, Token, found,
 };
 use ringdove::storage::MemoryDisk;
-use ringdove::wire::{Frame, encode, split};
+use ringdove::wire::{Content, Frame, encode};
 
 use crate::dice::Dice;
 use crate::history::KeyPlace;
@@ -109,11 +109,11 @@ pub(crate) fn nodes(seed: u64, mix: &Mix, ring: &Arc<Ring>) -> Nodes {
 }
 
 /// A frame after it went through the real codec and back, or why it did not.
-pub(crate) fn carried(frame: &Frame) -> Result<Box<Frame>, String> {
+pub(crate) fn carried<M: Content>(frame: &Frame<M>) -> Result<Box<Frame<M>>, String> {
     let mut bytes = Vec::new();
     encode(frame, &mut bytes).map_err(|why| format!("does not encode: {why}"))?;
     let mut buffer = BytesMut::from(&bytes[..]);
-    match split(&mut buffer) {
+    match Frame::split(&mut buffer) {
         Ok(Some(frame)) if buffer.is_empty() => Ok(Box::new(frame)),
         Ok(_) => Err("is not all of its bytes".to_owned()),
         Err(why) => Err(format!("does not decode: {why}")),

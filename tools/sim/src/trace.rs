@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use ringdove::causality::{Delta, Value};
-use ringdove::wire::{Basis, Frame, Message, PeerMessage};
+use ringdove::wire::{Basis, Frame, Operation, Payload, PeerMessage, Request, Response};
 
 /// The lines so far, if they are kept.
 #[derive(Debug, Default)]
@@ -35,47 +35,79 @@ impl Trace {
 }
 
 /// A frame in a few words.
-pub(crate) fn brief(frame: &Frame) -> String {
-    format!("slot {} #{:x} {}", frame.slot, frame.request, said(&frame.message))
+pub(crate) fn brief<M: Brief>(frame: &Frame<M>) -> String {
+    format!("slot {} #{:x} {}", frame.slot, frame.request, frame.message.brief())
 }
 
-fn said(message: &Message) -> String {
-    match message {
-        Message::Put(put) => {
-            let basis = match &put.basis {
-                Basis::Blind => "blind",
-                Basis::Overwrite => "overwrite",
-                Basis::Context(_) => "context",
-            };
-            let verb = if put.value.is_some() { "put" } else { "delete" };
-            let strict = if put.strict { "strict" } else { "sloppy" };
-            let forwarded = if put.forwarded { " forwarded" } else { "" };
-            let (key, level, operation) = (&put.key, put.level, put.operation);
-            format!("{verb} {key} {basis} level {level} {strict} operation {operation}{forwarded}")
+/// A message that the trace shows.
+pub(crate) trait Brief {
+    /// The message in a few words.
+    fn brief(&self) -> String;
+}
+
+impl Brief for Request {
+    fn brief(&self) -> String {
+        match self {
+            Request::Put(put) => {
+                let basis = match &put.basis {
+                    Basis::Blind => "blind",
+                    Basis::Overwrite => "overwrite",
+                    Basis::Context(_) => "context",
+                };
+                let verb = if put.value.is_some() { "put" } else { "delete" };
+                let strict = if put.strict { "strict" } else { "sloppy" };
+                let forwarded = if put.forwarded { " forwarded" } else { "" };
+                let (key, level, operation) = (&put.key, put.level, put.operation);
+                format!(
+                    "{verb} {key} {basis} level {level} {strict} operation {operation}{forwarded}"
+                )
+            }
+            Request::Get(get) => {
+                let forwarded = if get.forwarded { " forwarded" } else { "" };
+                format!("get {} level {}{forwarded}", get.key, get.level)
+            }
+            Request::Question(_) => "question".to_owned(),
+            Request::Operation(Operation { action, key, level, forwarded, .. }) => {
+                let forwarded = if *forwarded { " forwarded" } else { "" };
+                format!("{action:?} {key} level {level}{forwarded}")
+            }
         }
-        Message::PutReply(reply) => {
-            let dot = reply.dot.map_or_else(|| "unknown".to_owned(), |dot| dot.to_string());
-            let (outcome, needed) = (reply.outcome, reply.needed);
-            let (replicas, fallbacks) = (reply.owners, reply.fallbacks);
-            format!(
-                "put-reply {outcome:?} dot {dot} owners {replicas} fallbacks {fallbacks} of {needed}"
-            )
+    }
+}
+
+impl Brief for Response {
+    fn brief(&self) -> String {
+        match self {
+            Response::PutReply(reply) => {
+                let dot = reply.dot.map_or_else(|| "unknown".to_owned(), |dot| dot.to_string());
+                let (outcome, needed) = (reply.outcome, reply.needed);
+                let (replicas, fallbacks) = (reply.owners, reply.fallbacks);
+                format!(
+                    "put-reply {outcome:?} dot {dot} owners {replicas} fallbacks {fallbacks} of {needed}"
+                )
+            }
+            Response::GetReply(reply) => format!(
+                "get-reply {} answered {} of {} by {:?}",
+                values(&reply.values),
+                reply.answered,
+                reply.needed,
+                reply.source
+            ),
+            Response::Failure(failure) => {
+                format!("failure {:?}: {}", failure.code, failure.message)
+            }
+            Response::Answer(_) => "answer".to_owned(),
         }
-        Message::Get(get) => {
-            let forwarded = if get.forwarded { " forwarded" } else { "" };
-            format!("get {} level {}{forwarded}", get.key, get.level)
+    }
+}
+
+impl Brief for Payload {
+    fn brief(&self) -> String {
+        match self {
+            Payload::Request(request) => request.brief(),
+            Payload::Response(response) => response.brief(),
+            Payload::Peer(message) => said_to_member(message),
         }
-        Message::GetReply(reply) => format!(
-            "get-reply {} answered {} of {} by {:?}",
-            values(&reply.values),
-            reply.answered,
-            reply.needed,
-            reply.source
-        ),
-        Message::Failure(failure) => format!("failure {:?}: {}", failure.code, failure.message),
-        Message::Question(_) => "question".to_owned(),
-        Message::Answer(_) => "answer".to_owned(),
-        Message::Peer(message) => said_to_member(message),
     }
 }
 

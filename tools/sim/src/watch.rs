@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::wire::{Decline, Frame, Message, PeerMessage, StoreReason};
+use ringdove::wire::{Decline, Frame, Payload, PeerMessage, StoreReason};
 
 use crate::checkers::Violation;
 use crate::counts::Counts;
@@ -117,11 +117,16 @@ impl Watch {
     }
 
     /// Looks at a frame on its way.
-    pub(crate) fn frame(&mut self, history: &mut History, counts: &mut Counts, frame: &Frame) {
+    pub(crate) fn frame(
+        &mut self,
+        history: &mut History,
+        counts: &mut Counts,
+        frame: &Frame<Payload>,
+    ) {
         counts.frames += 1;
         let slot = frame.slot;
         match &frame.message {
-            Message::Peer(PeerMessage::Store(store)) => {
+            Payload::Peer(PeerMessage::Store(store)) => {
                 match store.reason {
                     StoreReason::Write | StoreReason::Sync => {}
                     StoreReason::Repair => counts.repairs += 1,
@@ -129,11 +134,11 @@ impl Watch {
                 }
                 self.delta(history, slot, &store.key, &store.delta);
             }
-            Message::Peer(PeerMessage::KeepHint(hint)) => {
+            Payload::Peer(PeerMessage::KeepHint(hint)) => {
                 counts.hints_kept += 1;
                 self.delta(history, slot, &hint.key, &hint.delta);
             }
-            Message::Peer(PeerMessage::Page(page)) => {
+            Payload::Peer(PeerMessage::Page(page)) => {
                 counts.sync_pages += u64::from(!page.entries.is_empty());
                 counts.full_pages += u64::from(page.mark.is_some());
                 for (key, entry) in &page.entries {
@@ -144,10 +149,9 @@ impl Watch {
                     }
                 }
             }
-            Message::Put(put) => counts.forwards += u64::from(put.forwarded),
-            Message::Get(get) => counts.forwards += u64::from(get.forwarded),
-            Message::Peer(PeerMessage::Declined(Decline::Full)) => counts.full_refusals += 1,
-            Message::Peer(PeerMessage::Declined(Decline::Damaged)) => counts.unreadable += 1,
+            Payload::Request(_) => counts.forwards += 1,
+            Payload::Peer(PeerMessage::Declined(Decline::Full)) => counts.full_refusals += 1,
+            Payload::Peer(PeerMessage::Declined(Decline::Damaged)) => counts.unreadable += 1,
             _ => {}
         }
     }

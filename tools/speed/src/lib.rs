@@ -19,7 +19,7 @@ use ringdove::key::Key;
 use ringdove::ring::{Epoch, Liveness, MemberNumber, Peer, Token, View};
 use ringdove::shard::{Effect, Event, Metrics, Now, Origin, Sender, Shard, ShardConfig, To};
 use ringdove::storage::{Options, Store};
-use ringdove::wire::{self, Basis, Frame, Get, Level, Message, Outcome, Put};
+use ringdove::wire::{self, Basis, Frame, Get, Level, Outcome, Put, Request, Response};
 
 use disk::QuickDisk;
 
@@ -198,10 +198,15 @@ impl Nodes {
         if shard.try_fast_path(now, from, &header, &frame[wire::HEADER_BYTES..]) {
             return self.send(node);
         }
-        let message = wire::split(&mut frame.into()).expect("a frame").expect("all of it");
+        let (header, body) =
+            wire::split_raw(&mut frame.into()).expect("a frame").expect("all of it");
         let event = match from {
-            Sender::Client(origin) => Event::Client(origin, message),
-            Sender::Member(member) => Event::Peer(member, message),
+            Sender::Client(origin) => {
+                Event::Client(origin, Frame::decode(header, &body).expect("a request"))
+            }
+            Sender::Member(member) => {
+                Event::Peer(member, Frame::decode(header, &body).expect("a message"))
+            }
         };
         self.handle(node, event);
     }
@@ -249,10 +254,10 @@ impl Nodes {
     }
 }
 
-fn good(frame: &Frame) -> u8 {
+fn good(frame: &Frame<Response>) -> u8 {
     match &frame.message {
-        Message::PutReply(reply) if reply.outcome == Outcome::Ok => 0,
-        Message::GetReply(reply) if reply.values.len() == 1 => reply.answered,
+        Response::PutReply(reply) if reply.outcome == Outcome::Ok => 0,
+        Response::GetReply(reply) if reply.values.len() == 1 => reply.answered,
         other => panic!("{other:?}"),
     }
 }
@@ -262,7 +267,7 @@ fn write_request(out: &mut Vec<u8>, kind: Kind, number: u32, (request, value): (
     let (level, timeout_ms, forwarded) = (Level::Quorum, 5_000, false);
     let token = Token::of(&key);
     let message = match kind {
-        Kind::Put => Message::Put(Put {
+        Kind::Put => Request::Put(Put {
             key,
             value: Some(value.to_vec().into()),
             basis: Basis::Overwrite,
@@ -275,7 +280,7 @@ fn write_request(out: &mut Vec<u8>, kind: Kind, number: u32, (request, value): (
             forwarded,
         }),
         Kind::Get => {
-            Message::Get(Get { key, floor: Vec::new().into(), level, timeout_ms, forwarded })
+            Request::Get(Get { key, floor: Vec::new().into(), level, timeout_ms, forwarded })
         }
     };
     let frame = Frame { slot: token.slot(), epoch: Epoch(0), request, token, message };

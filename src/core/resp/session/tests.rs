@@ -9,7 +9,7 @@ use super::*;
 use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 use crate::key::Key;
 use crate::rings::{member, ring_of};
-use crate::wire::{GetReply, Outcome, PutReply, Renew, Source};
+use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source};
 
 /// A session, its requests in flight, and the values that they read and write.
 struct Model {
@@ -52,8 +52,8 @@ impl Model {
     fn serve(&mut self, which: usize) {
         let (number, request) = self.in_flight.remove(which % self.in_flight.len());
         let answer = match request {
-            Message::Get(get) => got(self.values.get(&get.key).cloned()),
-            Message::Put(put) => {
+            wire::Request::Get(get) => got(self.values.get(&get.key).cloned()),
+            wire::Request::Put(put) => {
                 match put.value {
                     Some(value) => self.values.insert(put.key, value),
                     None => self.values.remove(&put.key),
@@ -72,17 +72,17 @@ impl Model {
     }
 }
 
-fn got(bytes: Option<Bytes>) -> Message {
+fn got(bytes: Option<Bytes>) -> Response {
     let (writer, context) = (String::new(), DotSet::EMPTY);
     let meta = Meta { operation: 1, stamp: 0, writer, ttl_ms: None, context };
     let dot = Dot::new(Actor::new(1, 1), 1);
     let values = bytes.map(|bytes| (dot, Value { meta, bytes })).into_iter().collect();
     let (context, source) = (Bytes::new(), Source::Owners);
-    Message::GetReply(GetReply { values, omitted: 0, context, answered: 2, needed: 2, source })
+    Response::GetReply(GetReply { values, omitted: 0, context, answered: 2, needed: 2, source })
 }
 
-fn written() -> Message {
-    Message::PutReply(PutReply {
+fn written() -> Response {
+    Response::PutReply(PutReply {
         outcome: Outcome::Ok,
         dot: None,
         context: Bytes::new(),
@@ -223,10 +223,13 @@ fn renewals_on_a_replica_do_not_wait_for_room_for_values() {
 fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
     let (mut model, keys) = with_renewals(false);
     model.send(&format!("EXPIRE {} 10", keys[0]));
-    let Some((number, Message::Get(_))) = model.in_flight.pop() else { panic!("no read") };
-    let Message::GetReply(reply) = got(Some("ann".into())) else { panic!("no reply") };
-    let reply = Message::GetReply(GetReply { context: "token".into(), ..reply });
+    let Some((number, wire::Request::Get(_))) = model.in_flight.pop() else { panic!("no read") };
+    let Response::GetReply(reply) = got(Some("ann".into())) else { panic!("no reply") };
+    let reply = Response::GetReply(GetReply { context: "token".into(), ..reply });
     model.session.answer(number, reply, 0, &mut model.in_flight, &mut model.out);
-    let Some((_, Message::Put(put))) = model.in_flight.pop() else { panic!("no renewal") };
-    assert_eq!(Renew::of(&put).map(|renew| renew.only), Some("token".into()));
+    let Some((_, wire::Request::Operation(operation))) = model.in_flight.pop() else {
+        panic!("no renewal")
+    };
+    let Action::Renew(renew) = operation.action;
+    assert_eq!(renew.only, "token");
 }

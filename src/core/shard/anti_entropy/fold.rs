@@ -55,7 +55,7 @@ use crate::shard::core::continuations::AfterFsync;
 use crate::shard::core::reply::Head;
 use crate::storage::Disk;
 use crate::wire::{
-    Decline, ExchangeRole, Frame, Message, PeerMessage, RetiredDotsReport as Reports,
+    Decline, ExchangeRole, Frame, Payload, PeerMessage, RetiredDotsReport as Reports,
     RetiredDotsRequest,
 };
 
@@ -149,7 +149,7 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) fn resolve_frame(
         &mut self,
         from: MemberNumber,
-        frame: &mut Frame,
+        frame: &mut Frame<Payload>,
     ) -> bool {
         let (head, kind) = (Head::of(frame), frame.message.kind());
         let newest = self.newest_ring_of(from, frame.slot, frame.epoch);
@@ -181,14 +181,8 @@ impl<D: Disk> Shard<D> {
 
 /// Whether a message describes a copy that lags behind the ring: its sender is known to have had a newer ring
 /// (`newest`), or it names dots that could be folded only because that sender knew they were listed.
-fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame, newest: Epoch) -> bool {
-    let clock = if let Message::Peer(PeerMessage::Fetched(fetched)) = &frame.message {
-        &fetched.clock
-    } else if let Message::Peer(PeerMessage::Page(page)) = &frame.message {
-        &page.clock
-    } else {
-        return false;
-    };
+fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame<Payload>, newest: Epoch) -> bool {
+    let Some(clock) = frame.message.spec().replica_clock else { return false };
     let went_back = frame.epoch < newest;
     let own = core.store.clock(frame.slot);
     let folded = || clock.by_actor().any(|(actor, _)| own.covers_all_of(actor));

@@ -12,7 +12,7 @@ use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
-use crate::wire::{AntiEntropyPage, Failure, Get, Put, Renew};
+use crate::wire::{AntiEntropyPage, Failure, Put, Renew, Request};
 
 /// The step that follows once the values are loaded.
 #[derive(Debug)]
@@ -140,23 +140,6 @@ pub(in crate::shard) struct ExpiredValues {
     pub(in crate::shard) key: Key,
     /// Covers these values and what they had replaced.
     pub(in crate::shard) context: DotSet,
-}
-
-/// A client's request.
-#[derive(Debug)]
-pub(in crate::shard) enum Request {
-    Put(Put),
-    Get(Get),
-}
-
-impl Request {
-    /// The token of its key.
-    pub(in crate::shard) fn token(&self) -> Token {
-        match self {
-            Request::Put(put) => Token::of(&put.key),
-            Request::Get(get) => Token::of(&get.key),
-        }
-    }
 }
 
 /// An answer about a key that waits until the values are loaded.

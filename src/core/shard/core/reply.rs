@@ -7,7 +7,7 @@ use super::continuations::Ready;
 use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Frame, Kind, Message, Outcome};
+use crate::wire::{EpochRule, Failure, FailureCode, Frame, Payload, RequestOutcome, Response};
 
 pub(in crate::shard) use super::reply_to::{Head, ReplyTo};
 
@@ -25,23 +25,21 @@ impl<D: Disk> Core<D> {
         &mut self,
         to: MemberNumber,
         head: Head,
-        message: impl Into<Message>,
+        message: impl Into<Payload>,
     ) {
         let message = message.into();
         assert!(self.view.as_ref().is_none_or(|view| view.me != to), "nobody writes to itself");
         let Head { slot, token, request, epoch: _ } = head;
-        // Requests about a replica set name the epoch of that set, everything else that of the ring.
-        let about_replica_set = matches!(
-            message.kind(),
-            Kind::Put | Kind::Get | Kind::Store | Kind::KeepHint | Kind::Fetch
-        );
-        let epoch = if about_replica_set { self.replica_set_epoch(slot) } else { self.epoch() };
+        let epoch = match message.spec().epoch {
+            EpochRule::Ring => self.epoch(),
+            EpochRule::ReplicaSet | EpochRule::Fenced => self.replica_set_epoch(slot),
+        };
         let frame = Frame { slot, epoch, request, token, message };
         self.effects.push(Effect::Send(to, frame));
     }
 
     /// Answers the sender of a request.
-    pub(in crate::shard) fn reply(&mut self, reply_to: ReplyTo, token: Token, message: Message) {
+    pub(in crate::shard) fn reply(&mut self, reply_to: ReplyTo, token: Token, message: Response) {
         match reply_to {
             ReplyTo::Member(member, request) => {
                 self.send(member, Head::key(token, request), message)
@@ -52,8 +50,8 @@ impl<D: Disk> Core<D> {
                 self.effects.push(Effect::Reply(origin, frame));
             }
             ReplyTo::Shard(id) => {
-                let is_met =
-                    matches!(message, Message::PutReply(reply) if reply.outcome == Outcome::Ok);
+                let spec = message.spec();
+                let is_met = spec.wrote && spec.outcome == RequestOutcome::Ok;
                 self.ready.push_back(Ready::InternalRequestEnded(id, is_met));
             }
         }
@@ -68,6 +66,6 @@ impl<D: Disk> Core<D> {
         message: impl Into<String>,
     ) {
         self.metrics.failures += 1;
-        self.reply(reply_to, token, Message::Failure(Failure::new(code, message)));
+        self.reply(reply_to, token, Response::Failure(Failure::new(code, message)));
     }
 }

@@ -21,7 +21,7 @@ pub(in crate::shard) struct Head {
 
 impl Head {
     /// The header of a received frame.
-    pub(in crate::shard) fn of(frame: &Frame) -> Self {
+    pub(in crate::shard) fn of<M>(frame: &Frame<M>) -> Self {
         Head { slot: frame.slot, token: frame.token, request: frame.request, epoch: frame.epoch }
     }
 

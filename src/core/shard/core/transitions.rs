@@ -30,7 +30,7 @@ use crate::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
-use crate::wire::{Frame, Level, Message, PeerMessage, StoreReason};
+use crate::wire::{EpochRule, Frame, Level, Payload};
 
 /// The replica changes of this node: slots that it joins, and copies that it must drop.
 #[derive(Debug, Default)]
@@ -141,13 +141,10 @@ impl<D: Disk> Core<D> {
     }
 
     /// Whether a request was sent under another replica set than the one known here.
-    pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame) -> bool {
-        let about_votes = match &frame.message {
-            Message::Peer(PeerMessage::Store(store)) => store.reason == StoreReason::Write,
-            message => matches!(message, Message::Peer(PeerMessage::Fetch(_))),
-        };
+    pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame<Payload>) -> bool {
+        let is_fenced = frame.message.spec().epoch == EpochRule::Fenced;
         let since = self.replica_set_epoch(frame.slot);
-        about_votes && (frame.epoch > since || frame.epoch < since && holds(Rule::Fence))
+        is_fenced && (frame.epoch > since || frame.epoch < since && holds(Rule::Fence))
     }
 
     /// The epoch when the replica set of a slot last changed, or took a step.

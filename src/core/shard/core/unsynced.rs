@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, VecDeque};
 use super::Core;
 use super::continuations::{AfterFsync, Ready};
 use super::reply::{Head, ReplyTo};
-use crate::ring::Token;
+use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Batch, Disk};
-use crate::wire::{Decline, FailureCode, Message, PeerMessage};
+use crate::wire::{Decline, FailureCode, PeerMessage, Response};
 
 /// The failure of a read whose answer depends on data that cannot be written.
 const UNSYNCED: &str = "this node's disk refuses writes, so the node cannot confirm what all replicas have; a \
@@ -35,7 +35,7 @@ pub(in crate::shard) struct Unsynced {
     /// The batch of the latest staged data.
     last_staged: Batch,
     /// Answers that wait, by the number of each.
-    answers: BTreeMap<u64, (ReplyTo, Token, Message)>,
+    answers: BTreeMap<u64, DeferredAnswer>,
     next: u64,
 }
 
@@ -71,6 +71,18 @@ impl Unsynced {
     }
 }
 
+/// An answer that may only be sent once the data behind it are durable.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "few answers wait at a time")]
+pub(in crate::shard) enum DeferredAnswer {
+    /// The response to a client's request.
+    Response(ReplyTo, Token, Response),
+    /// This replica's answer to a member that has asked for its copy of a key.
+    Copy(MemberNumber, Head, PeerMessage),
+    /// This replica's answer to a member's write, which may count for the level of that write.
+    Vote(MemberNumber, Head, PeerMessage),
+}
+
 impl<D: Disk> Core<D> {
     /// Must be called whenever something is staged.
     pub(in crate::shard) fn staged(&mut self) {
@@ -99,44 +111,35 @@ impl<D: Disk> Core<D> {
         self.unsynced.count += 1;
     }
 
-    /// Answers once everything that the answer may depend on is durable.
-    pub(in crate::shard) fn reply_when_synced(
-        &mut self,
-        reply_to: ReplyTo,
-        token: Token,
-        message: impl Into<Message>,
-    ) {
-        let message = message.into();
+    /// Sends an answer once everything that it may depend on is durable.
+    pub(in crate::shard) fn answer_when_synced(&mut self, answer: DeferredAnswer) {
         self.unsynced.next += 1;
         let id = self.unsynced.next;
-        self.unsynced.answers.insert(id, (reply_to, token, message));
+        self.unsynced.answers.insert(id, answer);
         self.when_synced(AfterFsync::Answer(id));
     }
 
     /// The contents of an answer are durable now, or never will be.
     pub(in crate::shard) fn on_answer_durable(&mut self, id: u64, durable: bool) {
-        let Some((reply_to, token, message)) = self.unsynced.answers.remove(&id) else { return };
-        let decline = match &message {
-            Message::Peer(PeerMessage::StoredBeside(_))
-                if durable && self.has_no_vote(token.slot()) =>
-            {
-                Some(Decline::Unsettled)
+        let Some(answer) = self.unsynced.answers.remove(&id) else { return };
+        match answer {
+            DeferredAnswer::Response(reply_to, token, response) if durable => {
+                self.reply(reply_to, token, response);
             }
-            Message::Peer(PeerMessage::StoredBeside(_))
-            | Message::Peer(PeerMessage::Declined(_))
-            | Message::Peer(PeerMessage::Fetched(_))
+            DeferredAnswer::Response(reply_to, token, _) => {
+                self.refuse(reply_to, token, FailureCode::NotYet, UNSYNCED);
+            }
+            DeferredAnswer::Copy(member, head, _) | DeferredAnswer::Vote(member, head, _)
                 if !durable =>
             {
-                Some(Decline::ReadOnly)
+                self.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
             }
-            _ => None,
-        };
-        match (reply_to, decline) {
-            (ReplyTo::Member(member, request), Some(why)) => {
-                self.send(member, Head::key(token, request), PeerMessage::Declined(why));
+            // This node has the write, but may lack others that the old replicas acknowledged.
+            DeferredAnswer::Vote(member, head, _) if self.has_no_vote(head.slot) => {
+                self.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
-            _ if durable => self.reply(reply_to, token, message),
-            _ => self.refuse(reply_to, token, FailureCode::NotYet, UNSYNCED),
+            DeferredAnswer::Copy(member, head, message)
+            | DeferredAnswer::Vote(member, head, message) => self.send(member, head, message),
         }
     }
 

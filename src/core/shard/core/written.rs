@@ -8,7 +8,7 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
-use crate::wire::{self, Message, PeerMessage, Store};
+use crate::wire::{Frame, PeerMessage, Store};
 
 /// The context that covers exactly these values and what they had replaced: the dot and the write context of each, see
 /// `Rule::PutContext`.
@@ -59,8 +59,8 @@ pub(in crate::shard) fn without_hidden(
 
 /// The key and the delta in a frame with a [`Store`] that this node wrote.
 pub(in crate::shard) fn decode_store(frame: &[u8], dead: &RetiredActors) -> (Key, Delta<Value>) {
-    let frame = wire::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
-    let Message::Peer(PeerMessage::Store(Store { key, mut delta, .. })) = frame.message else {
+    let frame = Frame::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
+    let PeerMessage::Store(Store { key, mut delta, .. }) = frame.message else {
         unreachable!("it was written as a store");
     };
     delta.resolve(dead).expect("the list of retired actors only grows");

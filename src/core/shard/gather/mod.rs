@@ -18,8 +18,8 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
-    Answer, Count, Counted, Explanation, FailureCode, Inspect, Inspected, Message, PeerMessage,
-    Question, RecoveryState, SiblingInfo, SiblingList, UnreadableKey,
+    Answer, Count, Counted, Explanation, FailureCode, Inspect, Inspected, PeerMessage, Question,
+    RecoveryState, Response, SiblingInfo, SiblingList, UnreadableKey,
 };
 
 use inspect::{inspect_locally, local_counts};
@@ -253,7 +253,7 @@ impl Gathers {
             Gathering::Explain(key, replicas) => {
                 let token = Token::of(&key);
                 let explanation = Explanation::of(&view, &key, &replicas, names(&view, &missing));
-                core.reply(reply_to, token, Message::Answer(Answer::Explain(explanation)));
+                core.reply(reply_to, token, Response::Answer(Answer::Explain(explanation)));
             }
             Gathering::Siblings { limit, keys, more } => {
                 let more = more || keys.len() > limit;
@@ -264,7 +264,7 @@ impl Gathers {
                 };
                 let keys = keys.into_iter().take(limit).map(line).collect();
                 let list = SiblingList { keys, more, missing: names(&view, &missing) };
-                core.reply(reply_to, Token(0), Message::Answer(Answer::Siblings(list)));
+                core.reply(reply_to, Token(0), Response::Answer(Answer::Siblings(list)));
             }
             Gathering::Status(gathered) => {
                 let gathered = Gathered { missing: missing.into_iter().collect(), ..gathered };

@@ -7,10 +7,11 @@ use crate::causality::{Dot, Seen, Value, as_shown};
 use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::core::continuations::{PendingRenewal, Ready};
+use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{FailureCode, GetReply, Message, Source};
+use crate::wire::{FailureCode, GetReply, Response, Source};
 
 /// The part of a joined answer that can be shown, as far as the bytes are known.
 pub(super) enum Readiness {
@@ -103,9 +104,9 @@ pub(super) fn reply_get<D: Disk>(
         needed: u8::try_from(get.needed).unwrap_or(u8::MAX),
         source,
     };
-    let reply = Message::GetReply(reply);
+    let reply = Response::GetReply(reply);
     if get.wants_synced() {
-        core.reply_when_synced(reply_to, get.token, reply);
+        core.answer_when_synced(DeferredAnswer::Response(reply_to, get.token, reply));
     } else {
         core.reply(reply_to, get.token, reply);
     }

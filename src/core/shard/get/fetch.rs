@@ -8,8 +8,9 @@ use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::core::continuations::{AfterRead, PendingFetch};
 use crate::shard::core::loads::Values;
-use crate::shard::core::reply::{Head, ReplyTo};
+use crate::shard::core::reply::Head;
 use crate::shard::core::transitions::is_reader;
+use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
@@ -97,7 +98,7 @@ pub(in crate::shard) fn send_fetched<D: Disk>(
         PeerMessage::Declined(Decline::Damaged)
     };
     if synced {
-        core.reply_when_synced(ReplyTo::Member(to, head.request), head.token, message);
+        core.answer_when_synced(DeferredAnswer::Copy(to, head, message));
     } else {
         core.send(to, head, message);
     }

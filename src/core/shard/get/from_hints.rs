@@ -13,7 +13,7 @@ use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::shard::hints::{Hints, JoinedHints};
 use crate::storage::Disk;
-use crate::wire::{FailureCode, Get, GetReply, Message, Source};
+use crate::wire::{FailureCode, Get, GetReply, Response, Source};
 
 /// A read at level one when no replica can be reached.
 pub(in crate::shard) fn get_from_hints<D: Disk>(
@@ -71,5 +71,5 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
         needed: 1,
         source: Source::Hints,
     };
-    core.reply(reply_to, token, Message::GetReply(reply));
+    core.reply(reply_to, token, Response::GetReply(reply));
 }

@@ -32,7 +32,7 @@ use super::gather::names;
 use super::hints::Hints;
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::storage::Disk;
-use crate::wire::{Answer, FailureCode, KeyFilter, KeyPage, List, Listed, Message, PeerMessage};
+use crate::wire::{Answer, FailureCode, KeyFilter, KeyPage, List, Listed, PeerMessage, Response};
 
 pub use merge::merge_pages;
 pub(super) use scan::on_list;
@@ -231,7 +231,7 @@ impl Lists {
     ) {
         self.waiting.remove(id);
         let missing = core.view.as_ref().map_or_else(Vec::new, |view| names(view, missing));
-        let answer = Message::Answer(Answer::Keys(KeyPage { missing, ..page }));
+        let answer = Response::Answer(Answer::Keys(KeyPage { missing, ..page }));
         core.reply(ReplyTo::Client(draft.origin), Token(0), answer);
     }
 }

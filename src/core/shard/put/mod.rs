@@ -45,7 +45,7 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    Basis, FailureCode, Level, Message, Outcome, Put, PutReply, StoreReason, ttl_of, writer_of,
+    Basis, FailureCode, Level, Outcome, Put, PutReply, Response, StoreReason, ttl_of, writer_of,
 };
 
 use dedup_cache::DedupCache;
@@ -413,7 +413,7 @@ impl Puts {
             needed: put.acks.needed(),
             siblings: put.siblings,
         };
-        core.reply(reply_to, put.token, Message::PutReply(reply));
+        core.reply(reply_to, put.token, Response::PutReply(reply));
         self.end(core, id, put, outcome);
     }
 }

@@ -16,7 +16,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::continuations::{AfterFsync, AfterRead, Coordinator, UncoveredCheck};
 use crate::shard::core::loads::Values;
-use crate::shard::core::reply::ReplyTo;
+use crate::shard::core::unsynced::DeferredAnswer;
 use crate::storage::Disk;
 use crate::wire::{Decline, PeerMessage};
 
@@ -64,8 +64,8 @@ impl Puts {
                 core.when_synced(AfterFsync::Voted(from, head));
             }
             Coordinator::Member(from, head) => {
-                let reply_to = ReplyTo::Member(from, head.request);
-                core.reply_when_synced(reply_to, head.token, PeerMessage::StoredBeside(uncovered));
+                let message = PeerMessage::StoredBeside(uncovered);
+                core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
             }
         }
     }

@@ -15,7 +15,7 @@ use super::cluster::{Cluster, Plan};
 use crate::causality::{Dot, DotSet, RetiredActors, open_context};
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
-use crate::wire::{Basis, Frame, Get, Level, Message, Outcome, Put};
+use crate::wire::{Basis, Frame, Get, Level, Outcome, Put, Request, Response};
 
 /// Three keys of one slot and one of another, of the other shard.
 const KEYS: [&str; 4] = ["k", "k97223", "k81216", "c"];
@@ -64,7 +64,7 @@ impl History {
         [Level::One, Level::Quorum, Level::Quorum, Level::All][self.rng.random_range(0..4)]
     }
 
-    fn request(&mut self, token: Token, message: Message) {
+    fn request(&mut self, token: Token, message: Request) {
         let node = self.node();
         let frame =
             Frame { slot: token.slot(), epoch: Epoch(1), request: self.requests, token, message };
@@ -97,7 +97,7 @@ impl History {
             forwarded: false,
             key,
         };
-        self.request(Token::of(&put.key), Message::Put(put));
+        self.request(Token::of(&put.key), Request::Put(put));
     }
 
     fn read(&mut self) {
@@ -105,7 +105,7 @@ impl History {
         let (key, level) = (self.pick_key(), self.level());
         let get =
             Get { key, floor: bytes::Bytes::new(), level, timeout_ms: 3_000, forwarded: false };
-        self.request(Token::of(&get.key), Message::Get(get));
+        self.request(Token::of(&get.key), Request::Get(get));
     }
 
     fn fault(&mut self) {
@@ -146,10 +146,10 @@ impl History {
         let Some(frame) = self.cluster.reply(self.requests).cloned() else { return };
         let key = self.written.get(&self.requests).map(|written| format!("{}", written.key));
         match (frame.message, key) {
-            (Message::PutReply(reply), Some(key)) if reply.dot.is_some() => {
+            (Response::PutReply(reply), Some(key)) if reply.dot.is_some() => {
                 self.contexts.insert(key, reply.context);
             }
-            (Message::GetReply(reply), _) => {
+            (Response::GetReply(reply), _) => {
                 // The token tells which key it was.
                 for name in KEYS {
                     let key = Key::new("default", name.as_bytes()).expect("a key");
@@ -187,18 +187,18 @@ impl History {
                 timeout_ms: 3_000,
                 forwarded: false,
             };
-            self.request(Token::of(&get.key), Message::Get(get));
+            self.request(Token::of(&get.key), Request::Get(get));
             self.cluster.settle();
             self.cluster.wait(Duration::from_secs(4));
             let reply = self.cluster.reply(self.requests).map(|frame| &frame.message);
-            let Some(Message::GetReply(reply)) = reply else {
+            let Some(Response::GetReply(reply)) = reply else {
                 panic!("seed {seed}: {name} cannot be read: {reply:?}");
             };
             for (dot, value) in &reply.values {
                 let request = value.meta.operation as u64;
                 let told = self.cluster.reply(request).map(|frame| &frame.message);
                 assert!(
-                    !matches!(told, Some(Message::Failure(_))),
+                    !matches!(told, Some(Response::Failure(_))),
                     "seed {seed}: request {request} failed, and yet {name} has {dot}"
                 );
             }
@@ -225,7 +225,7 @@ impl History {
         let requests: Vec<u64> = self.written.keys().copied().collect();
         for request in requests {
             let Some(frame) = self.cluster.reply(request).cloned() else { continue };
-            let Message::PutReply(reply) = frame.message else { continue };
+            let Response::PutReply(reply) = frame.message else { continue };
             let Some(dot) = reply.dot else { continue };
             let twin = dots.insert(dot, request);
             let other_key = twin.is_some_and(|twin| {

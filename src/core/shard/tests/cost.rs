@@ -7,7 +7,7 @@ use super::cluster::{Cluster, Plan};
 use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Slot, Token};
-use crate::wire::{Basis, Frame, Level, Message, Put};
+use crate::wire::{Basis, Frame, Level, Put, Request};
 
 fn cluster(filled: u32) -> Cluster {
     // Sixteen for each member, as in a ring that was just founded.
@@ -43,7 +43,7 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, (key, value): (&str, &s
         timeout_ms: 1_000,
         forwarded: false,
     };
-    let message = Message::Put(put);
+    let message = Request::Put(put);
     cluster.client(node, Frame { slot: token.slot(), epoch: Epoch(1), request, token, message });
     cluster.settle();
 }

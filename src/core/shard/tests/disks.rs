@@ -8,20 +8,20 @@ use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::Event;
 use crate::storage::Fault;
 use crate::wire::{
-    Basis, Failure, FailureCode, Frame, Get, Level, Message, Outcome, PeerMessage, Put,
-    RetiredDotsRequest,
+    Basis, Failure, FailureCode, Frame, Get, Level, Outcome, Payload, PeerMessage, Put, Request,
+    Response, RetiredDotsRequest,
 };
 
 fn key() -> Key {
     Key::new("default", b"k").expect("a key")
 }
 
-fn frame(request: u64, message: Message) -> Frame {
+fn frame<M>(request: u64, message: M) -> Frame<M> {
     let token = Token::of(&key());
     Frame { slot: token.slot(), epoch: Epoch(1), request, token, message }
 }
 
-fn put(request: u64, bytes: usize) -> Frame {
+fn put(request: u64, bytes: usize) -> Frame<Request> {
     let put = Put {
         key: key(),
         value: Some(vec![b'.'; bytes].into()),
@@ -34,13 +34,13 @@ fn put(request: u64, bytes: usize) -> Frame {
         timeout_ms: 1_000,
         forwarded: false,
     };
-    frame(request, Message::Put(put))
+    frame(request, Request::Put(put))
 }
 
-fn get(request: u64) -> Frame {
+fn get(request: u64) -> Frame<Request> {
     let (floor, level) = (bytes::Bytes::new(), Level::One);
     let get = Get { key: key(), floor, level, timeout_ms: 1_000, forwarded: false };
-    frame(request, Message::Get(get))
+    frame(request, Request::Get(get))
 }
 
 #[test]
@@ -57,7 +57,8 @@ fn what_is_acknowledged_when_it_is_written_may_be_lost_and_is_no_damage() {
             assert!(cluster.reply(request).is_none(), "it waits for the append");
             let appended = cluster.shard(1, slot).store().end().batch;
             cluster.step(1, 0, Event::Appended(appended));
-            let Some(Message::PutReply(reply)) = cluster.reply(request).map(|reply| &reply.message)
+            let Some(Response::PutReply(reply)) =
+                cluster.reply(request).map(|reply| &reply.message)
             else {
                 panic!("{:?}", cluster.reply(request))
             };
@@ -81,12 +82,12 @@ fn a_node_whose_disk_failed_goes_on_reading_whatever_it_is_asked_to_wait_for() {
     for request in 0..10 {
         // Its report about retired actors must be durable first, and never will be.
         let wanted = PeerMessage::ClosingWanted(RetiredDotsRequest { slots: Vec::new() });
-        cluster.step(1, 0, Event::Peer(MemberNumber(2), frame(request, Message::Peer(wanted))));
+        cluster.step(1, 0, Event::Peer(MemberNumber(2), frame(request, Payload::Peer(wanted))));
     }
     cluster.client(1, get(3));
     cluster.wait(Duration::from_secs(1));
     let reply = cluster.reply(3).expect("an answer");
-    let Message::GetReply(got) = &reply.message else { panic!("{reply:?}") };
+    let Response::GetReply(got) = &reply.message else { panic!("{reply:?}") };
     assert_eq!(got.values[0].1.bytes.len(), 20);
 }
 
@@ -104,9 +105,9 @@ fn a_write_without_room_is_answered_once_there_is_some_and_others_are_refused() 
     assert!(cluster.reply(2).is_none(), "nobody can say yet that it is written");
     let message =
         |cluster: &Cluster, request| cluster.reply(request).expect("a reply").message.clone();
-    let Message::Failure(Failure { code, .. }) = message(&cluster, 3) else { panic!("refused") };
+    let Response::Failure(Failure { code, .. }) = message(&cluster, 3) else { panic!("refused") };
     assert_eq!(code, FailureCode::DiskFull);
-    assert!(matches!(message(&cluster, 4), Message::GetReply(_)), "it reads on");
+    assert!(matches!(message(&cluster, 4), Response::GetReply(_)), "it reads on");
 
     cluster.disk(1).make_room();
     cluster.client(1, get(5));
@@ -114,7 +115,7 @@ fn a_write_without_room_is_answered_once_there_is_some_and_others_are_refused() 
     cluster.client(1, put(6, 60));
     cluster.settle();
     for request in [2, 6] {
-        let Message::PutReply(reply) = message(&cluster, request) else { panic!("{request}") };
+        let Response::PutReply(reply) = message(&cluster, request) else { panic!("{request}") };
         assert_eq!(reply.outcome, Outcome::Ok);
     }
 }

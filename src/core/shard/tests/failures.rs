@@ -12,7 +12,7 @@ use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::rules::{Rule, without};
 use crate::storage::Fault;
-use crate::wire::{Basis, Frame, Get, Level, Message, Outcome, Put, PutReply};
+use crate::wire::{Basis, Frame, Get, Level, Outcome, Put, PutReply, Request, Response};
 
 /// How a run that reached the fault ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -75,7 +75,7 @@ impl Run {
         }
     }
 
-    fn ask(&mut self, node: u16, key: Key, message: impl FnOnce(Key, u64) -> Message) -> Message {
+    fn ask(&mut self, node: u16, key: Key, message: impl FnOnce(Key, u64) -> Request) -> Response {
         self.requests += 1;
         let (token, request) = (Token::of(&key), self.requests);
         let message = message(key, request);
@@ -91,14 +91,14 @@ impl Run {
     fn write(&mut self, name: &str, value: Option<&str>) {
         let reply = self.put(name, value, Level::One);
         assert!(
-            matches!(&reply, Message::PutReply(reply) if reply.outcome == Outcome::Ok),
+            matches!(&reply, Response::PutReply(reply) if reply.outcome == Outcome::Ok),
             "{reply:?}"
         );
     }
 
-    fn put(&mut self, name: &str, value: Option<&str>, level: Level) -> Message {
+    fn put(&mut self, name: &str, value: Option<&str>, level: Level) -> Response {
         self.ask(AHEAD, key(name), |key, operation| {
-            Message::Put(Put {
+            Request::Put(Put {
                 key,
                 value: value.map(|value| value.to_owned().into()),
                 basis: Basis::Overwrite,
@@ -116,9 +116,9 @@ impl Run {
     fn read(&mut self, node: u16, name: &str) -> Vec<String> {
         let reply = self.ask(node, key(name), |key, _| {
             let (floor, level) = (bytes::Bytes::new(), Level::All);
-            Message::Get(Get { key, floor, level, timeout_ms: 1_000, forwarded: false })
+            Request::Get(Get { key, floor, level, timeout_ms: 1_000, forwarded: false })
         });
-        let Message::GetReply(reply) = reply else { panic!("{name} at n{node}: {reply:?}") };
+        let Response::GetReply(reply) = reply else { panic!("{name} at n{node}: {reply:?}") };
         let text = |value: &crate::causality::Value| String::from_utf8_lossy(&value.bytes).into();
         reply.values.iter().map(|(_, value)| text(value)).collect()
     }
@@ -229,7 +229,7 @@ fn write_with_a_failure(node: u16, n: u64, crash: Crash, (what, level): (&str, L
         |run: &Run, node, dot| run.cluster.shard(node, slot).store().clock(slot).contains(dot);
     let (old, new) = (vec!["old"], Vec::from_iter(value.map(str::trim_end)));
     let may_be = match &reply {
-        Message::PutReply(PutReply {
+        Response::PutReply(PutReply {
             outcome, dot: Some(dot), owners: replicas, needed, ..
         }) => {
             let disks = run.cluster.nodes().filter(|node| has(&run, *node, *dot)).count();
@@ -237,7 +237,7 @@ fn write_with_a_failure(node: u16, n: u64, crash: Crash, (what, level): (&str, L
             assert_eq!(*outcome == Outcome::Ok, replicas >= needed, "{why}: {reply:?}");
             if *outcome == Outcome::Ok { vec![new] } else { vec![old, new] }
         }
-        Message::Failure(_) => vec![old],
+        Response::Failure(_) => vec![old],
         other => panic!("{why}: {other:?}"),
     };
     run.cluster.wait(Duration::from_secs(5));

@@ -11,7 +11,7 @@ use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::shard::fast_path::SLOW_PATH_ONLY;
-use crate::wire::{Basis, Frame, Get, Level, Message, Put, Renew};
+use crate::wire::{Action, Basis, Frame, Get, Level, Operation, Put, Renew, Request, Response};
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is added.
 const STEPS: [&str; 10] = [
@@ -43,7 +43,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         let level = [Level::Quorum, Level::Quorum, Level::One, Level::All][rng.random_range(0..4)];
         let (token, timeout_ms, forwarded) = (Token::of(&key), 3_000, false);
         let message = if rng.random_bool(0.4) {
-            Message::Get(Get { key, floor: bytes::Bytes::new(), level, timeout_ms, forwarded })
+            Request::Get(Get { key, floor: bytes::Bytes::new(), level, timeout_ms, forwarded })
         } else {
             let odd = rng.random_bool(0.1);
             let value = (!odd).then(|| format!("v{request}").into());
@@ -69,9 +69,10 @@ fn history(seed: u64) -> (Vec<String>, u64) {
             if seed % 4 < 2 && rng.random_bool(0.4) {
                 let ttl_ms = [None, Some(1), Some(900), Some(60_000)][rng.random_range(0..4)];
                 let deadline = ttl_ms.map(|ms| cluster.now(node).wall_ms + ms);
-                Message::Put(Renew::new(deadline, level).into_put(put))
+                let operation = Operation::new(put.key, Action::Renew(Renew::new(deadline, level)));
+                Request::Operation(operation.with_level(level, strict).with_timeout_ms(timeout_ms))
             } else {
-                Message::Put(put)
+                Request::Put(put)
             }
         };
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
@@ -102,8 +103,8 @@ fn history(seed: u64) -> (Vec<String>, u64) {
             _ => cluster.settle(),
         }
         match cluster.reply(request).map(|frame| &frame.message) {
-            Some(Message::GetReply(reply)) => drop(contexts.insert(name, reply.context.clone())),
-            Some(Message::PutReply(reply)) => drop(contexts.insert(name, reply.context.clone())),
+            Some(Response::GetReply(reply)) => drop(contexts.insert(name, reply.context.clone())),
+            Some(Response::PutReply(reply)) => drop(contexts.insert(name, reply.context.clone())),
             _ => {}
         }
     }

@@ -6,7 +6,9 @@ use super::cluster::{Cluster, Plan};
 use crate::key::Key;
 use crate::ring::{Epoch, Slot, Token};
 use crate::shard::merge_pages;
-use crate::wire::{Answer, Basis, FailureCode, Frame, KeyPage, Level, Message, Put, Question};
+use crate::wire::{
+    Answer, Basis, FailureCode, Frame, KeyPage, Level, Put, Question, Request, Response,
+};
 
 /// Writes a key at a node, or deletes it there.
 fn write(cluster: &mut Cluster, node: u16, request: u64, key: &str, value: Option<&str>) {
@@ -24,7 +26,7 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, key: &str, value: Optio
     };
     let token = Token::of(&put.key);
     let frame =
-        Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Message::Put(put) };
+        Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Request::Put(put) };
     cluster.client(node, frame);
     cluster.settle();
 }
@@ -43,12 +45,12 @@ fn page(
     for shard in 0..shards {
         let request = 1_000_000 + u64::from(shard);
         let slot = Slot::new(shard).expect("a slot");
-        let message = Message::Question(question.clone());
+        let message = Request::Question(question.clone());
         cluster.client(node, Frame { slot, epoch: Epoch(1), request, token: Token(0), message });
         cluster.settle();
         cluster.wait(Duration::from_secs(3));
         match cluster.reply(request).map(|frame| &frame.message) {
-            Some(Message::Answer(Answer::Keys(page))) => parts.push(page.clone()),
+            Some(Response::Answer(Answer::Keys(page))) => parts.push(page.clone()),
             other => panic!("not a page: {other:?}"),
         }
     }
@@ -120,10 +122,10 @@ fn what_is_no_cursor_is_refused() {
     let mut cluster = Cluster::new(Plan::default());
     let question =
         Question::Keys { bucket: None, prefix: vec![], after: "k1".to_owned(), limit: 1 };
-    let (slot, token, message) = (Slot::FIRST, Token(0), Message::Question(question));
+    let (slot, token, message) = (Slot::FIRST, Token(0), Request::Question(question));
     cluster.client(1, Frame { slot, epoch: Epoch(1), request: 1, token, message });
     match cluster.reply(1).map(|frame| &frame.message) {
-        Some(Message::Failure(failure)) => assert_eq!(failure.code, FailureCode::Refused),
+        Some(Response::Failure(failure)) => assert_eq!(failure.code, FailureCode::Refused),
         other => panic!("not refused: {other:?}"),
     }
 }

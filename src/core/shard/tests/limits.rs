@@ -7,7 +7,7 @@ use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::ring::{Epoch, Token};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{MemoryDisk, Options, Store};
-use crate::wire::{Basis, FailureCode, Frame, Level, Message, Put, Question};
+use crate::wire::{Basis, FailureCode, Frame, Level, Put, Question, Request, Response};
 
 fn put(key: &str, bytes: usize) -> Put {
     Put {
@@ -24,20 +24,20 @@ fn put(key: &str, bytes: usize) -> Put {
     }
 }
 
-fn frame(request: u64, put: Put) -> Frame {
+fn frame(request: u64, put: Put) -> Frame<Request> {
     let token = Token::of(&put.key);
-    Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Message::Put(put) }
+    Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Request::Put(put) }
 }
 
 fn code(cluster: &Cluster, request: u64) -> Option<FailureCode> {
     match &cluster.reply(request)?.message {
-        Message::Failure(failure) => Some(failure.code),
+        Response::Failure(failure) => Some(failure.code),
         _ => None,
     }
 }
 
 /// A shard's answer to a client's frame before it knows any ring.
-fn alone(config: ShardConfig, frame: Frame) -> Message {
+fn alone(config: ShardConfig, frame: Frame<Request>) -> Response {
     let options = Options { segment_bytes: 1 << 16, last_actor_nonce: None };
     let (store, _) = Store::open(MemoryDisk::new(1), options).expect("an empty disk");
     let (mut shard, mut effects) = (Shard::new(store, config), Vec::new());
@@ -52,10 +52,10 @@ fn alone(config: ShardConfig, frame: Frame) -> Message {
 
 #[test]
 fn without_a_ring_nothing_is_ready() {
-    for message in [Message::Put(put("k", 1)), Message::Question(Question::Status)] {
+    for message in [Request::Put(put("k", 1)), Request::Question(Question::Status)] {
         let frame = Frame { message, ..frame(1, put("k", 1)) };
         match alone(ShardConfig::default(), frame) {
-            Message::Failure(failure) => assert_eq!(failure.code, FailureCode::NotReady),
+            Response::Failure(failure) => assert_eq!(failure.code, FailureCode::NotReady),
             other => panic!("not refused: {other:?}"),
         }
     }
@@ -65,7 +65,7 @@ fn without_a_ring_nothing_is_ready() {
 fn a_request_for_another_shard_is_refused() {
     let config = ShardConfig { shard: 0, shards: 2, ..ShardConfig::default() };
     match alone(config, frame(1, put("k", 1))) {
-        Message::Failure(failure) => assert_eq!(failure.code, FailureCode::Refused),
+        Response::Failure(failure) => assert_eq!(failure.code, FailureCode::Refused),
         other => panic!("not refused: {other:?}"),
     }
 }

@@ -39,7 +39,8 @@ use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::storage::{DiskCall, Options, Store};
 use crate::wire::{
-    Answer, Basis, Conditions, Frame, Get, Level, Message, Put, Question, Renew, with_ttl,
+    Action, Answer, Basis, Conditions, Frame, Get, Level, Operation, Put, Question, Renew, Request,
+    Response, with_ttl,
 };
 
 #[derive(Default)]
@@ -137,7 +138,7 @@ impl ScriptRunner {
             Some(ms) => with_ttl(put, ms),
             None => put,
         };
-        self.request(args, Token::of(&put.key), Message::Put(put))
+        self.request(args, Token::of(&put.key), Request::Put(put))
     }
 
     fn renew(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {
@@ -150,8 +151,11 @@ impl ScriptRunner {
         if let Some(name) = args.named.get("only") {
             renew.only = self.contexts.get(name).ok_or("no such context")?.clone();
         }
-        let put = renew.into_put(self.put_of(args, None)?);
-        self.request(args, Token::of(&put.key), Message::Put(put))
+        let Put { key, level, strict, timeout_ms, .. } = self.put_of(args, None)?;
+        let operation = Operation::new(key, Action::Renew(renew))
+            .with_level(level, strict)
+            .with_timeout_ms(timeout_ms);
+        self.request(args, Token::of(&operation.key), Request::Operation(operation))
     }
 
     fn put_of(&self, args: &Args, value: Option<Bytes>) -> Result<Put, Box<dyn Error>> {
@@ -178,7 +182,7 @@ impl ScriptRunner {
         &mut self,
         args: &Args,
         token: Token,
-        message: Message,
+        message: Request,
     ) -> Result<(), Box<dyn Error>> {
         self.requests += 1;
         let request = self.requests;
@@ -195,10 +199,10 @@ impl ScriptRunner {
         let Some(cluster) = &self.cluster else { return };
         for (request, name) in &self.wanted {
             match cluster.reply(*request).map(|frame| &frame.message) {
-                Some(Message::PutReply(reply)) => {
+                Some(Response::PutReply(reply)) => {
                     self.contexts.insert(name.clone(), reply.context.clone());
                 }
-                Some(Message::GetReply(reply)) => {
+                Some(Response::GetReply(reply)) => {
                     self.contexts.insert(name.clone(), reply.context.clone());
                 }
                 Some(_) | None => {}
@@ -280,7 +284,7 @@ impl ScriptRunner {
         let reply = cluster.reply(self.requests).ok_or("no answer")?;
         let mut out = String::new();
         match &reply.message {
-            Message::Answer(Answer::Explain(explanation)) => {
+            Response::Answer(Answer::Explain(explanation)) => {
                 for replica in &explanation.replicas {
                     let role = if replica.owner { "owner" } else { "no owner" };
                     writeln!(out, "{} ({role})", replica.name)?;
@@ -304,14 +308,14 @@ impl ScriptRunner {
                 }
                 writeln!(out, "missing {:?}", explanation.missing)?;
             }
-            Message::Answer(Answer::Siblings(list)) => {
+            Response::Answer(Answer::Siblings(list)) => {
                 for line in &list.keys {
                     let key = String::from_utf8_lossy(&line.key);
                     writeln!(out, "{}/{key} has {} values", line.bucket, line.siblings)?;
                 }
                 writeln!(out, "more={} missing {:?}", list.more, list.missing)?;
             }
-            Message::Answer(Answer::Keys(page)) => {
+            Response::Answer(Answer::Keys(page)) => {
                 for line in &page.keys {
                     let key = String::from_utf8_lossy(&line.key);
                     writeln!(out, "{}/{key} has {} values", line.bucket, line.siblings)?;
@@ -324,7 +328,7 @@ impl ScriptRunner {
     }
 
     fn ask(&mut self, args: &Args, token: Token, question: Question) -> Result<(), Box<dyn Error>> {
-        self.request(args, token, Message::Question(question))
+        self.request(args, token, Request::Question(question))
     }
 
     fn faults(&mut self, name: &str, args: &Args) -> Result<(), Box<dyn Error>> {
@@ -438,7 +442,7 @@ impl goldenscript::Runner for ScriptRunner {
                     None => Bytes::new(),
                 };
                 let get = Get { key, floor, level, timeout_ms: 3_000, forwarded: false };
-                self.request(&args, Token::of(&get.key), Message::Get(get))?;
+                self.request(&args, Token::of(&get.key), Request::Get(get))?;
             }
             "list" => {
                 let actor_nonce = args.number("life")?.ok_or("life=")?;

@@ -7,7 +7,8 @@ use crate::ring::MemberNumber;
 use crate::ring::steps::Report;
 use crate::shard::Effect;
 use crate::wire::{
-    Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Renew, Source, StoreReason,
+    Action, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Request, Response, Source,
+    StoreReason,
 };
 
 /// `n1:2`: the second write of node 1; `n1'3:2` in its third process.
@@ -64,28 +65,39 @@ fn name(member: MemberNumber) -> String {
 }
 
 /// A message on its way.
-pub(super) fn message(from: u16, to: u16, frame: &Frame, lost: bool) -> String {
+pub(super) fn message(from: u16, to: u16, frame: &Frame<Payload>, lost: bool) -> String {
     let arrow = if lost { "-x" } else { "->" };
     format!("n{from} {arrow} n{to} {}", describe(&frame.message))
 }
 
-pub(super) fn describe(message: &Message) -> String {
+pub(super) fn describe(message: &Payload) -> String {
     match message {
-        Message::Put(put) => {
-            let kind = match &put.value {
-                Some(_) => "Put",
-                None if Renew::of(put).is_some() => "Put (renew)",
-                None => "Put (delete)",
-            };
+        Payload::Request(request) => describe_request(request),
+        Payload::Response(response) => describe_response(response),
+        Payload::Peer(message) => describe_peer_message(message),
+    }
+}
+
+fn describe_request(request: &Request) -> String {
+    match request {
+        Request::Put(put) => {
+            let kind = if put.value.is_some() { "Put" } else { "Put (delete)" };
             format!("{kind} {} level={}", put.key, put.level)
         }
-        Message::Get(get) => format!("Get {} level={}", get.key, get.level),
-        Message::PutReply(reply) => put_reply(reply),
-        Message::GetReply(reply) => get_reply(reply),
-        Message::Failure(failure) => format!("failed ({:?}): {failure}", failure.code),
-        Message::Question(question) => format!("{question:?}"),
-        Message::Answer(answer) => format!("{answer:?}"),
-        Message::Peer(message) => describe_peer_message(message),
+        Request::Get(get) => format!("Get {} level={}", get.key, get.level),
+        Request::Question(question) => format!("{question:?}"),
+        Request::Operation(operation) => match operation.action {
+            Action::Renew(_) => format!("Renew {} level={}", operation.key, operation.level),
+        },
+    }
+}
+
+fn describe_response(response: &Response) -> String {
+    match response {
+        Response::PutReply(reply) => put_reply(reply),
+        Response::GetReply(reply) => get_reply(reply),
+        Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code),
+        Response::Answer(answer) => format!("{answer:?}"),
     }
 }
 
@@ -221,7 +233,9 @@ fn get_reply(reply: &GetReply) -> String {
 /// An effect, as scripts show it.
 pub(super) fn effect(node: u16, effect: &Effect) -> String {
     match effect {
-        Effect::Reply(_, frame) => format!("n{node} => client {}", describe(&frame.message)),
+        Effect::Reply(_, frame) => {
+            format!("n{node} => client {}", describe_response(&frame.message))
+        }
         Effect::Send(to, frame) => message(node, to.0, frame, false),
         Effect::Report(report) => {
             let Report { first, since, stage, by: _ } = report;

@@ -26,6 +26,14 @@ pub(super) trait Body: Sized {
 
     /// Reads the output of [`Body::put`]. The caller must refuse bytes left over.
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed>;
+
+    /// The fields that travel as flags of the frame's header.
+    fn flags(&self) -> u8 {
+        0
+    }
+
+    /// Sets the fields that [`Body::flags`] has encoded.
+    fn set_flags(&mut self, _flags: u8) {}
 }
 
 /// A body that is being read.

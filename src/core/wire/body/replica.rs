@@ -5,7 +5,7 @@ use super::{Body, BodyReader};
 use crate::causality::DotSet;
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
-use crate::wire::{Decline, Fetch, Fetched, KeepHint, Store, StoreReason};
+use crate::wire::{Decline, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason};
 
 /// | field | form |
 /// |---|---|
@@ -15,6 +15,14 @@ use crate::wire::{Decline, Fetch, Fetched, KeepHint, Store, StoreReason};
 ///
 /// `overwrites` is a flag of the header, so that earlier releases read the body as it is.
 impl Body for Store {
+    fn flags(&self) -> u8 {
+        if self.overwrites { FLAG_OVERWRITES } else { 0 }
+    }
+
+    fn set_flags(&mut self, flags: u8) {
+        self.overwrites = flags & FLAG_OVERWRITES != 0;
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         out.put_byte(match self.reason {
             StoreReason::Write => 0,

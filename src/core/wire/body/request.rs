@@ -5,7 +5,9 @@ use bytes::Bytes;
 use super::parts::WriteParts;
 use super::{Body, BodyReader};
 use crate::fields::{Malformed, WriteFields};
-use crate::wire::{Basis, Get, GetReply, NAME_BYTES_MAX, Outcome, Put, PutReply, Source};
+use crate::wire::{
+    Basis, FLAG_FORWARDED, Get, GetReply, NAME_BYTES_MAX, Outcome, Put, PutReply, Source,
+};
 
 const STRICT: u8 = 1;
 const HAS_VALUE: u8 = 2;
@@ -26,6 +28,14 @@ const AGAIN: u8 = 16;
 ///
 /// `forwarded` is a flag of the header, so that forwarding leaves the body as it is.
 impl Body for Put {
+    fn flags(&self) -> u8 {
+        if self.forwarded { FLAG_FORWARDED } else { 0 }
+    }
+
+    fn set_flags(&mut self, flags: u8) {
+        self.forwarded = flags & FLAG_FORWARDED != 0;
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         let context = match &self.basis {
             Basis::Blind | Basis::Overwrite => None,
@@ -135,6 +145,14 @@ impl Body for PutReply {
 ///
 /// `forwarded` is a flag of the header.
 impl Body for Get {
+    fn flags(&self) -> u8 {
+        if self.forwarded { FLAG_FORWARDED } else { 0 }
+    }
+
+    fn set_flags(&mut self, flags: u8) {
+        self.forwarded = flags & FLAG_FORWARDED != 0;
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         out.put_level(self.level);
         out.put_u32_le(self.timeout_ms);

@@ -7,15 +7,14 @@ use std::time::{Duration, Instant};
 
 use crate::http::changes;
 use crate::http::problem::Problem;
-use crate::http::writes::WriteSummary;
+use crate::http::writes;
 use crate::rt;
 use crate::security::TokenError;
-use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::{Access, Denied, NEEDS_TLS, audit};
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::driver_context::wall_ms;
 use crate::server::shared::local_client::LocalClient;
-use crate::wire::{Answer, Message, Question};
+use crate::wire::{Answer, Question, Request, RequestOutcome, Response, SideEffect};
 
 /// How long after a request's own timeout the front stops waiting for the shard.
 const DEADLINE_GRACE: Duration = Duration::from_secs(10);
@@ -63,37 +62,30 @@ impl Deref for RequestContext {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadline {
     at: Instant,
-    effect: Effect,
-}
-
-/// What a request may change.
-#[derive(Debug, Clone, Copy)]
-enum Effect {
-    Nothing,
-    Key(WriteSummary),
-    Ring,
+    effect: SideEffect,
 }
 
 impl Deadline {
     /// The deadline of a request that starts now.
-    pub(super) fn of(message: &Message) -> Self {
-        let after = |timeout_ms: u32| Duration::from_millis(timeout_ms.into()) + DEADLINE_GRACE;
-        let (time, effect) = match message {
-            Message::Get(get) => (after(get.timeout_ms), Effect::Nothing),
-            Message::Put(put) => (after(put.timeout_ms), Effect::Key(WriteSummary::of(put))),
-            Message::Question(Question::Change { .. }) => (QUESTION_TIMEOUT, Effect::Ring),
-            _ => (QUESTION_TIMEOUT, Effect::Nothing),
-        };
-        Deadline { at: Instant::now() + time, effect }
+    pub(super) fn of(request: &Request) -> Self {
+        let spec = request.spec();
+        let time = spec.keyed().map_or(QUESTION_TIMEOUT, |keyed| {
+            Duration::from_millis(keyed.timeout_ms.into()) + DEADLINE_GRACE
+        });
+        Deadline { at: Instant::now() + time, effect: spec.effect }
     }
 
     /// Waits for a reply until the deadline. The error says whether the request may still take effect.
     pub(super) async fn wait<T>(self, reply: impl Future<Output = T>) -> Result<T, Problem> {
         let left = self.at.saturating_duration_since(Instant::now());
         rt::timeout(left, reply).await.map_err(|_| match self.effect {
-            Effect::Nothing => Problem::stalled(),
-            Effect::Key(written) => written.stalled(),
-            Effect::Ring => changes::undecided("a thread of this node does not answer".to_owned()),
+            SideEffect::None => Problem::stalled(),
+            SideEffect::Write { operation, repeatable, .. } => {
+                writes::stalled(operation, repeatable)
+            }
+            SideEffect::Ring => {
+                changes::undecided("a thread of this node does not answer".to_owned())
+            }
         })
     }
 }
@@ -102,26 +94,23 @@ impl Deadline {
 /// answer.
 pub(super) async fn ask(
     context: &RequestContext,
-    message: Message,
-) -> Result<Message, Option<Problem>> {
+    message: Request,
+) -> Result<Response, Option<Problem>> {
     if let Some(problem) = context.credentials_error() {
         return Err(Some(problem));
     }
     context
         .access
-        .check(&message, wall_ms())
+        .check(&message.spec(), wall_ms())
         .map_err(|Denied(why)| Some(Problem::forbidden(why)))?;
     audit(&context.access, || context.from, &message);
-    let (kind, began) = (RequestKind::of(&message), Instant::now());
+    let (kind, began) = (message.spec().label, Instant::now());
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
-    let end = if let Ok(Ok(reply)) = &reply {
-        RequestOutcome::of(reply)
-    } else {
-        RequestOutcome::Unknown
-    };
+    let end =
+        if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.http.timings.record(kind, end, began.elapsed());
     match reply? {
-        Ok(Message::Failure(failure)) => Err(Some(failure.into())),
+        Ok(Response::Failure(failure)) => Err(Some(failure.into())),
         Ok(reply) => Ok(reply),
         Err(_stopped) => Err(None),
     }
@@ -132,8 +121,8 @@ pub(super) async fn question(
     context: &RequestContext,
     question: Question,
 ) -> Result<Answer, Problem> {
-    match ask(context, Message::Question(question)).await {
-        Ok(Message::Answer(answer)) => Ok(answer),
+    match ask(context, Request::Question(question)).await {
+        Ok(Response::Answer(answer)) => Ok(answer),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }
@@ -145,7 +134,6 @@ mod tests {
 
     use super::*;
     use crate::http::query::Query;
-    use crate::http::writes;
     use crate::key::Key;
 
     #[test]
@@ -154,9 +142,9 @@ mod tests {
         let put = writes::put(key, Query::default(), &hyper::HeaderMap::new()).unwrap();
         let change = Question::Change { basis: String::new(), changes: Vec::new() };
         for (message, status, may_happen) in [
-            (Message::Put(put), 504, true),
-            (Message::Question(change), 504, true),
-            (Message::Question(Question::Status), 503, false),
+            (Request::Put(put), 504, true),
+            (Request::Question(change), 504, true),
+            (Request::Question(Question::Status), 503, false),
         ] {
             let passed = Deadline { at: Instant::now(), ..Deadline::of(&message) };
             let problem = rt::block_on(passed.wait(pending::<()>())).unwrap_err();

@@ -28,12 +28,11 @@ use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
-use crate::server::metrics::timings::{RequestKind, RequestOutcome};
 use crate::server::shared::access::Denied;
 use crate::server::shared::driver_context::wall_ms;
 use crate::server::shared::http_state::Reservation;
 use crate::server::shared::local_client::{LocalClient, PendingReply, Stopped};
-use crate::wire::Message;
+use crate::wire::{self, MetricLabel, Request, RequestOutcome};
 
 /// The content types of lines of JSON.
 const CONTENT_TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];
@@ -103,7 +102,7 @@ struct Batch {
     searched: usize,
     reservation: Reservation,
     /// A request that waits for an earlier one with the same key.
-    next: Option<(Message, LineRequest, usize)>,
+    next: Option<(Request, LineRequest, usize)>,
     in_flight: VecDeque<PendingLine>,
     /// The bytes of the lines under way.
     bytes: usize,
@@ -120,7 +119,7 @@ enum PendingLine {
     InFlight {
         key: Key,
         asked: LineRequest,
-        kind: RequestKind,
+        kind: MetricLabel,
         began: Instant,
         bytes: usize,
         pending: PendingReply,
@@ -137,7 +136,7 @@ enum PendingLine {
 )]
 enum BatchEvent {
     /// The outer error is for a shard that did not answer.
-    Reply(Result<Result<Message, Stopped>, Problem>),
+    Reply(Result<Result<wire::Response, Stopped>, Problem>),
     Body(Option<Result<Frame<Bytes>, hyper::Error>>),
     /// The client's credentials have ended.
     CredentialsEnded(Problem),
@@ -243,8 +242,8 @@ impl Batch {
         }
     }
 
-    fn start(&mut self, message: Message, asked: LineRequest, bytes: usize) {
-        let Some(key) = message.key().cloned() else { return };
+    fn start(&mut self, message: Request, asked: LineRequest, bytes: usize) {
+        let Some(key) = message.spec().keyed().map(|keyed| keyed.key.clone()) else { return };
         let same = |turn: &PendingLine| matches!(turn, PendingLine::InFlight { key: other, .. } if *other == key);
         if self.in_flight.iter().any(same) {
             self.next = Some((message, asked, bytes));
@@ -253,11 +252,11 @@ impl Batch {
         if let Some(problem) = self.context.credentials_error() {
             return self.stop(problem);
         }
-        if let Err(Denied(why)) = self.context.access.check(&message, wall_ms()) {
+        if let Err(Denied(why)) = self.context.access.check(&message.spec(), wall_ms()) {
             return self.in_flight.push_back(PendingLine::Rejected(Problem::forbidden(why)));
         }
         let (kind, began, deadline) =
-            (RequestKind::of(&message), Instant::now(), Deadline::of(&message));
+            (message.spec().label, Instant::now(), Deadline::of(&message));
         match LocalClient::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
@@ -317,17 +316,14 @@ impl Batch {
     }
 
     /// The line for the reply to the first request under way.
-    fn line(&mut self, reply: Result<Result<Message, Stopped>, Problem>) -> Bytes {
+    fn line(&mut self, reply: Result<Result<wire::Response, Stopped>, Problem>) -> Bytes {
         let Some(PendingLine::InFlight { asked, kind, began, bytes, .. }) =
             self.in_flight.pop_front()
         else {
             return Bytes::new();
         };
-        let end = if let Ok(Ok(reply)) = &reply {
-            RequestOutcome::of(reply)
-        } else {
-            RequestOutcome::Unknown
-        };
+        let end =
+            if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
         self.context.http.timings.record(kind, end, began.elapsed());
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);

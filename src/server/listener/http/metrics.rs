@@ -15,13 +15,16 @@ use crate::http::{FullResponse, respond};
 use crate::rt;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Metrics;
-use crate::server::metrics::timings::{BUCKET_BOUNDS, RequestKind, RequestOutcome, Sums, Timings};
+use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::inbox::{Mailbox, Permit, ShardStats};
 use crate::server::shared::local_client::LocalClient;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::DiskState;
-use crate::wire::{Answer, HintStats, LogStats, MemberInfo, Message, Question, Status};
+use crate::wire::{
+    Answer, HintStats, LogStats, MemberInfo, MetricLabel, Question, RequestOutcome, Response,
+    Status,
+};
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
 /// metrics before it makes `/health/live` fail.
@@ -66,7 +69,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
 /// The control thread's answer, if it comes in time.
 async fn ask_control(context: &NodeContext, question: Question) -> Option<Answer> {
     match rt::timeout(SCRAPE_TIMEOUT, LocalClient::ask_control(context, question)).await {
-        Ok(Ok(Message::Answer(answer))) => Some(answer),
+        Ok(Ok(Response::Answer(answer))) => Some(answer),
         _ => None,
     }
 }
@@ -98,7 +101,7 @@ fn requests(page: &mut Page, context: &NodeContext) {
     ];
     let mut all: Vec<(&str, &str, Sums)> = Vec::new();
     for (front, timings) in &fronts {
-        for (kind, name) in RequestKind::ALL {
+        for (kind, name) in MetricLabel::ALL {
             let mut sums = Sums::default();
             timings.iter().for_each(|one| one.add_to(kind, &mut sums));
             all.push((*front, name, sums));

@@ -27,7 +27,7 @@ use crate::server::shared::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
 use crate::server::shared::context::NodeContext;
 use crate::server::shared::driver_context::wall_ms;
 use crate::server::shared::http_state::Reservation;
-use crate::wire::{Answer, Message, Question};
+use crate::wire::{self, Answer, Question};
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;
@@ -160,8 +160,8 @@ async fn read(
 ) -> Result<FullResponse, Problem> {
     let get = reads::get(key.clone(), query, &head.headers)?;
     context.startup_gate.wait(Some(get.timeout_ms)).await;
-    match ask(context, Message::Get(get)).await {
-        Ok(Message::GetReply(reply)) => {
+    match ask(context, wire::Request::Get(get)).await {
+        Ok(wire::Response::GetReply(reply)) => {
             Ok(reads::get_response(&key, Form::of(&head.headers), reply))
         }
         Ok(_) => Err(Problem::wrong_answer()),
@@ -187,8 +187,8 @@ async fn write(
     context.startup_gate.wait(Some(put.timeout_ms)).await;
     let put = writes::with_expiry(put, expiry, wall_ms())?;
     let written = WriteSummary::of(&put);
-    match ask(context, Message::Put(put)).await {
-        Ok(Message::PutReply(reply)) => Ok(written.answer(reply)),
+    match ask(context, wire::Request::Put(put)).await {
+        Ok(wire::Response::PutReply(reply)) => Ok(written.answer(reply)),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(|| written.node_stopped())),
     }
@@ -239,9 +239,11 @@ async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Pro
 }
 
 async fn apply(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
-    match ask(context, Message::Question(changes::apply(body)?)).await {
-        Ok(Message::Answer(Answer::Changed(changed))) => Ok(json(render::json_line(&changed))),
-        Ok(Message::Answer(Answer::Undecided(why))) => Err(changes::undecided(why)),
+    match ask(context, wire::Request::Question(changes::apply(body)?)).await {
+        Ok(wire::Response::Answer(Answer::Changed(changed))) => {
+            Ok(json(render::json_line(&changed)))
+        }
+        Ok(wire::Response::Answer(Answer::Undecided(why))) => Err(changes::undecided(why)),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(Some(problem)) => Err(changes::refused(problem)),
         Err(None) => Err(changes::undecided("this node stopped before it could answer".to_owned())),

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ringdove::causality::{DotSet, open_context};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, Ring};
-use ringdove::wire::{self, Frame, Get, Level, Message, Put, Renew, with_ttl};
+use ringdove::wire::{self, Action, Frame, Get, Level, Operation, Put, Renew, Request, with_ttl};
 
 use crate::dice::Dice;
 use crate::history::{Basis, History, Kind, Op, OpId, Outcome};
@@ -263,7 +263,7 @@ impl Clients {
         id: OpId,
         node: &Node,
         healed: bool,
-    ) -> (Frame, Duration) {
+    ) -> (Frame<Request>, Duration) {
         self.requests += 1;
         let (request, op) = (self.requests, history.op(id));
         let (low, high) = self.workload.timeout_ms;
@@ -286,27 +286,18 @@ impl Clients {
                     timeout_ms: timeout as u32,
                     forwarded: false,
                 };
-                Message::Put(match op.ttl_ms {
+                Request::Put(match op.ttl_ms {
                     Some(ms) => with_ttl(put, ms),
                     None => put,
                 })
             }
             (Kind::Renew(deadline), _) => {
-                let put = Put {
-                    key: place.key.clone(),
-                    value: None,
-                    basis: wire::Basis::Blind,
-                    level: op.level,
-                    strict: op.strict,
-                    operation: 0,
-                    again: false,
-                    writer: String::new(),
-                    timeout_ms: timeout as u32,
-                    forwarded: false,
-                };
-                Message::Put(Renew::new(*deadline, op.level).into_put(put))
+                let action = Action::Renew(Renew::new(*deadline, op.level));
+                let operation =
+                    Operation::new(place.key.clone(), action).with_level(op.level, op.strict);
+                Request::Operation(operation.with_timeout_ms(timeout as u32))
             }
-            _ => Message::Get(Get {
+            _ => Request::Get(Get {
                 key: place.key.clone(),
                 floor: self.floors.get(&id).cloned().unwrap_or_default(),
                 level: op.level,

@@ -8,7 +8,7 @@ use ringdove::ring::Slot;
 use ringdove::shard::Origin;
 use ringdove::storage::{DiskCall, MemoryDisk};
 use ringdove::wire;
-use ringdove::wire::{Frame, GetReply, Level, Message, PutReply, Source};
+use ringdove::wire::{Frame, GetReply, Level, PutReply, Response, Source};
 
 use crate::checkers::origin_of;
 use crate::clients::{Clients, Token, Waiting};
@@ -82,7 +82,12 @@ impl Clients {
     }
 
     /// A node answers a client: the answer is on its way.
-    pub(crate) fn deliver_reply(&mut self, cluster: &mut Cluster, origin: Origin, frame: Frame) {
+    pub(crate) fn deliver_reply(
+        &mut self,
+        cluster: &mut Cluster,
+        origin: Origin,
+        frame: Frame<Response>,
+    ) {
         if frame.request != origin.request {
             let what = format!("request {} is answered as {}", origin.request, frame.request);
             return cluster.violate("replies", what);
@@ -115,18 +120,24 @@ impl Clients {
     }
 
     /// An answer reaches its client.
-    pub(crate) fn hear(&mut self, cluster: &mut Cluster, op: OpId, request: u64, frame: Frame) {
+    pub(crate) fn hear(
+        &mut self,
+        cluster: &mut Cluster,
+        op: OpId,
+        request: u64,
+        frame: Frame<Response>,
+    ) {
         let Some(waiting) = self.waiting.remove(&request) else { return };
         match frame.message {
-            Message::PutReply(reply) if !cluster.history.op(op).is_write() => {
+            Response::PutReply(reply) if !cluster.history.op(op).is_write() => {
                 self.hear_renewal(cluster, op, &reply)
             }
-            Message::PutReply(reply) => self.hear_put(cluster, op, &reply),
-            Message::GetReply(reply) => {
+            Response::PutReply(reply) => self.hear_put(cluster, op, &reply),
+            Response::GetReply(reply) => {
                 unexpired(cluster, &waiting, &reply);
                 self.hear_get(cluster, op, &reply);
             }
-            Message::Failure(failure) => {
+            Response::Failure(failure) => {
                 use ringdove::wire::FailureCode::*;
                 match failure.code {
                     DiskFull => cluster.counts.full_refusals += 1,

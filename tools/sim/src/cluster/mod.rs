@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove::ring::{MemberNumber, Ring, Slot};
-use ringdove::wire::{Frame, Message};
+use ringdove::wire::{Content, Frame, Payload, SideEffect};
 
 use crate::checkers::{Silent, Violation};
 use crate::counts::Counts;
@@ -27,7 +27,7 @@ use crate::mix::Mix;
 use crate::network::Network;
 use crate::nodes::Nodes;
 use crate::replica_sets::ReplicaSets;
-use crate::trace::{Trace, brief};
+use crate::trace::{Brief, Trace, brief};
 use crate::watch::Watch;
 
 /// The cluster, and what is known of it.
@@ -110,7 +110,7 @@ impl Cluster {
         self.violations.push(Violation::new(checker, what));
     }
 
-    pub(crate) fn send(&mut self, from: usize, member: MemberNumber, frame: Frame) {
+    pub(crate) fn send(&mut self, from: usize, member: MemberNumber, frame: Frame<Payload>) {
         self.watch.frame(&mut self.history, &mut self.counts, &frame);
         let Some(to) = self.nodes.find(member).filter(|_| self.number(from) != member) else {
             let what = format!("n{} sends to member {member}: {}", from + 1, brief(&frame));
@@ -125,7 +125,7 @@ impl Cluster {
         }
         let shard = frame.slot.shard(self.mix.shards[to]);
         let slowdown = self.nodes[from].slowdown;
-        let once = matches!(frame.message, Message::Put(_));
+        let once = matches!(&frame.message, Payload::Request(request) if request.spec().effect != SideEffect::None);
         let journey = self.network.journey(self.now, (from, to, shard), once, slowdown);
         self.counts.lost += u64::from(journey.arrivals.is_empty());
         self.counts.doubled += u64::from(journey.arrivals.len() > 1);
@@ -142,7 +142,10 @@ impl Cluster {
     }
 
     /// A frame after it went through the real codec and back.
-    pub(crate) fn carried(&mut self, frame: &Frame) -> Option<Box<Frame>> {
+    pub(crate) fn carried<M: Content + Brief>(
+        &mut self,
+        frame: &Frame<M>,
+    ) -> Option<Box<Frame<M>>> {
         let carried = crate::setup::carried(frame);
         carried.map_err(|why| self.violate("wire", format!("{} {why}", brief(frame)))).ok()
     }

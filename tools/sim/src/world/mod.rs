@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use ringdove::ring::MemberNumber;
 use ringdove::shard::{Effect, Event};
-use ringdove::wire::{Frame, Message, PeerMessage};
+use ringdove::wire::{Frame, Payload, Response};
 
 use crate::Options;
 use crate::actor_gc::RetirementPlan;
@@ -190,7 +190,7 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, from: usize, to: usize, sender: MemberNumber, frame: Frame) {
+    fn arrive(&mut self, from: usize, to: usize, sender: MemberNumber, frame: Frame<Payload>) {
         let shard = frame.slot.shard(self.cluster.mix.shards[to]);
         self.cluster
             .trace
@@ -277,17 +277,10 @@ impl World {
         self.cluster.after_step(node, shard);
     }
 
-    fn reply(&mut self, node: usize, origin: ringdove::shard::Origin, frame: Frame) {
+    fn reply(&mut self, node: usize, origin: ringdove::shard::Origin, frame: Frame<Response>) {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} → client {}", node + 1, brief(&frame)));
-        if matches!(
-            frame.message,
-            Message::Put(_) | Message::Get(_) | Message::Peer(PeerMessage::Store(_))
-        ) {
-            self.cluster
-                .violate("effects", format!("n{} replies with {}", node + 1, brief(&frame)));
-        }
         self.cluster.violations.extend(self.floors.check(
             &self.cluster.history,
             node,

@@ -23,7 +23,7 @@ use crate::ring::{
 use crate::rings::{member, ring_of};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{Batch, Body, MemoryDisk, MemorySync, Options, Store, SyncJob};
-use crate::wire::{self, Frame, PROTOCOL_MIN};
+use crate::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
 
 /// A small segment, so that making one costs little.
 const SEGMENT_BYTES: u32 = 16 << 10;
@@ -98,7 +98,7 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) behind_ms: BTreeMap<u16, u64>,
     /// Whether messages are delivered twice.
     pub(in crate::shard) doubling: bool,
-    net: VecDeque<(u16, u16, Frame)>,
+    net: VecDeque<(u16, u16, Frame<Payload>)>,
     pub(in crate::shard) replies: Vec<(Origin, Effect)>,
     /// The shards' last answers about actors that will be listed.
     verdicts: BTreeMap<(u16, u16, Actor), Verdict>,
@@ -372,7 +372,7 @@ impl Cluster {
         true
     }
 
-    fn is_held(&self, (from, to, frame): &(u16, u16, Frame)) -> bool {
+    fn is_held(&self, (from, to, frame): &(u16, u16, Frame<Payload>)) -> bool {
         self.held.contains(&(*from, *to))
             || self
                 .held_kind
@@ -398,7 +398,7 @@ impl Cluster {
         let frame = if self.old.contains(&to) { as_oldest_protocol(&frame) } else { frame };
         let lost = self.cut.contains(&(from, to)) || !self.runs(to);
         self.trace.push(trace::message(from, to, &frame, lost));
-        if frame.message.is_sync() {
+        if frame.message.spec().traffic == Traffic::AntiEntropy {
             let mut bytes = Vec::new();
             wire::encode(&frame, &mut bytes).expect("it fits into a frame");
             self.anti_entropy_bytes += bytes.len() as u64;
@@ -455,14 +455,14 @@ impl Cluster {
     }
 
     /// A client of `node` sends a request. The request id is its origin's.
-    pub(in crate::shard) fn client(&mut self, node: u16, frame: Frame) {
+    pub(in crate::shard) fn client(&mut self, node: u16, frame: Frame<Request>) {
         let index = self.shard_of(node, frame.slot);
         let origin = Origin { driver: 0, connection: 1, request: frame.request };
         self.step(node, index, Event::Client(origin, frame));
     }
 
     /// The last reply to a client's request.
-    pub(in crate::shard) fn reply(&self, request: u64) -> Option<&Frame> {
+    pub(in crate::shard) fn reply(&self, request: u64) -> Option<&Frame<Response>> {
         self.replies.iter().rev().find_map(|(origin, effect)| match effect {
             Effect::Reply(_, frame) if origin.request == request => Some(frame),
             Effect::Reply(..)
@@ -560,8 +560,8 @@ impl Cluster {
 }
 
 /// A message as a member of the first release gets it.
-fn as_oldest_protocol(frame: &Frame) -> Frame {
+fn as_oldest_protocol(frame: &Frame<Payload>) -> Frame<Payload> {
     let mut bytes = Vec::new();
     wire::encode_for(PROTOCOL_MIN, frame, &mut bytes).expect("it fits into a frame");
-    wire::split(&mut bytes.as_slice().into()).expect("a frame").expect("all of it")
+    Frame::split(&mut bytes.as_slice().into()).expect("a frame").expect("all of it")
 }

@@ -17,7 +17,7 @@ use crate::ring::steps::Verdict;
 use crate::ring::{Ring, enough};
 use crate::shard::Shard;
 use crate::storage::MemoryDisk;
-use crate::wire::{self, Frame, Message, PeerMessage, StoreReason};
+use crate::wire::{self, Frame, Payload, PeerMessage, StoreReason};
 
 /// What a copy that lost data needs before it counts: per other replica the clock that was on its disk then, and
 /// whether it counted itself.
@@ -126,12 +126,17 @@ impl ClusterModel {
     }
 
     /// Whether a message is used. It is not if it describes a copy from before its node knew of a newer ring.
-    pub(super) fn is_used(&mut self, seat: &mut ShardModel, from: u16, frame: &Frame) -> bool {
+    pub(super) fn is_used(
+        &mut self,
+        seat: &mut ShardModel,
+        from: u16,
+        frame: &Frame<Payload>,
+    ) -> bool {
         let newest = seat.epochs.entry(from).or_default();
         *newest = frame.epoch.0.max(*newest);
         let clock = match &frame.message {
-            Message::Peer(PeerMessage::Fetched(fetched)) => dots(&fetched.clock),
-            Message::Peer(PeerMessage::Page(page)) => dots(&page.clock),
+            Payload::Peer(PeerMessage::Fetched(fetched)) => dots(&fetched.clock),
+            Payload::Peer(PeerMessage::Page(page)) => dots(&page.clock),
             _ => return true,
         };
         let went_back = frame.epoch.0 < *newest;

@@ -17,15 +17,15 @@ use crate::key::Key;
 use crate::ring::{Ring, Token};
 use crate::shard::{Effect, Event, Shard, ShardConfig};
 use crate::storage::{Batch, MemoryDisk};
-use crate::wire::{self, FailureCode, Frame, Message};
+use crate::wire::{self, FailureCode, Frame, Payload, Request, Response};
 
 /// An event of a shard.
 #[derive(Debug, Clone)]
 pub(in crate::shard) enum Input {
     /// A client's request.
-    Client(u64, Frame),
+    Client(u64, Frame<Request>),
     /// A member's frame.
-    Peer(u16, Frame),
+    Peer(u16, Frame<Payload>),
     /// The members that are up, and the ring.
     View(BTreeSet<u16>, Arc<Ring>),
     /// These actors will be listed as retired.
@@ -187,7 +187,7 @@ pub(super) struct Turn<'a> {
     /// Repairs for replicas that had less in finished reads.
     pub(super) repairs: Repairs,
     /// The answer to a forwarded request.
-    pub(super) answer: Option<(u64, Message)>,
+    pub(super) answer: Option<(u64, Response)>,
     pub(super) batch: Batch,
     /// First writes that were sent in this step and had a second one before it ended: the first was durable already.
     pub(super) overtaken: Vec<(Key, Change)>,
@@ -335,7 +335,7 @@ impl ClusterModel {
             Input::Tick => turn.model.tick(turn.now),
             Input::Refuse(actors) => turn.model.refuse(actors),
             Input::Client(request, frame) => {
-                self.request(turn, ReplyTo::Client(*request), frame.clone())?;
+                self.request(turn, ReplyTo::Client(*request), frame.message.clone())?;
             }
             Input::Peer(from, frame) => self.on_peer_frame(turn, *from, frame.clone())?,
             Input::Other => {}

@@ -14,7 +14,7 @@ use super::super::cluster::{Cluster, Plan};
 use super::transitions::next_step;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
-use crate::wire::{Basis, Frame, Get, Level, Message, Put};
+use crate::wire::{Basis, Frame, Get, Level, Put, Request, Response};
 
 /// The subject of a history, besides the faults that may always happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl History {
         levels[self.rng.random_range(0..levels.len())]
     }
 
-    fn request(&mut self, at: usize, message: Message) {
+    fn request(&mut self, at: usize, message: Request) {
         self.asked.insert(self.requests, at);
         let (node, token) = (self.node(), Token::of(&self.keys[at]));
         let request = self.requests;
@@ -126,7 +126,7 @@ impl History {
             forwarded: false,
         };
         self.puts.push((at, put.clone()));
-        self.request(at, Message::Put(put));
+        self.request(at, Request::Put(put));
     }
 
     /// Repeats a recent write through any node, mostly marked as a retry.
@@ -142,7 +142,7 @@ impl History {
             // Another value under an operation ID that is in use.
             put.value = Some("other".into());
         }
-        self.request(at, Message::Put(put));
+        self.request(at, Request::Put(put));
     }
 
     fn read(&mut self) {
@@ -150,7 +150,7 @@ impl History {
         let at = self.rng.random_range(0..KEYS.len());
         let (key, level) = (self.keys[at].clone(), self.level());
         let get = Get { key, floor: Bytes::new(), level, timeout_ms: 3_000, forwarded: false };
-        self.request(at, Message::Get(get));
+        self.request(at, Request::Get(get));
     }
 
     fn fault(&mut self) {
@@ -292,8 +292,8 @@ impl History {
         }
         let learned = self.asked.iter().filter_map(|(request, at)| {
             let context = match &self.cluster.reply(*request)?.message {
-                Message::PutReply(reply) => reply.context.clone(),
-                Message::GetReply(reply) => reply.context.clone(),
+                Response::PutReply(reply) => reply.context.clone(),
+                Response::GetReply(reply) => reply.context.clone(),
                 _ => Bytes::new(),
             };
             Some((*request, *at, context))

@@ -14,7 +14,7 @@ use super::shard_model::{
 };
 use crate::causality::open_context;
 use crate::ring::{Slot, Token};
-use crate::wire::{self, Basis, FailureCode, Frame, Message, PeerMessage, StoreReason};
+use crate::wire::{self, Basis, FailureCode, Frame, Payload, PeerMessage, Request, StoreReason};
 
 impl ClusterModel {
     /// A request of a client, from the client or forwarded by a member.
@@ -22,22 +22,22 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         reply_to: ReplyTo,
-        frame: Frame,
+        request: Request,
     ) -> Checked {
         let replica = self.replica_set.contains(&turn.at.0);
         let replica_up = self.replica_set.iter().any(|replica| turn.model.up.contains(replica));
-        match frame.message {
-            Message::Put(put) if replica || !replica_up => self.coordinate(turn, reply_to, put),
-            Message::Get(get) if replica => {
+        match request {
+            Request::Put(put) if replica || !replica_up => self.coordinate(turn, reply_to, put),
+            Request::Get(get) if replica => {
                 self.get(turn, reply_to, get);
                 Ok(())
             }
-            Message::Put(wire::Put { key, .. }) => {
+            Request::Put(wire::Put { key, .. }) => {
                 self.counts.forwarded += 1;
                 turn.model.forwards.push(Forward { reply_to, id: None, key, writes: true });
                 Ok(())
             }
-            Message::Get(wire::Get { key, .. }) => {
+            Request::Get(wire::Get { key, .. }) => {
                 turn.model.forwards.push(Forward { reply_to, id: None, key, writes: false });
                 Ok(())
             }
@@ -301,7 +301,7 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         from: u16,
-        frame: Frame,
+        frame: Frame<Payload>,
     ) -> Checked {
         let (slot, request) = (frame.slot.number(), frame.request);
         if !self.is_used(&mut turn.model, from, &frame) {
@@ -310,14 +310,13 @@ impl ClusterModel {
             return Ok(());
         }
         match frame.message {
-            message @ (Message::Put(_) | Message::Get(_)) => {
-                let frame = Frame { message, ..frame };
-                return self.request(turn, ReplyTo::Member(from, request), frame);
+            Payload::Request(message) => {
+                return self.request(turn, ReplyTo::Member(from, request), message);
             }
-            message @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
+            Payload::Response(message) => {
                 turn.answer = Some((request, message));
             }
-            Message::Peer(PeerMessage::Store(store)) => {
+            Payload::Peer(PeerMessage::Store(store)) => {
                 let (at, mut change) = (place(&store.key), change(&store.delta));
                 change.replaced.retain(|(actor, _)| !turn.model.is_retired(*actor));
                 if turn.model.refuses(slot, &at, &change, store.reason) {
@@ -333,7 +332,7 @@ impl ClusterModel {
                 let copy = Some((slot, at, change));
                 turn.stored = Some(Owed { to: from, request, batch: turn.batch, copy, uncovered });
             }
-            Message::Peer(PeerMessage::KeepHint(kept)) => {
+            Payload::Peer(PeerMessage::KeepHint(kept)) => {
                 let change = change(&kept.delta);
                 if change.dots().iter().any(|(actor, _)| turn.model.is_retired(*actor)) {
                     self.counts.late_writes += 1;
@@ -346,18 +345,18 @@ impl ClusterModel {
                 let batch = turn.batch;
                 turn.stored = Some(Owed { to: from, request, batch, copy: None, uncovered });
             }
-            Message::Peer(PeerMessage::Stored) => {
+            Payload::Peer(PeerMessage::Stored) => {
                 let delivered =
                     turn.model.on_stored(from, request, &self.replica_set, &Dots::default());
                 self.counts.delivered += u64::from(delivered);
             }
-            Message::Peer(PeerMessage::StoredBeside(uncovered)) => {
+            Payload::Peer(PeerMessage::StoredBeside(uncovered)) => {
                 turn.model.on_stored(from, request, &self.replica_set, &dots(&uncovered));
             }
-            Message::Peer(PeerMessage::Kept) => turn.model.on_kept(from, request),
-            Message::Peer(PeerMessage::Declined(_)) => turn.model.declined(from, request),
-            Message::Peer(PeerMessage::Fetch(fetch)) => turn.fetch = Some(fetch),
-            Message::Peer(PeerMessage::Fetched(fetched)) => {
+            Payload::Peer(PeerMessage::Kept) => turn.model.on_kept(from, request),
+            Payload::Peer(PeerMessage::Declined(_)) => turn.model.declined(from, request),
+            Payload::Peer(PeerMessage::Fetch(fetch)) => turn.fetch = Some(fetch),
+            Payload::Peer(PeerMessage::Fetched(fetched)) => {
                 let said = said(
                     &dots(&fetched.clock),
                     &dots(fetched.entry.residual()),
@@ -386,13 +385,13 @@ impl ClusterModel {
                     get.values.extend(brought);
                 }
             }
-            Message::Peer(PeerMessage::Summary(summary)) => {
+            Payload::Peer(PeerMessage::Summary(summary)) => {
                 self.on_summary(turn, from, &summary)?
             }
-            Message::Peer(PeerMessage::SlotHashes(hashes)) => {
+            Payload::Peer(PeerMessage::SlotHashes(hashes)) => {
                 self.on_slot_hashes(turn, from, request, &hashes)?
             }
-            Message::Peer(PeerMessage::Clocks(clocks)) => {
+            Payload::Peer(PeerMessage::Clocks(clocks)) => {
                 let round = turn.model.rounds.get(&(from, slot));
                 if round == Some(&request) {
                     for (slot, clock) in &clocks.clocks {
@@ -400,19 +399,19 @@ impl ClusterModel {
                     }
                 }
             }
-            Message::Peer(PeerMessage::Ask(ask)) => {
+            Payload::Peer(PeerMessage::Ask(ask)) => {
                 hear(&mut turn.model, from, slot, dots(&ask.clock));
                 turn.ask = Some((slot, ask));
             }
-            Message::Peer(PeerMessage::Page(page)) => {
+            Payload::Peer(PeerMessage::Page(page)) => {
                 self.on_page(turn, from, (slot, request), &page)
             }
-            Message::Peer(PeerMessage::ClocksWanted(_))
-            | Message::Peer(PeerMessage::Inspect(_))
-            | Message::Peer(PeerMessage::Inspected(_)) => {}
-            Message::Peer(PeerMessage::Count(_)) | Message::Peer(PeerMessage::Counted(_)) => {}
-            Message::Peer(PeerMessage::List(_)) | Message::Peer(PeerMessage::Listed(_)) => {}
-            Message::Peer(PeerMessage::ClosingWanted(wanted)) => {
+            Payload::Peer(PeerMessage::ClocksWanted(_))
+            | Payload::Peer(PeerMessage::Inspect(_))
+            | Payload::Peer(PeerMessage::Inspected(_)) => {}
+            Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
+            Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}
+            Payload::Peer(PeerMessage::ClosingWanted(wanted)) => {
                 let dead = turn.model.now.retired.clone();
                 let of = |slot: &Slot| {
                     let copy = turn.model.now.slots.get(&slot.number())?;
@@ -421,10 +420,9 @@ impl ClusterModel {
                 let known = wanted.slots.iter().filter_map(of).collect();
                 turn.model.asked_of.insert((from, slot, request), known);
             }
-            Message::Peer(PeerMessage::Closing(told)) => {
+            Payload::Peer(PeerMessage::Closing(told)) => {
                 self.on_fold_report(&mut turn.model, from, (slot, request), &told);
             }
-            Message::Question(_) | Message::Answer(_) => {}
         }
         Ok(())
     }

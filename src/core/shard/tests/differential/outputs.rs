@@ -16,7 +16,7 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::Effect;
 use crate::wire::{
-    self, FailureCode, Frame, GetReply, Message, Outcome, PeerMessage, PutReply, Source,
+    self, FailureCode, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Response, Source,
     StoreReason,
 };
 
@@ -26,7 +26,7 @@ impl ClusterModel {
         let Effect::Send(to, Frame { message, request, slot, .. }) = effect else { return };
         let (to, id) = (to.0, *request);
         match message {
-            Message::Peer(PeerMessage::Fetch(fetch)) => {
+            Payload::Peer(PeerMessage::Fetch(fetch)) => {
                 let mine = |seek: &&mut Seek| {
                     seek.id == Some(id) || seek.id.is_none() && seek.put.key == fetch.key
                 };
@@ -47,24 +47,24 @@ impl ClusterModel {
                     get.asked.insert(to);
                 }
             }
-            Message::Peer(PeerMessage::Store(store)) if store.reason == StoreReason::Write => {
+            Payload::Peer(PeerMessage::Store(store)) if store.reason == StoreReason::Write => {
                 bind_put(&mut turn.model, id, &store.key, &change(&store.delta));
             }
-            Message::Peer(PeerMessage::KeepHint(kept)) => {
+            Payload::Peer(PeerMessage::KeepHint(kept)) => {
                 bind_put(&mut turn.model, id, &kept.key, &change(&kept.delta));
                 for put in turn.model.puts.iter_mut().filter(|put| put.id == Some(id)) {
                     put.standing.insert(to, kept.owed_to.0);
                 }
             }
-            Message::Put(_) | Message::Get(_) => {
+            Payload::Request(_) => {
                 if let Some(sent) = turn.model.forwards.iter_mut().rev().find(|f| f.id.is_none()) {
                     sent.id = Some(id);
                 }
             }
-            Message::Peer(PeerMessage::ClosingWanted(_)) => {
+            Payload::Peer(PeerMessage::ClosingWanted(_)) => {
                 turn.model.fold_requests.insert((to, slot.number()), id);
             }
-            Message::Peer(PeerMessage::Ask(ask)) => {
+            Payload::Peer(PeerMessage::Ask(ask)) => {
                 let exchange = Exchange {
                     peer: to,
                     slot: slot.number(),
@@ -75,7 +75,7 @@ impl ClusterModel {
                 };
                 turn.model.exchanges.insert(id, exchange);
             }
-            Message::Peer(PeerMessage::Summary(told)) => {
+            Payload::Peer(PeerMessage::Summary(told)) => {
                 turn.model.rounds.insert((to, told.class), id);
                 let clocks = Self::clocks_of(&turn.model, told.class, told.classes);
                 for (_, fingerprint) in told.partitions.iter().filter(|(_, print)| *print != 0) {
@@ -83,7 +83,7 @@ impl ClusterModel {
                     self.summaries.insert(key, clocks.clone());
                 }
             }
-            Message::Peer(PeerMessage::SlotHashes(told)) => {
+            Payload::Peer(PeerMessage::SlotHashes(told)) => {
                 for (slot, fingerprint) in &told.slots {
                     let clock = turn.model.slot(slot.number()).clock.clone();
                     self.clocks.insert(*fingerprint, clock);
@@ -110,17 +110,17 @@ impl ClusterModel {
         };
         let slot = frame.slot.number();
         match &frame.message {
-            message @ (Message::PutReply(_) | Message::GetReply(_) | Message::Failure(_)) => {
+            Payload::Response(message) => {
                 self.answered(turn, ReplyTo::Member(to, frame.request), message)
             }
-            Message::Peer(PeerMessage::Stored) | Message::Peer(PeerMessage::Kept) => {
+            Payload::Peer(PeerMessage::Stored) | Payload::Peer(PeerMessage::Kept) => {
                 acknowledged(turn, to, frame.request, &Dots::default())
             }
-            Message::Peer(PeerMessage::StoredBeside(uncovered)) => {
+            Payload::Peer(PeerMessage::StoredBeside(uncovered)) => {
                 acknowledged(turn, to, frame.request, &dots(uncovered))
             }
-            Message::Peer(PeerMessage::Store(store)) => self.sent(turn, to, frame, store),
-            Message::Peer(PeerMessage::KeepHint(kept)) => {
+            Payload::Peer(PeerMessage::Store(store)) => self.sent(turn, to, frame, store),
+            Payload::Peer(PeerMessage::KeepHint(kept)) => {
                 let put = turn.model.puts.iter().find(|put| put.id == Some(frame.request));
                 let kept_change = change(&kept.delta);
                 let right = put.is_some_and(|put| put.change == kept_change && put.key == kept.key)
@@ -130,22 +130,22 @@ impl ClusterModel {
                     && !self.replica_set.contains(&to);
                 check(right, || format!("a hint of another write: {kept:?}"))
             }
-            Message::Peer(PeerMessage::Fetched(fetched)) => self.fetched(turn, slot, fetched),
-            Message::Peer(PeerMessage::Clocks(told)) => {
+            Payload::Peer(PeerMessage::Fetched(fetched)) => self.fetched(turn, slot, fetched),
+            Payload::Peer(PeerMessage::Clocks(told)) => {
                 for (slot, clock) in &told.clocks {
                     let own = turn.model.slot(slot.number()).clock.clone();
                     check(dots(clock) == own, || format!("its clock is {own:?}, not {clock}"))?;
                 }
                 Ok(())
             }
-            Message::Peer(PeerMessage::Ask(ask)) => {
+            Payload::Peer(PeerMessage::Ask(ask)) => {
                 let told = dots(&ask.clock);
                 let right = told == turn.model.slot(slot).clock
                     || turn.clocks.get(&slot).is_none_or(|before| *before == told);
                 check(right, || format!("it asks with a clock that is not its own: {}", ask.clock))
             }
-            Message::Peer(PeerMessage::Page(page)) => self.paged(turn, slot, page),
-            Message::Peer(PeerMessage::Closing(told)) => {
+            Payload::Peer(PeerMessage::Page(page)) => self.paged(turn, slot, page),
+            Payload::Peer(PeerMessage::Closing(told)) => {
                 self.check_report(&mut turn.model, (to, slot, frame.request), told)
             }
             _ => Ok(()),
@@ -157,7 +157,7 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         to: u16,
-        frame: &Frame,
+        frame: &Frame<Payload>,
         store: &wire::Store,
     ) -> Checked {
         let change = change(&store.delta);
@@ -251,7 +251,7 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         reply_to: ReplyTo,
-        message: &Message,
+        message: &Response,
     ) -> Checked {
         if let Some(at) =
             turn.model.forwards.iter().position(|forward| forward.reply_to == reply_to)
@@ -260,7 +260,7 @@ impl ClusterModel {
             return self.relayed(turn, &forward, message);
         }
         match message {
-            Message::Failure(failure) => {
+            Response::Failure(failure) => {
                 let refusal = turn.refusals.iter().position(|(refused, _)| *refused == reply_to);
                 if let Some((_, code)) = refusal.map(|at| turn.refusals.remove(at)) {
                     return check(failure.code == code, || format!("{failure:?}, not {code:?}"));
@@ -275,8 +275,8 @@ impl ClusterModel {
                 let right = failure.code == FailureCode::LevelNotMet && few;
                 check(right, || format!("a read with enough answers failed: {failure:?}"))
             }
-            Message::PutReply(reply) => self.put_answered(turn, reply_to, reply),
-            Message::GetReply(reply) => {
+            Response::PutReply(reply) => self.put_answered(turn, reply_to, reply),
+            Response::GetReply(reply) => {
                 let waiting =
                     turn.model.gets.iter().position(|g| g.reply_to == reply_to && !g.replied);
                 let at = waiting.ok_or("an answer to no read")?;
@@ -348,10 +348,10 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         forward: &Forward,
-        message: &Message,
+        message: &Response,
     ) -> Checked {
         // A replica that reaches too few others did nothing, and another may reach more.
-        let no_end = |answer: &Message| matches!(answer, Message::Failure(failure) if failure.code == FailureCode::LevelNotMet);
+        let no_end = |answer: &Response| matches!(answer, Response::Failure(failure) if failure.code == FailureCode::LevelNotMet);
         if let Some((id, answer)) = &turn.answer
             && forward.id == Some(*id)
             && !no_end(answer)
@@ -359,18 +359,18 @@ impl ClusterModel {
             return check(answer == message, || format!("not what the owner said: {message:?}"));
         }
         match message {
-            Message::PutReply(reply) if forward.writes => {
+            Response::PutReply(reply) if forward.writes => {
                 let right = reply.outcome == Outcome::Unknown && reply.dot.is_none();
                 check(right, || format!("nobody said so: {reply:?}"))
             }
-            Message::GetReply(reply) if !forward.writes => {
+            Response::GetReply(reply) if !forward.writes => {
                 let (values, context) = turn.model.hinted(&forward.key);
                 self.counts.from_hints += 1;
                 check(reply.source == Source::Hints, || "no owner said so".to_owned())?;
                 let live = values.keys().copied().collect();
                 self.shown(&forward.key, reply, &live, &values, &context)
             }
-            Message::Failure(failure) => {
+            Response::Failure(failure) => {
                 check(!forward.writes || failure.code == FailureCode::LevelNotMet, || {
                     format!("a write sent on failed: {failure:?}")
                 })
@@ -447,7 +447,7 @@ impl ClusterModel {
             }
         }
         let sent = turn.effects.iter().filter_map(|effect| match effect {
-            Effect::Send(to, Frame { message: Message::Peer(PeerMessage::Store(store)), .. })
+            Effect::Send(to, Frame { message: Payload::Peer(PeerMessage::Store(store)), .. })
                 if store.reason == StoreReason::Repair =>
             {
                 Some((to.0, store.key.clone(), change(&store.delta)))

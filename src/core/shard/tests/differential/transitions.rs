@@ -20,7 +20,8 @@ use crate::ring::{Change, MemberNumber, Partition, Ring, Slot, Token, enough};
 use crate::shard::{Effect, Shard};
 use crate::storage::{Batch, MemoryDisk};
 use crate::wire::{
-    Frame, GetReply, Level, Message, Outcome, PeerMessage, PutReply, Source, StoreReason,
+    Frame, GetReply, Level, Outcome, Payload, PeerMessage, PutReply, Request, Response, Source,
+    StoreReason,
 };
 
 counts!(replica_set_steps, fenced, unsettled, settled, dropped, quorum_writes, quorum_reads,);
@@ -146,8 +147,8 @@ impl TransitionModel {
             }
             Input::Client(request, Frame { message, .. }) => {
                 let (key, level) = match message {
-                    Message::Put(put) => (put.key.clone(), put.level),
-                    Message::Get(get) => (get.key.clone(), get.level),
+                    Request::Put(put) => (put.key.clone(), put.level),
+                    Request::Get(get) => (get.key.clone(), get.level),
                     other => return Err(format!("no request of these: {}", other.kind())),
                 };
                 self.asked.insert(*request, (key, level, self.acknowledged.len()));
@@ -159,10 +160,16 @@ impl TransitionModel {
     }
 
     /// A node that knows another replica set refuses requests under this one.
-    fn hear_frame(&mut self, at: u16, from: u16, frame: &Frame, before: &Clocks) -> Checked {
+    fn hear_frame(
+        &mut self,
+        at: u16,
+        from: u16,
+        frame: &Frame<Payload>,
+        before: &Clocks,
+    ) -> Checked {
         let node = self.nodes.get_mut(&at).expect("one of the cluster's");
         let since = node.ring.as_ref().map_or(0, |ring| ring.partitions[0].since.0);
-        let Message::Peer(PeerMessage::Store(store)) = &frame.message else { return Ok(()) };
+        let Payload::Peer(PeerMessage::Store(store)) = &frame.message else { return Ok(()) };
         if store.reason == StoreReason::Write && frame.epoch.0 != since {
             self.counts.fenced += 1;
             return check(node.now == *before, || {
@@ -234,7 +241,7 @@ impl TransitionModel {
                 to,
                 Frame {
                     message:
-                        Message::Peer(PeerMessage::Stored) | Message::Peer(PeerMessage::StoredBeside(_)),
+                        Payload::Peer(PeerMessage::Stored) | Payload::Peer(PeerMessage::StoredBeside(_)),
                     request,
                     slot,
                     ..
@@ -259,15 +266,15 @@ impl TransitionModel {
             }
             Effect::Send(
                 _,
-                Frame { message: Message::Peer(PeerMessage::Fetched(fetched)), slot, .. },
+                Frame { message: Payload::Peer(PeerMessage::Fetched(fetched)), slot, .. },
             ) => {
                 let right = fetched.recovering || !shard.core.is_unsettled(*slot);
                 check(right, || "it answers a read, and has no vote".to_owned())
             }
-            Effect::Reply(origin, Frame { message: Message::PutReply(reply), .. }) => {
+            Effect::Reply(origin, Frame { message: Response::PutReply(reply), .. }) => {
                 self.check_written(origin.request, reply)
             }
-            Effect::Reply(origin, Frame { message: Message::GetReply(reply), .. }) => {
+            Effect::Reply(origin, Frame { message: Response::GetReply(reply), .. }) => {
                 self.check_read(at, origin.request, reply)
             }
             Effect::Report(report) => {

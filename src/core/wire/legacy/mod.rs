@@ -1,0 +1,34 @@
+//! Old encodings, and their translation from and to the types that nodes work with.
+//!
+//! Invariant: a message is translated where it enters or leaves a node, so no code outside this
+//! module knows an old encoding.
+
+mod peers;
+mod renewal;
+
+pub(super) use peers::peer_message_for;
+pub use renewal::renewal_put;
+
+use super::{Action, Request};
+
+/// The request with any old encoding in it replaced by its typed form.
+#[inline]
+pub fn upgrade(request: Request) -> Request {
+    match &request {
+        Request::Put(put) => renewal::from_put(put).map_or(request, Request::Operation),
+        Request::Get(_) | Request::Question(_) | Request::Operation(_) => request,
+    }
+}
+
+/// The request that a node with this protocol gets instead, if it cannot read the given one.
+pub(super) fn request_for(protocol: u16, request: &Request) -> Option<Request> {
+    match request {
+        Request::Operation(operation) => match &operation.action {
+            // A node without renewals answers this put with a failure. A frame of an unknown kind would
+            // make it close the lane, with all other requests in flight.
+            Action::Renew(renew) => (protocol < super::PROTOCOL_OPERATIONS)
+                .then(|| Request::Put(renewal::to_put(operation, renew))),
+        },
+        Request::Put(_) | Request::Get(_) | Request::Question(_) => None,
+    }
+}

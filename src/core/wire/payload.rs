@@ -1,0 +1,132 @@
+//! What frames carry, by direction: requests, responses, and the traffic between members.
+//!
+//! Nodes work with these types. The released [`Message`] holds the same bodies but cannot get new
+//! variants, so it is converted at the public methods of the client.
+//!
+//! Invariant: these enums are exhaustive, so that the compiler finds every place that must handle a
+//! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
+
+use super::{
+    Answer, Failure, Get, GetReply, Kind, Message, Operation, PeerMessage, Put, PutReply, Question,
+    WireError,
+};
+
+/// What a client asks of a node, or what a node forwards to a replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Request {
+    /// Writes or deletes one key.
+    Put(Put),
+    /// Reads one key.
+    Get(Get),
+    /// Asks about the cluster or the history of a key, or changes the ring.
+    Question(Question),
+    /// Does anything else with one key.
+    Operation(Operation),
+}
+
+/// The answer to a [`Request`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each response")]
+pub enum Response {
+    /// The outcome of a write that had, or may have had, an effect.
+    PutReply(PutReply),
+    /// The result of a read.
+    GetReply(GetReply),
+    /// The answer to a question.
+    Answer(Answer),
+    /// The request had no effect.
+    Failure(Failure),
+}
+
+/// Anything that travels on a lane between two members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each frame")]
+pub enum Payload {
+    /// A request that is forwarded to a replica.
+    Request(Request),
+    /// The response to a forwarded request.
+    Response(Response),
+    /// A message of replication, anti-entropy or inspection.
+    Peer(PeerMessage),
+}
+
+impl Payload {
+    /// The kind of its frame.
+    pub fn kind(&self) -> Kind {
+        match self {
+            Payload::Request(request) => request.kind(),
+            Payload::Response(response) => response.kind(),
+            Payload::Peer(message) => message.kind(),
+        }
+    }
+}
+
+/// The fields of a request about a key that change on its way to a replica.
+#[derive(Debug)]
+pub struct Hop<'a> {
+    /// How long the sender waits, in milliseconds.
+    pub timeout_ms: &'a mut u32,
+    /// Whether a node has forwarded the request. A request is forwarded at most once.
+    pub forwarded: &'a mut bool,
+}
+
+impl Request {
+    /// The fields that a retry or a forwarding node changes. Requests without a key have none.
+    #[inline]
+    pub fn hop_mut(&mut self) -> Option<Hop<'_>> {
+        match self {
+            Request::Put(Put { timeout_ms, forwarded, .. })
+            | Request::Get(Get { timeout_ms, forwarded, .. })
+            | Request::Operation(Operation { timeout_ms, forwarded, .. }) => {
+                Some(Hop { timeout_ms, forwarded })
+            }
+            Request::Question(_) => None,
+        }
+    }
+}
+
+impl From<Request> for Payload {
+    fn from(request: Request) -> Self {
+        Payload::Request(request)
+    }
+}
+
+impl From<Response> for Payload {
+    fn from(response: Response) -> Self {
+        Payload::Response(response)
+    }
+}
+
+impl From<PeerMessage> for Payload {
+    fn from(message: PeerMessage) -> Self {
+        Payload::Peer(message)
+    }
+}
+
+impl TryFrom<Message> for Request {
+    type Error = WireError;
+
+    fn try_from(message: Message) -> Result<Self, WireError> {
+        match message {
+            Message::Put(put) => Ok(Request::Put(put)),
+            Message::Get(get) => Ok(Request::Get(get)),
+            Message::Question(question) => Ok(Request::Question(question)),
+            Message::PutReply(_)
+            | Message::GetReply(_)
+            | Message::Answer(_)
+            | Message::Failure(_)
+            | Message::Peer(_) => Err(WireError::OutOfPlace { kind: message.kind() }),
+        }
+    }
+}
+
+impl From<Response> for Message {
+    fn from(response: Response) -> Self {
+        match response {
+            Response::PutReply(reply) => Message::PutReply(reply),
+            Response::GetReply(reply) => Message::GetReply(reply),
+            Response::Answer(answer) => Message::Answer(answer),
+            Response::Failure(failure) => Message::Failure(failure),
+        }
+    }
+}

@@ -1,0 +1,502 @@
+//! The table of requests: each kind states its properties here, once.
+//!
+//! - [`Request::spec`] is read by access control, admission, forwarding, the metrics and the client.
+//! - [`Request::requirement`] names the protocol and the ring switch that a request needs.
+//! - [`HeaderSpec::of`] is read where no body is decoded: on the fast path and in load shedding.
+//! - [`Response::spec`] says how a request has ended.
+//! - [`Payload::spec`] is read for all traffic between members, and has the epoch rule.
+//!
+//! Invariant: no match here has a catch-all arm, so a new kind does not compile until it has an entry.
+
+use super::{
+    Action, Answer, Basis, Get, Kind, Level, Operation, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS,
+    Payload, PeerMessage, Put, Question, Request, Response, StoreReason, ttl_of,
+};
+use crate::causality::DotSet;
+use crate::key::Key;
+use crate::ring::Feature;
+
+/// The properties of a client's request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RequestSpec<'a> {
+    /// The role that the client's token must have.
+    pub role: RequiredRole,
+    /// The data that the request is about. The token must cover it.
+    pub scope: Scope<'a>,
+    /// What the request may change, and so whether it is safe to retry.
+    pub effect: SideEffect,
+    /// The bytes of keys and values that the request holds while it is in flight.
+    pub bytes: usize,
+    /// The epoch in the frame of the request when a node forwards it.
+    pub epoch: EpochRule,
+    /// The label under which the metrics count the request.
+    pub label: MetricLabel,
+}
+
+/// The role that a request needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequiredRole {
+    /// May read keys and look at the cluster.
+    Read,
+    /// May also write and delete.
+    Write,
+    /// May also change the ring.
+    Admin,
+}
+
+/// The data that a request is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope<'a> {
+    /// One key. A replica of that key coordinates the request, and other nodes forward it.
+    Key(Keyed<'a>),
+    /// One bucket.
+    Bucket(&'a str),
+    /// All buckets.
+    AllBuckets,
+    /// The state of the cluster, which a token for any bucket may see.
+    Cluster,
+}
+
+/// The fields that every request about one key has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Keyed<'a> {
+    /// The key.
+    pub key: &'a Key,
+    /// How many nodes must answer.
+    pub level: Level,
+    /// How long the client waits, in milliseconds.
+    pub timeout_ms: u32,
+    /// Whether a node has forwarded the request.
+    pub forwarded: bool,
+}
+
+/// What a request may change. A request with an effect is sent again only after a failure, which
+/// proves that it had none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SideEffect {
+    /// Nothing, so the request may be retried or hedged at any node.
+    None,
+    /// One key.
+    Write {
+        /// The operation ID by which a retry is recognised; 0 if there is none.
+        operation: u128,
+        /// Whether the caller may repeat the write after an unknown outcome, without replacing a value
+        /// that was written in between.
+        repeatable: bool,
+        /// Whether only replicas count for the level.
+        strict: bool,
+    },
+    /// The ring.
+    Ring,
+}
+
+/// Which epoch the header of a frame names, and whether the receiver insists on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EpochRule {
+    /// The epoch of the sender's ring.
+    Ring,
+    /// The epoch in which the slot's replica set last changed. The receiver accepts any.
+    ReplicaSet,
+    /// The epoch in which the slot's replica set last changed. The receiver declines the message if it
+    /// knows another one, because its answer would count for a quorum of the wrong replica set.
+    Fenced,
+}
+
+/// The value of the label `kind` in the metrics of requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetricLabel {
+    /// A read of a key.
+    Get,
+    /// A write of a key.
+    Put,
+    /// A delete of a key.
+    Delete,
+    /// A question about the cluster, or a change of the ring.
+    Question,
+}
+
+impl MetricLabel {
+    /// All labels with their texts, in the order of the variants.
+    pub const ALL: [(MetricLabel, &str); 4] = [
+        (MetricLabel::Get, "get"),
+        (MetricLabel::Put, "put"),
+        (MetricLabel::Delete, "delete"),
+        (MetricLabel::Question, "question"),
+    ];
+}
+
+/// What a request needs that earlier releases lack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Requirement {
+    /// The oldest protocol whose nodes handle the request correctly.
+    pub protocol: u16,
+    /// The feature that the ring must have switched on, if every member takes part.
+    pub feature: Option<Feature>,
+    /// What an older node cannot do, as it follows "cannot" in an error message.
+    pub ability: &'static str,
+}
+
+impl Request {
+    /// The properties of this request.
+    #[inline]
+    pub fn spec(&self) -> RequestSpec<'_> {
+        match self {
+            Request::Get(get) => get_spec(get),
+            Request::Put(put) => put_spec(put),
+            Request::Operation(operation) => operation_spec(operation),
+            Request::Question(question) => question_spec(question),
+        }
+    }
+
+    /// What this request needs of nodes, unless every release can serve it.
+    pub fn requirement(&self) -> Option<Requirement> {
+        let protocol = |protocol, ability| Requirement { protocol, feature: None, ability };
+        let switch = |feature: Feature, ability| Requirement {
+            protocol: feature.protocol(),
+            feature: Some(feature),
+            ability,
+        };
+        match self {
+            Request::Get(_) => None,
+            // An older node would store the value and show it for ever.
+            Request::Put(put) => {
+                ttl_of(put).map(|_| protocol(PROTOCOL_TTLS, "delete expired values"))
+            }
+            Request::Operation(operation) => match operation.action {
+                Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
+            },
+            Request::Question(question) => match question {
+                Question::Keys { .. } => Some(protocol(PROTOCOL_KEYS, "list keys")),
+                Question::Explain { .. }
+                | Question::Siblings { .. }
+                | Question::Status
+                | Question::Members
+                | Question::Ring
+                | Question::Doctor
+                | Question::Plan { .. }
+                | Question::Change { .. }
+                | Question::Force { .. } => None,
+            },
+        }
+    }
+}
+
+#[inline]
+fn get_spec(get: &Get) -> RequestSpec<'_> {
+    let Get { ref key, level, timeout_ms, forwarded, .. } = *get;
+    RequestSpec {
+        role: HeaderSpec::READ.role,
+        scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded }),
+        effect: SideEffect::None,
+        bytes: key.as_bytes().len(),
+        epoch: EpochRule::ReplicaSet,
+        label: HeaderSpec::READ.label,
+    }
+}
+
+#[inline]
+fn put_spec(put: &Put) -> RequestSpec<'_> {
+    let Put { ref key, ref value, level, strict, operation, timeout_ms, forwarded, .. } = *put;
+    // A repeated overwrite would also replace what others wrote after the first attempt.
+    let repeatable = put.basis != Basis::Overwrite;
+    RequestSpec {
+        role: HeaderSpec::WRITE.role,
+        scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded }),
+        effect: SideEffect::Write { operation, repeatable, strict },
+        bytes: key.as_bytes().len() + value.as_ref().map_or(0, |value| value.len()),
+        epoch: EpochRule::ReplicaSet,
+        label: if value.is_some() { HeaderSpec::WRITE.label } else { MetricLabel::Delete },
+    }
+}
+
+fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
+    let Operation { ref key, level, strict, timeout_ms, forwarded, ref action } = *operation;
+    let scope = Scope::Key(Keyed { key, level, timeout_ms, forwarded });
+    match action {
+        Action::Renew(_) => RequestSpec {
+            role: RequiredRole::Write,
+            scope,
+            // The deadline is absolute, and a renewal writes no value.
+            effect: SideEffect::Write { operation: 0, repeatable: true, strict },
+            bytes: key.as_bytes().len(),
+            epoch: EpochRule::ReplicaSet,
+            label: MetricLabel::Put,
+        },
+    }
+}
+
+fn question_spec(question: &Question) -> RequestSpec<'_> {
+    let (role, scope, effect) = match question {
+        Question::Explain { bucket, .. } => {
+            (RequiredRole::Read, Scope::Bucket(bucket), SideEffect::None)
+        }
+        Question::Siblings { bucket, .. } | Question::Keys { bucket, .. } => {
+            let scope = bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);
+            (RequiredRole::Read, scope, SideEffect::None)
+        }
+        Question::Status
+        | Question::Members
+        | Question::Ring
+        | Question::Doctor
+        | Question::Plan { .. } => (RequiredRole::Read, Scope::Cluster, SideEffect::None),
+        Question::Change { .. } | Question::Force { .. } => {
+            (RequiredRole::Admin, Scope::AllBuckets, SideEffect::Ring)
+        }
+    };
+    RequestSpec {
+        role,
+        scope,
+        effect,
+        bytes: 0,
+        epoch: EpochRule::Ring,
+        label: MetricLabel::Question,
+    }
+}
+
+impl<'a> RequestSpec<'a> {
+    /// The key and the fields that go with it, if a replica of that key coordinates the request.
+    #[inline]
+    pub fn keyed(&self) -> Option<Keyed<'a>> {
+        match self.scope {
+            Scope::Key(keyed) => Some(keyed),
+            Scope::Bucket(_) | Scope::AllBuckets | Scope::Cluster => None,
+        }
+    }
+}
+
+/// What the header of a frame says about a client's request for one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HeaderSpec {
+    /// A role that is enough for any request of this frame kind.
+    pub role: RequiredRole,
+    /// The label under which the metrics count the request. A header does not tell deletes and
+    /// operations from other writes.
+    pub label: MetricLabel,
+}
+
+impl HeaderSpec {
+    const READ: Self = HeaderSpec { role: RequiredRole::Read, label: MetricLabel::Get };
+    const WRITE: Self = HeaderSpec { role: RequiredRole::Write, label: MetricLabel::Put };
+
+    /// The properties of requests in frames of this kind. An overloaded node sheds these frames
+    /// without decoding them. `None` for questions, and for frames that are not requests.
+    #[inline]
+    pub fn of(kind: Kind) -> Option<Self> {
+        match kind {
+            Kind::Get => Some(Self::READ),
+            Kind::Put | Kind::Operation => Some(Self::WRITE),
+            Kind::Question
+            | Kind::Hello
+            | Kind::Welcome
+            | Kind::Refused
+            | Kind::PutReply
+            | Kind::GetReply
+            | Kind::Failure
+            | Kind::Answer
+            | Kind::Store
+            | Kind::KeepHint
+            | Kind::Stored
+            | Kind::Declined
+            | Kind::Fetch
+            | Kind::Fetched
+            | Kind::Kept
+            | Kind::StoredBeside
+            | Kind::Summary
+            | Kind::SlotHashes
+            | Kind::Ask
+            | Kind::Page
+            | Kind::ClocksWanted
+            | Kind::Clocks
+            | Kind::ClosingWanted
+            | Kind::Closing
+            | Kind::Inspect
+            | Kind::Inspected
+            | Kind::Count
+            | Kind::Counted
+            | Kind::List
+            | Kind::Listed
+            | Kind::Control => None,
+        }
+    }
+}
+
+/// The properties of a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ResponseSpec {
+    /// How the request has ended.
+    pub outcome: RequestOutcome,
+    /// Whether the request has changed something, or may have.
+    pub wrote: bool,
+    /// Whether the response may be large. Such a response may be replaced by a failure, because its
+    /// request had no effect and can be repeated.
+    pub is_large: bool,
+}
+
+/// How a request has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestOutcome {
+    /// The request was served.
+    Ok,
+    /// The request had no effect.
+    Refused,
+    /// The request may or may not have had an effect.
+    Unknown,
+}
+
+impl RequestOutcome {
+    /// All outcomes with their texts in the metrics, in the order of the variants.
+    pub const ALL: [(RequestOutcome, &str); 3] = [
+        (RequestOutcome::Ok, "ok"),
+        (RequestOutcome::Refused, "refused"),
+        (RequestOutcome::Unknown, "unknown"),
+    ];
+}
+
+impl Response {
+    /// The properties of this response.
+    #[inline]
+    pub fn spec(&self) -> ResponseSpec {
+        let read = |is_large| ResponseSpec { outcome: RequestOutcome::Ok, wrote: false, is_large };
+        let write = |outcome| ResponseSpec { outcome, wrote: true, is_large: false };
+        match self {
+            Response::GetReply(_) => read(true),
+            Response::PutReply(reply) => match reply.outcome {
+                Outcome::Ok => write(RequestOutcome::Ok),
+                Outcome::Unknown => write(RequestOutcome::Unknown),
+            },
+            Response::Answer(answer) => match answer {
+                Answer::Explain(_) | Answer::Siblings(_) | Answer::Keys(_) => read(true),
+                Answer::Status(_)
+                | Answer::Members(_)
+                | Answer::Ring(_)
+                | Answer::Plan(_)
+                | Answer::Doctor(_) => read(false),
+                Answer::Changed(_) => write(RequestOutcome::Ok),
+                Answer::Undecided(_) => write(RequestOutcome::Unknown),
+            },
+            Response::Failure(_) => {
+                ResponseSpec { outcome: RequestOutcome::Refused, wrote: false, is_large: false }
+            }
+        }
+    }
+}
+
+/// The properties of a message between members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LaneSpec<'a> {
+    /// The key that the message names. The frame must name the slot of that key.
+    pub key: Option<&'a Key>,
+    /// The epoch in the frame, and whether the receiver checks it.
+    pub epoch: EpochRule,
+    /// The work that the message belongs to.
+    pub traffic: Traffic,
+    /// Whether a congested lane may drop the message. That holds for values which their sender sends
+    /// again by itself, or which anti-entropy brings later.
+    pub is_bulk: bool,
+    /// The slot's clock, if the receiver takes covered dots that the message lacks as deleted. Such a
+    /// message is ignored when it comes from a replica that lags behind the ring.
+    pub replica_clock: Option<&'a DotSet>,
+}
+
+/// The work that a message between members belongs to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Traffic {
+    /// Requests of clients, with their hints and read repair.
+    Requests,
+    /// Anti-entropy. The metrics count its bytes separately.
+    AntiEntropy,
+    /// Nothing: members never send this message to each other.
+    ClientsOnly,
+}
+
+impl<'a> LaneSpec<'a> {
+    #[inline]
+    fn new(key: Option<&'a Key>, epoch: EpochRule, traffic: Traffic) -> Self {
+        LaneSpec { key, epoch, traffic, is_bulk: false, replica_clock: None }
+    }
+}
+
+impl Payload {
+    /// The properties of this message.
+    #[inline]
+    pub fn spec(&self) -> LaneSpec<'_> {
+        match self {
+            Payload::Request(request) => {
+                let spec = request.spec();
+                match spec.keyed() {
+                    Some(keyed) => LaneSpec::new(Some(keyed.key), spec.epoch, Traffic::Requests),
+                    None => LaneSpec::new(None, spec.epoch, Traffic::ClientsOnly),
+                }
+            }
+            Payload::Response(response) => match response {
+                Response::PutReply(_) | Response::GetReply(_) | Response::Failure(_) => {
+                    LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
+                }
+                Response::Answer(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::ClientsOnly),
+            },
+            Payload::Peer(message) => message.spec(),
+        }
+    }
+}
+
+impl PeerMessage {
+    /// The properties of this message.
+    #[inline]
+    pub fn spec(&self) -> LaneSpec<'_> {
+        use EpochRule::{Fenced, ReplicaSet, Ring};
+        use Traffic::{AntiEntropy, Requests};
+        match self {
+            PeerMessage::Store(store) => match store.reason {
+                StoreReason::Write => LaneSpec::new(Some(&store.key), Fenced, Requests),
+                // The answers to these count for no quorum.
+                StoreReason::Hint | StoreReason::Repair | StoreReason::Sync => LaneSpec {
+                    is_bulk: true,
+                    ..LaneSpec::new(Some(&store.key), ReplicaSet, Requests)
+                },
+            },
+            PeerMessage::KeepHint(hint) => LaneSpec::new(Some(&hint.key), ReplicaSet, Requests),
+            PeerMessage::Fetch(fetch) => LaneSpec::new(Some(&fetch.key), Fenced, Requests),
+            PeerMessage::Fetched(fetched) => LaneSpec {
+                replica_clock: Some(&fetched.clock),
+                ..LaneSpec::new(None, Ring, Requests)
+            },
+            PeerMessage::Inspect(inspect) => LaneSpec::new(Some(&inspect.key), Ring, Requests),
+            PeerMessage::Stored
+            | PeerMessage::StoredBeside(_)
+            | PeerMessage::Kept
+            | PeerMessage::Declined(_)
+            | PeerMessage::Inspected(_)
+            | PeerMessage::Count(_)
+            | PeerMessage::Counted(_)
+            | PeerMessage::List(_)
+            | PeerMessage::Listed(_) => LaneSpec::new(None, Ring, Requests),
+            PeerMessage::Summary(_)
+            | PeerMessage::SlotHashes(_)
+            | PeerMessage::ClocksWanted(_)
+            | PeerMessage::Clocks(_)
+            | PeerMessage::ClosingWanted(_)
+            | PeerMessage::Closing(_)
+            | PeerMessage::Ask(_) => LaneSpec::new(None, Ring, AntiEntropy),
+            PeerMessage::Page(page) => LaneSpec {
+                is_bulk: true,
+                replica_clock: Some(&page.clock),
+                ..LaneSpec::new(None, Ring, AntiEntropy)
+            },
+        }
+    }
+
+    /// The key that the message is about, if it names one.
+    pub fn key(&self) -> Option<&Key> {
+        self.spec().key
+    }
+
+    /// Whether the message belongs to anti-entropy.
+    pub fn is_sync(&self) -> bool {
+        self.spec().traffic == Traffic::AntiEntropy
+    }
+
+    /// Whether a congested lane may drop the message: see [`LaneSpec::is_bulk`].
+    pub fn is_bulk(&self) -> bool {
+        self.spec().is_bulk
+    }
+}

@@ -1,0 +1,85 @@
+//! Operations: their encoding for new and for old receivers, and what is refused.
+
+use bytes::BytesMut;
+use proptest::prelude::*;
+use ringdove::ring::{Epoch, Token};
+use ringdove::wire::{
+    Action, Conditions, Frame, Kind, Level, Operation, PROTOCOL_MIN, PROTOCOL_OPERATIONS, Renew,
+    Request, WireError, encode_for, peek,
+};
+
+use super::Spoken;
+use super::random::{bytes, key, level};
+use super::samples::{sample, with_renewals};
+
+fn action() -> impl Strategy<Value = Action> {
+    (any::<Option<u64>>(), any::<[bool; 4]>(), level(), bytes(40)).prop_map(
+        |(deadline, [without_ttl, with_ttl, later, earlier], read, only)| {
+            let mut renew = Renew::new(deadline, read);
+            renew.conditions = Conditions { without_ttl, with_ttl, later, earlier };
+            renew.only = only;
+            Action::Renew(renew)
+        },
+    )
+}
+
+fn operation() -> impl Strategy<Value = Operation> {
+    (key(), action(), level(), any::<(bool, u32, bool)>()).prop_map(
+        |(key, action, level, (strict, timeout_ms, forwarded))| {
+            let mut operation =
+                Operation::new(key, action).with_level(level, strict).with_timeout_ms(timeout_ms);
+            operation.forwarded = forwarded;
+            operation
+        },
+    )
+}
+
+fn encoded(protocol: u16, operation: Operation) -> Vec<u8> {
+    let (token, message) = (Token(0), Request::Operation(operation));
+    let frame = Frame { slot: token.slot(), epoch: Epoch(1), request: 1, token, message };
+    let mut bytes = Vec::new();
+    encode_for(protocol, &frame, &mut bytes).expect("it fits into a frame");
+    bytes
+}
+
+fn decoded(bytes: &[u8]) -> Result<Request, WireError> {
+    Ok(Frame::split(&mut BytesMut::from(bytes))?.expect("a whole frame").message)
+}
+
+fn frozen_operation() -> Operation {
+    let Spoken::Request(Frame { message: Request::Operation(operation), .. }) =
+        sample(Kind::Operation).spoken
+    else {
+        panic!("an operation")
+    };
+    operation
+}
+
+proptest! {
+    #[test]
+    fn an_operation_comes_back_in_every_protocol(operation in operation()) {
+        for protocol in PROTOCOL_MIN..=PROTOCOL_OPERATIONS {
+            let bytes = encoded(protocol, operation.clone());
+            let kind = if protocol < PROTOCOL_OPERATIONS { Kind::Put } else { Kind::Operation };
+            prop_assert_eq!(peek(&bytes)?.map(|header| header.kind), Some(kind));
+            prop_assert_eq!(decoded(&bytes)?, Request::Operation(operation.clone()));
+        }
+    }
+}
+
+#[test]
+fn a_node_reads_the_old_encoding_of_a_renewal_as_an_operation() {
+    let (_, put) = with_renewals().into_iter().find(|(name, _)| *name == "put").expect("a sample");
+    assert_eq!(decoded(&put.spoken.encode()), Ok(Request::Operation(frozen_operation())));
+}
+
+#[test]
+fn level_zero_is_refused() {
+    let write = frozen_operation().with_level(Level::Count(0), false);
+    let mut read = frozen_operation();
+    read.action = Action::Renew(Renew::new(None, Level::Count(0)));
+    for operation in [write, read] {
+        let error = decoded(&encoded(PROTOCOL_OPERATIONS, operation)).expect_err("level 0");
+        assert!(matches!(error, WireError::Body { kind: Kind::Operation, .. }), "{error}");
+    }
+}
