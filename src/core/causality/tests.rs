@@ -266,8 +266,7 @@ fn every_rule_is_needed_by_its_script() {
     }
 }
 
-// ---- laws on random
-// histories --------------------------------------------------------------------
+// ---- laws on random histories -------------------------------------------------------------------
 
 #[derive(Debug, Clone)]
 enum Step {

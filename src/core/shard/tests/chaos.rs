@@ -1,9 +1,11 @@
-//! Random histories on a few nodes: everything fails, then everything heals, then it is checked.
+//! Random histories of faults on a few nodes, which are checked after everything has healed.
 //!
-//! Nothing acknowledged is lost, unless a write that had seen it replaced it; nothing comes back that
-//! an acknowledged write had seen; nothing that failed is there; dots are unique; copies are equal; no
-//! hint and no request is left. (The simulator does this at length; this is the short form that
-//! stands beside the code.)
+//! - No acknowledged write is lost, unless a write that had seen it replaced it.
+//! - No value comes back that an acknowledged write had seen.
+//! - No write that was reported as failed has an effect.
+//! - Dots are unique, replicas are equal, and no hint or request is left.
+//!
+//! The simulator checks this at length. This is the short form that runs with the unit tests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -135,7 +137,7 @@ impl History {
             }
             _ => self.fault(),
         }
-        // Leaving messages under way from time to time lets requests overlap.
+        // Sometimes messages are left in flight, so that requests overlap.
         if self.rng.random_bool(0.7) {
             self.cluster.settle();
             self.learn_contexts();
@@ -150,7 +152,7 @@ impl History {
                 self.contexts.insert(key, reply.context);
             }
             (Response::GetReply(reply), _) => {
-                // The token tells which key it was.
+                // A context opens only for its own key, which identifies the key of the read.
                 for name in KEYS {
                     let key = Key::new("default", name.as_bytes()).expect("a key");
                     if open_context(
@@ -175,7 +177,7 @@ impl History {
         store.entry(slot, key).map_or(Vec::new(), |entry| entry.dots().collect())
     }
 
-    /// Writes that were reported as failed are nowhere.
+    /// Checks that no write that was reported as failed can be read.
     fn check_failed(&mut self, seed: u64) {
         for name in KEYS {
             self.requests += 1;

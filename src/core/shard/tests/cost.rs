@@ -1,5 +1,5 @@
-//! The cost of slot sync: idle traffic does not grow with the data, a small difference costs little, and clients come
-//! first.
+//! The cost of anti-entropy: idle traffic does not grow with the data, a small difference costs
+//! little, and clients have priority.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn cluster(filled: u32) -> Cluster {
     Cluster::new(plan)
 }
 
-/// Bytes of slot sync in this time.
+/// Lets time pass, and returns the bytes that anti-entropy sent in it.
 fn bytes_in(cluster: &mut Cluster, time: Duration) -> u64 {
     let before = cluster.anti_entropy_bytes;
     cluster.wait(time);
@@ -82,7 +82,8 @@ fn one_key_among_a_million_costs_little_and_none_costs_the_same_as_for_a_thousan
 fn writes_under_way_cause_no_asks() {
     let mut cluster = cluster(0);
     for request in 0..200 {
-        // Each is on its way for nearly as long as a round takes, so that clocks nearly always differ.
+        // Each write is in flight for nearly a whole round, so that the clocks nearly always
+        // differ.
         cluster.held_kind = Some("Store".to_owned());
         put(&mut cluster, 1, request);
         cluster.wait(Duration::from_millis(400));
@@ -107,7 +108,7 @@ fn rounds_follow_each_other_until_all_slots_were_compared() {
         write(&mut cluster, 1, request, (key, "cake"), Level::One);
     }
     cluster.cut.clear();
-    // Eight slots in two rounds, one of which begins each second, would take 25 seconds.
+    // At eight slots for every two rounds, and one round a second, this would take 25 seconds.
     (0..100).for_each(|_| {
         cluster.wait(Duration::from_millis(100));
         cluster.settle();
@@ -151,7 +152,8 @@ fn a_node_that_is_far_behind_copies_all_that_differs_and_its_peer_copies_nothing
     assert!(behind.metrics().asks > 90, "{} asks", behind.metrics().asks);
 }
 
-/// How many of 600 missing keys a node copies in ten seconds, while writes of its own client take this long.
+/// How many of 600 missing keys a node copies in ten seconds, while writes of its own client take
+/// this long.
 fn pulled_beside_writes_of(wait: Duration) -> usize {
     let mut plan = Plan { nodes: 2, replica_set: vec![1, 2], partitions: 32, ..Plan::default() };
     plan.config.anti_entropy_interval = Duration::from_millis(200);

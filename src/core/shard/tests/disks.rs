@@ -64,7 +64,7 @@ fn what_is_acknowledged_when_it_is_written_may_be_lost_and_is_no_damage() {
             };
             assert_eq!(reply.outcome, Outcome::Ok, "and for nothing more");
         }
-        // This starts it again, on a sound log.
+        // The restart must find no damage in the log.
         cluster.kill_and_restart(1, true);
     }
 }
@@ -120,8 +120,8 @@ fn a_write_without_room_is_answered_once_there_is_some_and_others_are_refused() 
     }
 }
 
-/// A newer hint replaces an older one. The two changes may come into batches of two segments, and a crash between those
-/// must leave one of the hints.
+/// A newer hint replaces an older one. The two changes may come into batches of two segments, and a
+/// crash between those must leave one of the hints.
 #[test]
 fn a_crash_while_a_hint_is_replaced_leaves_one() {
     let mut replaced = 0;

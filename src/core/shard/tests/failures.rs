@@ -1,9 +1,10 @@
-//! The n-th call of a disk fails in the middle of a slot sync, of a write, or of a restart, for every n, until a run
-//! ends without reaching the fault: at the requester and at the sender of a sync, at the coordinator and at another
-//! replica.
+//! Fails the n-th call of a disk during anti-entropy, a write or a restart, for every n, until a
+//! run ends without reaching the fault. The disk is that of the requester or the sender in
+//! anti-entropy, and that of the coordinator or another replica in a write.
 //!
-//! After each, once the node was started again: the copies are equal, acknowledged writes are there and can be read,
-//! writes reported as failed are nowhere, and deleted values are gone.
+//! After each run the node is restarted. The replicas must then be equal, acknowledged writes must
+//! be readable, writes that were reported as failed must have no effect, and deleted values must be
+//! gone.
 
 use std::time::Duration;
 
@@ -17,11 +18,11 @@ use crate::wire::{Basis, Frame, Get, Level, Outcome, Put, PutReply, Request, Res
 /// How a run that reached the fault ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Crash {
-    /// The call fails, others do not; the process goes on, and is killed later.
+    /// Only that call fails. The process goes on, and is killed later.
     FailOnce,
     /// All calls fail from then on, and then the process is killed.
     Kill,
-    /// All calls fail from then on, and then the power goes.
+    /// All calls fail from then on, and then the power fails.
     PowerLoss,
 }
 
@@ -52,7 +53,8 @@ fn replicas(count: u16) -> Run {
 }
 
 impl Run {
-    /// Both replicas have all keys; then one is cut off, and the other overwrites some and deletes some.
+    /// Both replicas have all keys; then one is cut off, and the other overwrites some and deletes
+    /// some.
     fn new() -> Self {
         let mut run = replicas(2);
         for name in KEYS {
@@ -123,7 +125,7 @@ impl Run {
         reply.values.iter().map(|(_, value)| text(value)).collect()
     }
 
-    /// The guarantees that must hold once the node that failed was started again.
+    /// Checks the guarantees that must hold once the failed node has restarted.
     fn check(&mut self, why: &str) {
         self.cluster.wait(Duration::from_secs(5));
         for name in KEYS {
@@ -147,7 +149,7 @@ impl Run {
     }
 }
 
-/// Lets the n-th call of a node's disk fail while the copies become equal. Returns whether there was one.
+/// Fails the n-th call of a node's disk during anti-entropy. Returns whether there was such a call.
 fn sync_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
     let mut run = Run::new();
     let fault = if crash == Crash::FailOnce { Fault::Once } else { Fault::ForEver };
@@ -172,7 +174,8 @@ fn whatever_disk_call_of_a_sync_fails_the_copies_become_equal() {
     }
 }
 
-/// Lets the n-th call of a node's disk fail as the node starts again, some time after the copies began to become equal.
+/// Fails the n-th call of a node's disk during a restart in the middle of anti-entropy. Returns
+/// whether there was such a call.
 fn restart_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
     let mut run = Run::new();
     run.cluster.heal();
@@ -205,8 +208,8 @@ fn a_clock_adopted_too_early_is_found_out() {
     assert!(std::panic::catch_unwind(early).is_err(), "the loop would not see what is lost");
 }
 
-/// Lets the n-th call of a node's disk fail while a key with a value is overwritten, or deleted. Returns whether there
-/// was one.
+/// Fails the n-th call of a node's disk while a key is overwritten or deleted. Returns whether
+/// there was such a call.
 fn write_with_a_failure(node: u16, n: u64, crash: Crash, (what, level): (&str, Level)) -> bool {
     let mut run = replicas(3);
     run.write("k", Some("old"));

@@ -1,4 +1,4 @@
-//! Usual requests have the same effects on the short path as on the general one: the same histories run both ways.
+//! The fast path has the same effects as the slow path: the same histories run on both.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::ring::{Epoch, Token};
 use crate::shard::fast_path::SLOW_PATH_ONLY;
 use crate::wire::{Action, Basis, Frame, Get, Level, Operation, Put, Renew, Request, Response};
 
-/// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is added.
+/// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is
+/// added.
 const STEPS: [&str; 10] = [
     "prepare n4 for n3",
     "switch",
@@ -27,7 +28,7 @@ const STEPS: [&str; 10] = [
     "whole",
 ];
 
-/// The messages and replies of a history, and how many of its frames were usual.
+/// The messages and replies of a history, and how many of its frames took the fast path.
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut plan = Plan { nodes: 4, ..Plan::default() };
@@ -37,7 +38,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     let mut steps = STEPS.iter().cycle().take(if seed % 2 == 1 { usize::MAX } else { 0 });
     for request in 1..400 {
         let node = rng.random_range(1..=4);
-        // Few enough that requests for one key, and for one slot, meet.
+        // There are few keys, so that requests for one key, and for one slot, overlap.
         let name = ["k", "k97223", "k81216", "c", "d", "e"][rng.random_range(0..6)];
         let key = Key::new("default", name.as_bytes()).expect("a key");
         let level = [Level::Quorum, Level::Quorum, Level::One, Level::All][rng.random_range(0..4)];
@@ -65,7 +66,8 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 timeout_ms,
                 forwarded,
             };
-            // In half of the histories, so that the others keep most of their reads on the fast path.
+            // Only half of the histories renew, so that the others keep most of their reads on the
+            // fast path.
             if seed % 4 < 2 && rng.random_bool(0.4) {
                 let ttl_ms = [None, Some(1), Some(900), Some(60_000)][rng.random_range(0..4)];
                 let deadline = ttl_ms.map(|ms| cluster.now(node).wall_ms + ms);
@@ -90,7 +92,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 cluster.settle();
                 cluster.wait(Duration::from_millis(rng.random_range(1..2_000)));
             }
-            // Several requests are under way at a time.
+            // Several requests are in flight at a time.
             20..44 => {}
             44..47 => cluster.all_learn(),
             47..50 => {
@@ -115,7 +117,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     (cluster.trace, fast)
 }
 
-/// Plays a history on both paths and compares them. Returns how many frames were usual.
+/// Plays a history on both paths and compares them. Returns how many frames took the fast path.
 fn on_both_paths(seed: u64) -> u64 {
     let short = history(seed);
     SLOW_PATH_ONLY.set(true);

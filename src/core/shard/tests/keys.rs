@@ -57,7 +57,7 @@ fn page(
     merge_pages(parts, limit)
 }
 
-/// All keys, by pages of so many.
+/// Lists all keys, in pages of `limit` keys.
 fn all(cluster: &mut Cluster, at: (u16, u16), prefix: &str, limit: u32) -> Vec<String> {
     let (mut keys, mut after) = (Vec::new(), String::new());
     for _ in 0..10_000 {
@@ -98,7 +98,7 @@ fn every_node_lists_the_same_keys_in_the_same_order() {
 #[test]
 fn a_walk_over_many_keys_is_cut_into_steps() {
     let mut plan = Plan { filled: 600, ..Plan::default() };
-    // A page looks at all slots of which this many tokens are, so some pages end within a slot.
+    // A page stops after this many keys and slots, so some pages end within a slot.
     plan.config.list_steps = 100;
     let mut cluster = Cluster::new(plan);
     let first = page(&mut cluster, (1, 1), "filled 59", "", 1_000);
@@ -137,7 +137,7 @@ fn a_write_that_only_hints_have_is_listed_and_so_is_what_it_replaces_no_more() {
     for number in 0..40 {
         write(&mut cluster, 1, number, &format!("k{number}"), Some("v"));
     }
-    // The far side has all replicas of some keys: then only hints have the write.
+    // The far side has all replicas of some keys, so only hints have the writes to those keys.
     let far: Vec<u16> = cluster.ring.partitions[0].row.iter().map(|member| member.0).collect();
     let near: Vec<u16> = (1..=6).filter(|member| !far.contains(member)).collect();
     cluster.split(&near, &far);

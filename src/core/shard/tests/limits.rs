@@ -96,7 +96,7 @@ fn too_much_under_way_is_refused_before_any_effect() {
 #[test]
 fn a_shard_without_time_refuses_what_it_could_not_answer_soon() {
     let mut cluster = Cluster::new(Plan::default());
-    // Answers of other nodes are lost, so that all requests stay under way.
+    // The answers of other nodes are lost, so that all requests stay in flight.
     cluster.cut.extend((2..=5).map(|node| (node, 1)));
     let mut sent = 0;
     let mut send = |cluster: &mut Cluster| {
@@ -146,7 +146,8 @@ fn a_node_without_room_for_hints_refuses_to_stand_in() {
     assert_eq!(code(&cluster, 2), Some(FailureCode::Overloaded));
 }
 
-/// Before a fix, one hint in sixty-five stayed, with its value, until the member was back.
+/// Each hint supersedes the one before. The limit on the replaced dots in a hint must not make one
+/// hint in 65 stay.
 #[test]
 fn a_key_that_is_written_all_the_time_has_one_hint() {
     let mut cluster = Cluster::new(Plan { nodes: 4, ..Plan::default() });
@@ -161,7 +162,7 @@ fn a_key_that_is_written_all_the_time_has_one_hint() {
     assert_eq!((books.hints_created, books.hints_pending), (200, 1));
 }
 
-/// Before a fix, each hint was applied inside the one before it, until the stack was full.
+/// Applying each hint from within the one before would overflow the stack.
 #[test]
 fn who_keeps_hints_for_a_seat_and_takes_it_takes_them_in_by_and_by() {
     const HINTS: u64 = 3_000;
@@ -199,7 +200,7 @@ fn with_hints() -> Cluster {
     cluster
 }
 
-/// Before a fix, unreadable hints up to the limit under way held up all later ones, again and again.
+/// Unreadable hints must not use up the limit of hints in flight, which would block all later ones.
 #[test]
 fn hints_that_cannot_be_read_hold_up_no_others() {
     let mut cluster = with_hints();

@@ -1,7 +1,9 @@
-//! Histories of a few nodes, told in scripts; and tests that scripts cannot express well.
+//! Tests of shards in a small in-process cluster: golden scripts, and tests that scripts cannot
+//! express well.
 //!
-//! Scripts are in `scripts/shard`; each begins with what it shows. A script that guards a rule is run a second
-//! time with that rule broken: then it must end differently, or it guards nothing.
+//! The scripts are in `scripts/shard`, and each begins with a comment that says what it shows. A
+//! script that guards a rule is run a second time with that rule broken. It must then end
+//! differently, or it guards nothing.
 
 mod chaos;
 mod cluster;
@@ -124,7 +126,8 @@ const GUARDED: [(Rule, &str); 86] = [
     (Rule::DropCovered, "an_old_copy_stays_until_all_owners_have_it"),
 ];
 
-/// The scripts share two threads, because in unoptimised code one would take longer than all other tests together.
+/// The scripts share two threads, because in unoptimised code one would take longer than all other
+/// tests together.
 #[test]
 fn every_script_matches_its_golden_output() {
     let files = std::fs::read_dir(folder()).expect("the folder is there");
@@ -148,7 +151,7 @@ fn play(path: &Path) {
 fn every_rule_is_needed_by_its_script() {
     for (rule, name) in GUARDED {
         assert!(matches_golden(name), "{name}");
-        // A log that does not open any more ends it with a panic.
+        // A broken rule may leave a log that does not open, which ends the script with a panic.
         let broken = || catch_unwind(|| matches_golden(name)).unwrap_or(false);
         assert!(!without(rule, broken), "{name} ends the same without {rule:?}");
     }

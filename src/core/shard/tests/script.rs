@@ -1,27 +1,44 @@
-//! The commands of the scripts.
+//! The commands of the golden scripts. A command in parentheses runs without showing its output.
 //!
 //! ```text
-//! cluster [nodes=5] [owners=1,2,3] [shards=1,…] [sync] [scrub] [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
-//! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]   delete n1 k …
-//! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]     without a TTL it persists
+//! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
+//!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
+//! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
+//! delete n1 k …                    takes the options of put
+//! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
+//!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
-//! cut n1 n2 · mend · hold n1 n2 | kind=Page · deliver · drop · release    one-way loss, or waiting
-//! break n1 n2 · double · later n1                     a lane breaks; messages come twice, reads late
-//! hold-sync n1 · sync n1 · fail-sync n1 · poison n1   syncs of a node wait; the next fails; all that wait fail
-//! files n1                                            makes the next segments, and the key files of full ones
-//! full n1                                             starts it again without memory for any key
-//! rot n1 k                                            flips a bit of k's first value
+//!
+//! cut n1 n2 · mend                 loses messages in one direction; ends that
+//! hold n1 n2 · hold kind=Page      holds messages back
+//! deliver · drop · release         delivers the first held one; loses all; stops holding
+//! break n1 n2                      breaks the connection
+//! double                           delivers every message twice
+//! later n1                         makes disk reads asynchronous
 //! split "1,2" "3,4,5" · suspect n1 n2 · up · stop n1 · start n1 · crash n1 · heal
-//! resume n1                                           restarts it under the actor ID that its process began with
-//! save n1 [copy=NAME] · restore n1 [copy=NAME] [noticed]      a saved copy replaces the disks
-//! salvage n1 k                                        or the salvaged rest, without the batch that brought k
-//! refuse n1 life=L · list n1 life=L [late=n2]         the ring is going to list an actor as retired, and does
-//! outdate n1 · learn [n1]                             a node gets the previous ring; one, or all, get the newest
-//! ring prepare n4 [for n1] | switch | give n5 | lose n1 | whole | forget n1 [late="n2,n3"]       takes a step
-//! ring leave n1 | left n1                             a member is leaving, and has left
-//! ring give-up n1                                     an operator gives up the copies of a member
-//! clock n1 behind=MS                                  the clock of a node is behind the others
-//! wait 2s · show k · live k · hints n4 · explain n1 k · siblings n1 · keys n1 [prefix] · answer · status n1
+//! resume n1                        restarts with the actor ID that the process began with
+//! clock n1 behind=MS               sets the node's wall clock back
+//!
+//! hold-fsync n1 · fsync n1         holds the node's fsyncs back; lets them complete
+//! fail-fsync n1 · poison n1        fails the next fsync; fails all that wait
+//! files n1                         makes the next segments, and key files of full ones
+//! full n1                          restarts without memory for any key
+//! corrupt n1 k                     flips a bit of k's first value
+//! save n1 [copy=NAME]              makes a backup of the disks
+//! restore n1 [copy=NAME] [noticed] replaces the disks with the backup
+//! salvage n1 k                     corrupts the batch that stored k, and salvages the rest
+//!
+//! refuse n1 actor=N                proposes the actor ID of n1's N-th start for retirement
+//! list n1 actor=N [late=n2]        lists it as retired, if all nodes agree
+//! outdate n1                       gives a node the previous ring
+//! learn [n1]                       gives one node, or all, the newest ring
+//! ring STEP [late="n2,n3"]         decides a ring, which the late nodes do not learn of:
+//!   prepare n4 [for n1] · switch · give n5 · lose n1 · finish · forget n1
+//!   leave n1 · left n1             a member is leaving; it has left
+//!   give-up n1                     an operator gives up the data of a member
+//!
+//! wait 2s · show k · live k · hints n4 · status n1
+//! explain n1 k · siblings n1 · keys n1 [prefix] · answer
 //! ```
 
 use std::collections::BTreeMap;
@@ -47,7 +64,7 @@ use crate::wire::{
 pub(super) struct ScriptRunner {
     cluster: Option<Cluster>,
     contexts: BTreeMap<String, Bytes>,
-    /// Requests whose context will be kept, and its name.
+    /// The requests whose returned context will be kept, and the name for each context.
     wanted: BTreeMap<u64, String>,
     requests: u64,
 }
@@ -89,7 +106,7 @@ impl Args {
         Ok(self.named.get(name).map(|number| number.parse()).transpose()?)
     }
 
-    /// The nodes that do not hear of a ring.
+    /// The nodes that do not learn of the new ring.
     fn late(&self) -> Result<Vec<u16>, Box<dyn Error>> {
         let names = self.named.get("late").into_iter().flat_map(|names| names.split(','));
         names.map(|name| Ok(member(name)?.0)).collect()
@@ -194,7 +211,7 @@ impl ScriptRunner {
         Ok(())
     }
 
-    /// Keeps the contexts of replies that were asked for.
+    /// Keeps the contexts of the replies to requests with `as=NAME`.
     fn note_contexts(&mut self) {
         let Some(cluster) = &self.cluster else { return };
         for (request, name) in &self.wanted {
@@ -248,7 +265,7 @@ impl ScriptRunner {
         Ok(out)
     }
 
-    /// Why each node's log keeps records of a key.
+    /// Shows why each node's log keeps records of a key.
     fn live(&mut self, key: &Key) -> Result<String, Box<dyn Error>> {
         let (mut out, cluster) = (String::new(), self.cluster());
         for node in cluster.nodes() {

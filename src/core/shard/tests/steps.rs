@@ -1,6 +1,7 @@
-//! Steps of partitions, as scripts name them.
+//! The steps of a replica set change, as scripts name them.
 //!
-//! Not here: when each node hears of the ring (`cluster::rows`), and whether a step may be taken: scripts take any.
+//! Not here: when each node learns of the ring (`cluster::reconfiguration`), and whether a step is
+//! allowed. Scripts may take any step.
 
 use std::error::Error;
 

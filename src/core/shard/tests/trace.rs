@@ -11,7 +11,8 @@ use crate::wire::{
     StoreReason,
 };
 
-/// `n1:2`: the second write of node 1; `n1'3:2` in its third process.
+/// A dot as text. `n1:2` is the second write of node 1, and `n1'3:2` its second write after its
+/// third start.
 pub(super) fn dot(dot: Dot) -> String {
     let (member, actor_nonce) = (dot.actor.member(), dot.actor.nonce());
     let actor_nonce = if actor_nonce == 1 { String::new() } else { format!("'{actor_nonce}") };
@@ -23,7 +24,7 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     format!("[{}]", items.join(" "))
 }
 
-/// `{n1:1-3 n2:1}`.
+/// A set of dots as text, such as `{n1:1-3 n2:1}`.
 pub(super) fn set(set: &DotSet) -> String {
     let actors = set.by_actor().map(|(actor, runs)| {
         let name = dot(Dot::new(actor, 0)).trim_end_matches(":0").to_owned();
@@ -43,7 +44,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// `n1:1 renews n2:1 until 5000`, for each.
+/// Each renewal as text, such as `(n1:1 renews n2:1 until 5000)`.
 pub(super) fn renewals(renewals: &Renewals) -> impl Iterator<Item = String> {
     renewals.all().iter().map(|(at, renewal)| {
         let until = renewal.deadline.map_or("for ever".to_owned(), |at| format!("until {at}"));
@@ -64,7 +65,7 @@ fn name(member: MemberNumber) -> String {
     format!("n{member}")
 }
 
-/// A message on its way.
+/// The trace line of a message that is delivered or lost.
 pub(super) fn message(from: u16, to: u16, frame: &Frame<Payload>, lost: bool) -> String {
     let arrow = if lost { "-x" } else { "->" };
     format!("n{from} {arrow} n{to} {}", describe(&frame.message))

@@ -44,8 +44,8 @@ impl Cluster {
         self.publish_views();
     }
 
-    /// The power of a node fails: everything not synced is lost. It starts again at once, in a new process, before any
-    /// other node notices.
+    /// The power of a node fails, and everything that was not fsynced is lost. The node restarts at
+    /// once, before any other node notices.
     pub(in crate::shard) fn crash(&mut self, node: u16) {
         self.note_shutdown(node, Shutdown::Crashed);
         for ((at, _), place) in &mut self.hosts {
@@ -57,7 +57,8 @@ impl Cluster {
         self.start(node);
     }
 
-    /// Makes the files that a node's logs are ready for: the next segments, and the key files of full ones.
+    /// Makes the files that a node's logs are ready for: the next segments, and the key files of
+    /// full ones.
     pub(in crate::shard) fn make_files(&mut self, node: u16) {
         for ((at, _), place) in &mut self.hosts {
             let Some(shard) = place.shard.as_mut().filter(|_| *at == node) else { continue };
@@ -68,7 +69,7 @@ impl Cluster {
         }
     }
 
-    /// Saves a copy of a node's disks, as of the last sync.
+    /// Makes a backup of a node's disks, as of the last fsync.
     pub(in crate::shard) fn save(&mut self, node: u16, name: &str) {
         for ((at, _), place) in &mut self.hosts {
             if *at == node {
@@ -80,8 +81,8 @@ impl Cluster {
         }
     }
 
-    /// The node's disks are lost, and the saved copy replaces them. It starts in a new process. If `noticed`, the store
-    /// says that data are missing.
+    /// Replaces a node's disks with a backup, and restarts it. If `noticed`, the store records that
+    /// data is missing.
     pub(in crate::shard) fn restore(&mut self, node: u16, name: &str, noticed: bool) {
         self.note_shutdown(node, Shutdown::Restored);
         for ((at, _), place) in &mut self.hosts {
@@ -105,7 +106,8 @@ impl Cluster {
         &self.hosts[&(node, 0)].disk
     }
 
-    /// A node's process is killed, or its power fails; its disk works again, and it starts in a new process.
+    /// A node's process is killed, or its power fails; its disk works again, and it starts in a new
+    /// process.
     pub(in crate::shard) fn kill_and_restart(&mut self, node: u16, power: bool) {
         for ((at, _), place) in &mut self.hosts {
             if *at == node {
@@ -121,8 +123,8 @@ impl Cluster {
         self.start(node);
     }
 
-    /// A node's process is killed, and the n-th call of its disk fails as it starts again. It is started once more.
-    /// Returns whether there was such a call.
+    /// A node's process is killed, and the n-th call of its disk fails as it starts again. It is
+    /// started once more. Returns whether there was such a call.
     pub(in crate::shard) fn fail_during_restart(
         &mut self,
         node: u16,
@@ -154,7 +156,8 @@ impl Cluster {
         place.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
     }
 
-    /// The batch that brought a key's value is rotten, and the salvaged rest of the disk replaces it.
+    /// Corrupts the batch that stored a key's value, salvages the rest of the log, and restarts the
+    /// node on that.
     pub(in crate::shard) fn salvage(&mut self, node: u16, key: &Key) {
         let slot = Token::of(key).slot();
         let index = self.shard_of(node, slot);
@@ -192,7 +195,7 @@ impl Cluster {
         self.publish_views();
     }
 
-    /// The lane between two nodes breaks: messages under way are lost, and both notice.
+    /// Breaks the connection between two nodes. Messages in flight are lost, and both nodes notice.
     pub(in crate::shard) fn break_lane(&mut self, a: u16, b: u16) {
         self.net.retain(|(from, to, _)| (*from, *to) != (a, b) && (*from, *to) != (b, a));
         for (node, other) in [(a, b), (b, a)] {

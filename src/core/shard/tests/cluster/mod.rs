@@ -1,6 +1,6 @@
-//! A few nodes in one process, with every message in the open: delivered at once, held, or lost.
+//! A few nodes in one process. Tests control every message, and deliver, hold or lose it.
 //!
-//! Invariant: nothing happens by itself; [`Cluster::settle`] runs until nothing is left to do.
+//! Invariant: nothing happens by itself. [`Cluster::settle`] runs until nothing is left to do.
 
 mod faults;
 mod reconfiguration;
@@ -60,14 +60,14 @@ impl Default for Plan {
     }
 }
 
-/// One shard of a node, its disk, and the syncs not done yet.
+/// One shard of a node, its disk, and its pending fsyncs.
 struct ShardHost {
     shard: Option<Shard<MemoryDisk>>,
     disk: MemoryDisk,
     jobs: Vec<SyncJob<MemorySync>>,
-    /// The disk as of the last sync.
+    /// The disk as of the last fsync.
     synced: MemoryDisk,
-    /// Saved copies, by name.
+    /// Backups, by name.
     saved: BTreeMap<String, MemoryDisk>,
 }
 
@@ -75,24 +75,25 @@ pub(in crate::shard) struct Cluster {
     plan: Plan,
     pub(in crate::shard) ring: Arc<Ring>,
     pub(in crate::shard) now: Duration,
-    /// The older rings of nodes that have not heard of the newest.
+    /// The older rings of nodes that have not learned of the newest.
     behind: BTreeMap<u16, Arc<Ring>>,
     /// Nodes without memory for any key.
     pub(in crate::shard) full: BTreeSet<u16>,
-    /// How often each node was started: actor IDs are numbered by it, to be readable in traces.
+    /// How often each node was started. The count serves as the actor nonce, so that traces are
+    /// readable.
     start_counts: BTreeMap<u16, u64>,
     hosts: BTreeMap<(u16, u16), ShardHost>,
     /// Pairs of a node and a peer that it considers down.
     down: BTreeSet<(u16, u16)>,
-    /// Messages from the first to the second of these are lost.
+    /// The links (from, to) on which messages are lost.
     pub(in crate::shard) cut: BTreeSet<(u16, u16)>,
-    /// Messages from the first to the second of these wait.
+    /// The links (from, to) on which messages are held back.
     pub(in crate::shard) held: BTreeSet<(u16, u16)>,
-    /// Messages of this kind wait, named as in traces.
+    /// The kind of message that is held back, named as in traces.
     pub(in crate::shard) held_kind: Option<String>,
-    /// Syncs of these wait.
+    /// The nodes whose fsyncs are held back.
     pub(in crate::shard) unsyncing: BTreeSet<u16>,
-    /// These are of an earlier release: messages to them are sent as that release reads them.
+    /// The nodes that run an earlier release. Messages to them are encoded for that release.
     pub(in crate::shard) old: BTreeSet<u16>,
     /// How many milliseconds the clocks of nodes are behind the others.
     pub(in crate::shard) behind_ms: BTreeMap<u16, u64>,
@@ -100,14 +101,14 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) doubling: bool,
     net: VecDeque<(u16, u16, Frame<Payload>)>,
     pub(in crate::shard) replies: Vec<(Origin, Effect)>,
-    /// The shards' last answers about actors that will be listed.
+    /// Each shard's last vote on each actor that is proposed for retirement.
     verdicts: BTreeMap<(u16, u16, Actor), Verdict>,
     pub(in crate::shard) trace: Vec<String>,
-    /// Bytes of slot sync that were sent.
+    /// The bytes that anti-entropy has sent.
     pub(in crate::shard) anti_entropy_bytes: u64,
-    /// Follows every step with a reference.
+    /// A reference model that follows every step.
     watch: Option<Box<ClusterModel>>,
-    /// Follows only replica changes.
+    /// A reference model that follows only replica set changes.
     transition_model: Option<Box<TransitionModel>>,
 }
 
@@ -475,7 +476,7 @@ impl Cluster {
         })
     }
 
-    /// Lets time pass in which the driver of a node's shards makes no pause.
+    /// Lets time pass in which the driver of a node's shards is busy without a pause.
     pub(in crate::shard) fn work(&mut self, node: u16, time: Duration) {
         let shards = self.hosts.iter_mut().filter(|((of, _), _)| *of == node);
         shards
@@ -509,7 +510,7 @@ impl Cluster {
         panic!("time stands still");
     }
 
-    /// From now on a reference follows every step, for these keys.
+    /// From now on a reference model follows every step, for these keys.
     pub(in crate::shard) fn watch(&mut self, keys: &[Key]) {
         let shards = self.nodes().map(|node| (node, self.shards(node))).collect();
         let (replica_set, config) = (self.plan.replica_set.clone(), self.plan.config.clone());
@@ -522,13 +523,14 @@ impl Cluster {
         self.publish_views();
     }
 
-    /// From now on a reference follows which nodes are replicas, and whether they count. Each node has one shard.
+    /// From now on a reference follows which nodes are replicas, and whether they count. Each node
+    /// has one shard.
     pub(in crate::shard) fn watch_transitions(&mut self, keys: &[Key]) {
         self.transition_model = Some(Box::new(TransitionModel::new(self.nodes(), keys)));
         self.publish_views();
     }
 
-    /// The reference that follows replica changes.
+    /// The reference model that follows replica set changes.
     pub(in crate::shard) fn watched_transitions(&self) -> &TransitionModel {
         self.transition_model.as_ref().expect("its seats are followed")
     }
@@ -539,7 +541,7 @@ impl Cluster {
         copies.or(self.transition_model.as_ref().and_then(|seating| seating.difference.as_deref()))
     }
 
-    /// The reference that follows.
+    /// The reference model that follows every step.
     pub(in crate::shard) fn watched(&self) -> &ClusterModel {
         self.watch.as_ref().expect("it is watched")
     }
@@ -553,13 +555,13 @@ impl Cluster {
         }
     }
 
-    /// Puts the messages under way into any order.
+    /// Shuffles the messages in flight.
     pub(in crate::shard) fn shuffle(&mut self, rng: &mut ChaCha8Rng) {
         self.net.make_contiguous().shuffle(rng);
     }
 }
 
-/// A message as a member of the first release gets it.
+/// A frame as a member of the first release receives it.
 fn as_oldest_protocol(frame: &Frame<Payload>) -> Frame<Payload> {
     let mut bytes = Vec::new();
     wire::encode_for(PROTOCOL_MIN, frame, &mut bytes).expect("it fits into a frame");

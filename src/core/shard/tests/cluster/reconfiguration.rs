@@ -1,6 +1,6 @@
-//! Rings that follow each other, and nodes that have not heard of the newest.
+//! New rings, and nodes that have not learned of the newest one.
 //!
-//! Invariant: each ring follows the one before, and holds together.
+//! Invariant: each ring follows the one before, and passes [`Ring::check`].
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -22,8 +22,8 @@ impl Cluster {
         }
     }
 
-    /// Lists an actor as retired if all nodes run and confirm, in a ring that the nodes in `late` do not hear of.
-    /// Otherwise returns a node that does not confirm.
+    /// Lists an actor as retired if all nodes run and agree. The nodes in `late` do not learn of
+    /// the new ring. Otherwise returns a node that does not agree.
     pub(in crate::shard) fn list_retired(&mut self, actor: Actor, late: &[u16]) -> Result<(), u16> {
         self.verdicts.clear();
         self.refuse(actor);
@@ -50,7 +50,8 @@ impl Cluster {
         named.into_iter().filter(over).collect()
     }
 
-    /// All partitions take a step, or a member leaves, in a ring that the nodes in `late` do not hear of.
+    /// Decides a ring in which all partitions take a step, or a member leaves. The nodes in `late`
+    /// do not learn of it.
     pub(in crate::shard) fn step_ring(
         &mut self,
         words: &[String],
@@ -91,13 +92,14 @@ impl Cluster {
         self.publish_views();
     }
 
-    /// A node has the newest ring.
+    /// Gives a node the newest ring.
     pub(in crate::shard) fn learns(&mut self, node: u16) {
         self.behind.remove(&node);
         self.publish_views();
     }
 
-    /// Gives a node an older ring than the others have, as old as its disk, without the last `fewer` retired actors.
+    /// Gives a node an older ring than the others have, as old as its disk, without the last
+    /// `fewer` retired actors.
     pub(in crate::shard) fn forget_retired(&mut self, node: u16, fewer: usize) {
         let listed = self.ring.dead.actors();
         let dead = RetiredActors::new(listed[..listed.len() - fewer].to_vec()).expect("each once");
@@ -105,7 +107,7 @@ impl Cluster {
         self.behind.insert(node, Arc::new(Ring { epoch, dead, ..(*self.ring).clone() }));
     }
 
-    /// All nodes have the newest ring.
+    /// Gives all nodes the newest ring.
     pub(in crate::shard) fn all_learn(&mut self) {
         self.behind.clear();
         self.publish_views();

@@ -1,12 +1,16 @@
-//! Retired actor IDs in the reference: refused, listed, folded; and copies that are too old for that.
+//! Actor retirement in the reference model: actors are refused, listed and folded, and stale slots
+//! are reset.
 //!
-//! From the executable specification: an actor is listed only when every member refuses its writes and holds no hint of
-//! it; a copy folds it only when it has everything that any other reported since; a copy that never refused a listed
-//! actor and has dots of it is an old one, and starts over, empty. It then counts for no read before it has what the
-//! others had.
+//! The rules come from the executable specification:
 //!
-//! The shard decides when a copy folds and when it has caught up: these checks say whether it may. Not here: the
-//! decision to list an actor, and members that have not heard of the newest list (scripts cover those).
+//! - An actor is listed only when every member refuses its writes and holds no hint of it.
+//! - A replica folds the actor only when it has everything that any other has reported since.
+//! - A slot with dots of a listed actor that the shard never refused is stale, and is reset to
+//!   empty. It then counts for no read until it has what the other replicas had.
+//!
+//! The shard decides when it folds and when it has caught up, and these checks say whether it may.
+//! Not here: the decision to list an actor, and members that have not learned of the newest list,
+//! which scripts cover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +23,12 @@ use crate::shard::Shard;
 use crate::storage::MemoryDisk;
 use crate::wire::{self, Frame, Payload, PeerMessage, StoreReason};
 
-/// What a copy that lost data needs before it counts: per other replica the clock that was on its disk then, and
-/// whether it counted itself.
+/// What a replica that lost data must catch up with: for each other replica, the clock that was on
+/// its disk then, and whether it counted for reads.
 pub(super) type Missed = BTreeMap<u16, (Dots, bool)>;
 
 impl ClusterModel {
-    /// A new ring. It may list more retired actors.
+    /// Applies a new ring, which may list more retired actors.
     pub(super) fn on_ring(&mut self, turn: &mut Turn<'_>, ring: &Ring) {
         let seat = &mut turn.model;
         seat.epoch = ring.epoch.0;
@@ -57,7 +61,8 @@ impl ClusterModel {
         }
     }
 
-    /// Synced data are missing: this copy counts only once it has what other replicas have on their disks now.
+    /// Fsynced data is missing. The replica counts again only once it has what other replicas have
+    /// on their disks now.
     fn begin_to_catch_up(&mut self, turn: &mut Turn<'_>) {
         if !self.replica_set.contains(&turn.at.0) {
             turn.model.now.recovering = false;
@@ -80,7 +85,8 @@ impl ClusterModel {
         }
     }
 
-    /// A node went back to these clocks in these slots: no other can catch up with the rest.
+    /// Notes that a node was rolled back to these clocks. No other replica can catch up with the
+    /// dots that it lost.
     pub(super) fn went_back(&mut self, node: u16, clocks: &BTreeMap<u16, Dots>) {
         for (slot, missed) in self.models.values_mut().flat_map(|seat| &mut seat.missed) {
             if let (Some((then, _)), Some(clock)) = (missed.get_mut(&node), clocks.get(slot)) {
@@ -96,7 +102,8 @@ impl ClusterModel {
         (clock.unwrap_or_default(), !seat.missed.contains_key(&slot))
     }
 
-    /// Checks that a copy that lost data counts again only when it has all that a quorum can have acknowledged.
+    /// Checks that a copy that lost data counts again only when it has all that a quorum can have
+    /// acknowledged.
     pub(super) fn check_caught_up(
         &mut self,
         seat: &mut ShardModel,
@@ -125,7 +132,8 @@ impl ClusterModel {
         Ok(())
     }
 
-    /// Whether a message is used. It is not if it describes a copy from before its node knew of a newer ring.
+    /// Whether the shard uses a message. It ignores data from before the sender's node knew of a
+    /// newer ring.
     pub(super) fn is_used(
         &mut self,
         seat: &mut ShardModel,
@@ -185,8 +193,8 @@ impl ClusterModel {
         Ok(())
     }
 
-    /// Folds the actors that the shard has folded, if it may: every other replica reported, and has nothing that is
-    /// missing here.
+    /// Folds the actors that the shard has folded, if it may: every other replica reported, and has
+    /// nothing that is missing here.
     pub(super) fn follow_fold(
         &mut self,
         seat: &mut ShardModel,
@@ -214,7 +222,7 @@ impl ClusterModel {
 }
 
 impl ShardModel {
-    /// The actor that it writes as.
+    /// The actor ID that the shard writes as.
     pub(super) fn actor(&self) -> u64 {
         (u64::from(self.member) << 48) | self.actor_nonce
     }
@@ -228,7 +236,7 @@ impl ShardModel {
         self.now.refused.extend(new);
     }
 
-    /// Whether a verdict on that is true.
+    /// Checks the shard's vote on listing an actor.
     pub(super) fn check_verdict(&self, actor: u64, verdict: Verdict) -> Checked {
         let durable =
             self.durable.refused.contains(&actor) || self.durable.retired.contains(&actor);

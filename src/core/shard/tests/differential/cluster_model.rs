@@ -1,10 +1,15 @@
 //! Follows every step of every shard with the reference, and reports the first difference.
 //!
-//! The reference gets every event that a shard gets. The shard must then do what the reference does: the same dots live
-//! under every key, the same residual contexts, clock, delete log, mark and hints; the same answers, with the same
-//! values, contexts and counts; no acknowledgement before the data are durable; the same repairs, pages and deltas
-//! sent. Timing is the shard's own: the reference adopts steps that *may* be done at a tick (stripping, trimming) if
-//! they were done right.
+//! The reference gets every event that a shard gets, and the shard must then do what the reference
+//! does.
+//!
+//! - It holds the same live dots, residual contexts, clock, delete log, low-water mark and hints.
+//! - It gives the same answers, with the same values, contexts and counts.
+//! - It acknowledges nothing before the data is durable.
+//! - It sends the same repairs, pages and deltas.
+//!
+//! Timing is up to the shard. The reference adopts the steps that *may* happen at a tick, stripping
+//! and trimming, if they were done correctly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -30,7 +35,7 @@ pub(in crate::shard) enum Input {
     View(BTreeSet<u16>, Arc<Ring>),
     /// These actors will be listed as retired.
     Refuse(Vec<u64>),
-    /// A lane broke.
+    /// The connection to a member broke.
     LaneLost(u16),
     /// Batches up to this one are durable.
     Synced(Batch),
@@ -64,13 +69,13 @@ impl Input {
 /// How a node's process ended.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) enum Shutdown {
-    /// It was killed: written data stay.
+    /// The process was killed, and written data stays.
     Stopped,
-    /// The power failed: data not synced are lost.
+    /// The power failed, and data that was not fsynced is lost.
     Crashed,
-    /// An old copy replaced its disks.
+    /// A backup replaced the node's disks.
     Restored,
-    /// The salvaged part of its only disk replaced the disk.
+    /// The salvaged part of the node's only disk replaced that disk.
     Salvaged,
 }
 
@@ -184,12 +189,13 @@ pub(super) struct Turn<'a> {
     pub(super) ask: Option<(u16, wire::PageRequest)>,
     pub(super) fetch: Option<wire::Fetch>,
     pub(super) stored: Option<Owed>,
-    /// Repairs for replicas that had less in finished reads.
+    /// The read repairs that finished reads must send.
     pub(super) repairs: Repairs,
     /// The answer to a forwarded request.
     pub(super) answer: Option<(u64, Response)>,
     pub(super) batch: Batch,
-    /// First writes that were sent in this step and had a second one before it ended: the first was durable already.
+    /// First writes of overwrites that were sent in this step, and got their second write in the
+    /// same step because they were durable already.
     pub(super) overtaken: Vec<(Key, Change)>,
 }
 
@@ -244,7 +250,7 @@ impl ClusterModel {
         }
     }
 
-    /// A copy of a node's synced disks was saved.
+    /// A backup of a node's fsynced data was made.
     pub(in crate::shard) fn saved(&mut self, node: u16) {
         for (_, seat) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
             seat.saved = Some(seat.durable.clone());
@@ -363,7 +369,8 @@ impl ClusterModel {
         Ok(())
     }
 
-    /// Checks that a shard holds the same data as the reference. At a tick it may have stripped and trimmed.
+    /// Checks that a shard holds the same data as the reference. At a tick it may have stripped and
+    /// trimmed.
     fn compare(
         &mut self,
         seat: &mut ShardModel,

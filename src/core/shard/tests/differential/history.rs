@@ -21,9 +21,9 @@ use crate::wire::{Basis, Frame, Get, Level, Put, Request, Response};
 pub(super) enum Kind {
     /// Nothing else.
     Plain,
-    /// Unused actor IDs are listed as retired, and old copies come back after that.
+    /// Unused actor IDs are listed as retired, and older backups are restored after that.
     Retirements,
-    /// Replicas change, and some nodes hear of it late.
+    /// Replica sets change, and some nodes learn of it late.
     Moves,
     /// Disks lose a part of the written data.
     Damage,
@@ -163,7 +163,8 @@ impl History {
             6 => drop(self.cluster.unsyncing.insert(a)),
             7 if self.cluster.runs(a) => self.cluster.crash(a),
             8 => {
-                // Data that are written but not synced are tested elsewhere: here they are synced first.
+                // Data that are written but not synced are tested elsewhere: here they are synced
+                // first.
                 self.cluster.unsyncing.remove(&a);
                 self.cluster.settle();
                 self.cluster.stop(a);
@@ -199,7 +200,7 @@ impl History {
         }
     }
 
-    /// Actor IDs go out of use and are listed as retired, and copies come back that are older than that.
+    /// Takes actor IDs out of use, lists them as retired, and restores backups from before that.
     fn retirement(&mut self) {
         let replica = self.rng.random_range(1..=3);
         match self.rng.random_range(0..10) {
@@ -227,7 +228,7 @@ impl History {
         }
         self.cluster.settle();
         if let Some(actor) = self.cluster.past_actors().choose(&mut self.rng).copied() {
-            // A node that still needs it says so: then it is not listed this time.
+            // A node that still needs the actor objects, and it is not listed this time.
             let _ = self.cluster.list_retired(actor, &[]);
         }
         self.cluster.wait(Duration::from_secs(1));
@@ -235,7 +236,7 @@ impl History {
         self.cluster.settle();
     }
 
-    /// The batch that brought some value cannot be read any more.
+    /// Corrupts the batch that stored some value, and salvages the log.
     fn damage(&mut self) {
         let node = self.rng.random_range(1..=3);
         let key = self.keys[self.rng.random_range(0..KEYS.len())].clone();
@@ -248,7 +249,7 @@ impl History {
         }
     }
 
-    /// Some node hears of the newest ring, and the replica set takes its next step if it may.
+    /// Some node learns of the newest ring, and the replica set takes its next step if it may.
     fn movement(&mut self) {
         let (node, members) = (self.node(), (self.node(), self.node()));
         self.cluster.learns(node);
@@ -286,7 +287,7 @@ impl History {
             }
             _ => self.fault(),
         }
-        // Leaving messages under way from time to time lets requests overlap.
+        // Sometimes messages are left in flight, so that requests overlap.
         if self.rng.random_bool(0.7) {
             self.cluster.settle();
         }

@@ -1,6 +1,6 @@
-//! Events of a shard, passed to the reference: requests of clients, and members' frames.
+//! Passes a shard's inputs to the reference model: client requests and peer frames.
 //!
-//! Not here: the shard's answers (`says`).
+//! Not here: the shard's answers (`outputs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -45,7 +45,8 @@ impl ClusterModel {
         }
     }
 
-    /// A write at its coordinator: continues an earlier attempt, if one is known or found.
+    /// A write arrives at its coordinator, which continues an earlier attempt if it remembers or
+    /// finds one.
     pub(super) fn coordinate(
         &mut self,
         turn: &mut Turn<'_>,
@@ -109,7 +110,7 @@ impl ClusterModel {
         Ok(())
     }
 
-    /// The effects of a write, or why it is refused.
+    /// Applies a write to the model, or notes the failure that the shard must report.
     pub(super) fn write(
         &mut self,
         turn: &mut Turn<'_>,
@@ -126,8 +127,8 @@ impl ClusterModel {
                 !change.dots().iter().any(|(actor, _)| turn.model.is_retired(*actor))
             }
         });
-        // Data that were here before are as durable as the last batch before this step, whatever a second write adds in
-        // it.
+        // If a retry changes nothing, its data is as durable as the last batch before this step,
+        // whatever a second write adds in this step.
         let before = earlier.is_some().then(|| turn.model.now.clone());
         let change = match earlier {
             Some(change) if self.reached(turn, &put) => Ok(change),
@@ -184,7 +185,7 @@ impl ClusterModel {
             standing: BTreeMap::new(),
             batch: Some(batch),
         };
-        // An attempt that is on the disk already need not wait for a sync.
+        // An attempt that is on the disk already need not wait for an fsync.
         if batch <= turn.model.synced {
             put.batch = None;
             if replica {
@@ -239,7 +240,7 @@ impl ClusterModel {
         Ok(seen)
     }
 
-    /// A write under a dot of its own.
+    /// Mints a dot for a new write, and returns its change.
     pub(super) fn minted(&mut self, turn: &mut Turn<'_>, put: &wire::Put, seen: Dots) -> Change {
         match &put.basis {
             Basis::Blind => self.counts.blind += 1,
@@ -296,7 +297,7 @@ impl ClusterModel {
         });
     }
 
-    /// A member's frame.
+    /// Applies a peer's frame to the model.
     pub(super) fn on_peer_frame(
         &mut self,
         turn: &mut Turn<'_>,
@@ -520,7 +521,7 @@ impl ClusterModel {
     }
 }
 
-/// A peer sent its clock, which counts while there is something in the log.
+/// Notes a peer's clock of a slot. It matters only while the slot's delete log is not empty.
 fn hear(seat: &mut ShardModel, from: u16, slot: u16, clock: Dots) {
     if !seat.slot(slot).log.is_empty() {
         seat.peer_clocks.insert((slot, from), clock);

@@ -1,25 +1,32 @@
-//! The shard beside a small reference, on random histories, step by step.
+//! Differential tests: the shard is compared with a small reference model, step by step, on random
+//! histories.
 //!
-//! | file | what |
-//! |---|---|
-//! | `reference` | the rules of one slot, written from the executable specification and from nothing else |
-//! | `seat` | the data of one shard of one node, and its pending requests |
-//! | `watch`, `hears`, `says` | follow every step of every shard, and report the first difference |
-//! | `second` | overwrites that are written once more, because a replica named uncovered values |
-//! | `lives` | actors that are refused, listed as retired and folded; copies that are too old for that |
-//! | `salvage` | the data that a damaged log still yields |
-//! | `seating` | replica changes: which nodes refuse, which count, when a copy may be dropped |
-//! | `history` | the histories |
+//! - `reference`: the rules of one slot, written only from the executable specification
+//! - `shard_model`: the data and the pending requests of one shard
+//! - `cluster_model`, `inputs`, `outputs`: follow every step of every shard, and report the first
+//!   difference
+//! - `overwrite_round2`: overwrites that are written again, because a replica named uncovered
+//!   values
+//! - `actors`: actors that are refused, listed as retired and folded, and stale slots that are
+//!   reset
+//! - `salvage`: the data that a damaged log still yields
+//! - `transitions`: which nodes refuse requests and which count during replica set changes, and
+//!   when a copy may be dropped
+//! - `history`: the random histories
 //!
-//! The histories put a few nodes through everything that the harness can do: writes of every kind and retries, deletes,
-//! reads at every level from any node; frames lost, doubled, held and out of order; lanes that break, nodes wrongly
-//! considered down, syncs that wait, power cuts, stops, old copies of a disk. Some also list retired actors, some
-//! damage disks, and some change replicas.
+//! The histories put a few nodes through everything that the harness can do. Clients send writes of
+//! every kind, retries, deletes and reads, at every level and to any node. Frames are lost,
+//! duplicated, held back and reordered. Connections break, nodes are wrongly considered down,
+//! fsyncs stall, the power fails, nodes stop, and backups are restored. Some histories also retire
+//! actors, some damage disks, and some change replica sets.
 //!
-//! Invariant: a difference names the history, the node, and the event. Not here: guarantees of a history as a whole
-//! (`chaos`, and the simulator). This finds the step in which a rule was broken, even if it has no consequence. While
-//! replicas change, only these changes and the answers to quorums are followed: not how copies are joined, nor where
-//! hints go. Actors are listed only while replica sets stay as they are, and all nodes hear of that at once.
+//! Invariant: a difference names the history, the node and the event. So these tests find the step
+//! in which a rule was broken, even if it has no consequence. Not here: the guarantees of a history
+//! as a whole (`chaos`, and the simulator).
+//!
+//! While replica sets change, only these changes and the quorum answers are checked, not how copies
+//! are joined or where hints go. Actors are retired only while replica sets do not change, and all
+//! nodes learn of that at once.
 
 mod actors;
 mod cluster_model;
@@ -43,7 +50,8 @@ use history::{History, Kind};
 
 /// Steps of a history. Each makes a handful of steps of shards.
 const STEPS: usize = 60;
-/// How many histories of each kind are compared in every run of the tests: a few hundred steps of shards each.
+/// How many histories of each kind are compared in every run of the tests: a few hundred steps of
+/// shards each.
 const HISTORIES: [(Kind, u64); 4] =
     [(Kind::Plain, 40), (Kind::Retirements, 30), (Kind::Moves, 8), (Kind::Damage, 10)];
 
@@ -82,8 +90,9 @@ fn the_shard_does_what_the_reference_does() {
     assert!(seldom.is_empty() || !histories::all(), "never met: {seldom:?} of {all:?}");
 }
 
-/// Rules that these histories depend on: without one of them the reference soon notices. (Rules that need a rarer order
-/// of events have scripts of their own, beside this folder.) Each with the first history to try.
+/// Rules that these histories depend on: without one of them the reference soon notices. (Rules
+/// that need a rarer order of events have scripts of their own, beside this folder.) Each with the
+/// first history to try.
 const NOTICED: [(Kind, Rule, u64); 34] = [
     (Kind::Plain, Rule::Contiguous, 0),
     (Kind::Plain, Rule::ClosedContext, 10),

@@ -1,6 +1,6 @@
 //! A shard's answers and messages, compared with those of the reference.
 //!
-//! Not here: its data after the step (`watch`).
+//! Not here: the shard's data after the step (`cluster_model`).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -152,7 +152,7 @@ impl ClusterModel {
         }
     }
 
-    /// A delta that a shard sends: a write, a hint, or a repair.
+    /// Checks a delta that a shard sends: a write, a hint, an anti-entropy push or a read repair.
     pub(super) fn sent(
         &mut self,
         turn: &mut Turn<'_>,
@@ -246,7 +246,7 @@ impl ClusterModel {
         differs("page", &page, &expected)
     }
 
-    /// A request is answered.
+    /// Checks the answer to a request.
     pub(super) fn answered(
         &mut self,
         turn: &mut Turn<'_>,
@@ -314,7 +314,7 @@ impl ClusterModel {
     ) -> Checked {
         let told = reply.dot.map(dot);
         let of_it = |put: &Put| put.reply_to == reply_to && Some(put.dot) == told;
-        // A frame that came twice is two requests of one sender, and one write.
+        // A duplicated frame makes two requests of one sender, but only one write.
         let puts = turn.model.puts.iter().enumerate().filter(|(_, put)| of_it(put));
         let judged = puts.map(|(at, put)| (at, self.is_told(put, reply)));
         let judged: Vec<(usize, Checked)> = judged.collect();
@@ -343,14 +343,15 @@ impl ClusterModel {
         self.opens(&put.key, &reply.context, &put.context)
     }
 
-    /// The forwarded answer of a replica, or the answer given when no replica answers.
+    /// Checks the answer to a forwarded request: the replica's own, or the one that is given when
+    /// no replica answers.
     pub(super) fn relayed(
         &mut self,
         turn: &mut Turn<'_>,
         forward: &Forward,
         message: &Response,
     ) -> Checked {
-        // A replica that reaches too few others did nothing, and another may reach more.
+        // A replica that reaches too few others has done nothing, so the next replica is tried.
         let no_end = |answer: &Response| matches!(answer, Response::Failure(failure) if failure.code == FailureCode::LevelNotMet);
         if let Some((id, answer)) = &turn.answer
             && forward.id == Some(*id)
@@ -379,7 +380,8 @@ impl ClusterModel {
         }
     }
 
-    /// Values and context as a reader sees them: one value of each operation, and all dots covered.
+    /// Checks the values and the context that a reader gets: one value of each operation, and a
+    /// context that covers all dots.
     pub(super) fn shown(
         &mut self,
         key: &Key,
@@ -417,7 +419,7 @@ impl ClusterModel {
         differs("context", &dots(&context), expected)
     }
 
-    /// Reads that are answered, and that wait for no more replicas, repair those that had less.
+    /// Checks the read repairs of the reads that are answered and wait for no more replicas.
     pub(super) fn finish_reads(&mut self, turn: &mut Turn<'_>) -> Checked {
         let (done, waiting): (Vec<Get>, Vec<Get>) = std::mem::take(&mut turn.model.gets)
             .into_iter()
@@ -463,7 +465,7 @@ impl ClusterModel {
     }
 }
 
-/// The frames of a write carry its request ID, from the first on.
+/// Learns a write's request ID from the first frame that carries the write.
 fn bind_put(seat: &mut ShardModel, id: u64, key: &Key, change: &Change) {
     if seat.puts.iter().any(|put| put.id == Some(id)) {
         return;
@@ -474,7 +476,8 @@ fn bind_put(seat: &mut ShardModel, id: u64, key: &Key, change: &Change) {
     }
 }
 
-/// Checks that only durable data are acknowledged, together with the values that an overwrite did not cover.
+/// Checks that only durable data are acknowledged, together with the values that an overwrite did
+/// not cover.
 fn acknowledged(turn: &mut Turn<'_>, to: u16, request: u64, uncovered: &Dots) -> Checked {
     let seat = &mut turn.model;
     let at = seat.owed.iter().position(|owed| (owed.to, owed.request) == (to, request));

@@ -7,7 +7,8 @@ use super::reference::{Change, Dots, Written, place};
 use crate::ring::Token;
 
 impl ClusterModel {
-    /// Enough replicas have these overwrites, and some named uncovered values: they are written once more.
+    /// Writes the second round of each overwrite that has met its level, and for which a replica
+    /// named uncovered values.
     pub(super) fn write_seconds(&mut self, turn: &mut Turn<'_>) {
         for at in 0..turn.model.puts.len() {
             let put = &turn.model.puts[at];

@@ -1,25 +1,26 @@
-//! The rules of one slot, small and slow: the shard must agree with them.
+//! A small, slow reference model of one slot. The shard must agree with it.
 //!
-//! Written from the executable specification of causality and not from the code it checks: sets of
-//! dots are sets of dots, one by one; entries and logs are maps. Nothing here is fast, and
-//! nothing is shared with `causality`, so that a mistake would have to be made twice.
+//! It is written from the executable specification of causality, not from the code that it checks.
+//! A set of dots names each dot, and entries and logs are plain maps. It shares no code with
+//! `causality`, so a mistake would have to be made twice to go unnoticed.
 //!
-//! Where the store does more than the specification asks for, a comment says so: pages instead of one answer, and a
-//! raised mark that takes lines out of the delete log.
+//! A comment marks each place where the store does more than the specification asks for: pages
+//! instead of one answer, and a raised low-water mark that trims the delete log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::key::Key;
 
-/// One write event: the actor's bits, and the number of the event, from 1.
+/// The name of one write: the actor's bits, and its counter, from 1.
 pub(super) type Dot = (u64, u64);
 
 /// A set of single dots, and of retired actors all of whose dots are in the set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Dots {
     pub(super) named: BTreeSet<Dot>,
-    /// Always a prefix of the ring's list: of two such sets one contains the other.
+    /// Always a prefix of the ring's list of retired actors, so of two such sets one contains the
+    /// other.
     pub(super) closed: BTreeSet<u64>,
 }
 
@@ -42,7 +43,7 @@ impl Dots {
         }
     }
 
-    /// Replaces the single dots of these actors by all of their dots.
+    /// Makes the set cover all dots of these actors, instead of naming single ones.
     pub(super) fn close(&mut self, actors: &BTreeSet<u64>) {
         self.closed.extend(actors);
         self.named.retain(|(actor, _)| !self.closed.contains(actor));
@@ -75,7 +76,7 @@ impl Dots {
         self.named.iter().any(|(actor, _)| actors.contains(actor))
     }
 
-    /// Per actor the last event up to which all events are here.
+    /// Each actor's contiguous base: the counter up to which the set has all its dots.
     fn bases(&self) -> BTreeMap<u64, u64> {
         let mut bases = BTreeMap::new();
         for (actor, n) in &self.named {
@@ -141,7 +142,7 @@ impl Change {
         self.values.keys().copied().chain(self.deleted).collect()
     }
 
-    /// Whether it is the second write of an overwrite.
+    /// Whether the change is the second write of an overwrite, whose context covers its own dot.
     pub(super) fn is_second(&self) -> bool {
         self.dots().into_iter().any(|dot| self.context.has(dot))
     }
@@ -151,13 +152,13 @@ impl Change {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ReplicaAnswer {
     pub(super) dots: BTreeSet<Dot>,
-    /// Every dot that it knows of: a covered dot that is not live is gone.
+    /// Every dot that the replica knows of. A covered dot that is not live was replaced or deleted.
     pub(super) covered: Dots,
     /// The context for a client.
     pub(super) context: Dots,
 }
 
-/// Keys in the order of pages: by token, then by key.
+/// The position of a key in the order of pages: by token, then by key.
 pub(super) type Place = (u64, Key);
 
 /// A part of a slot, for a requester with some clock.
@@ -187,13 +188,15 @@ impl Slot {
         self.entries.get(at).cloned().unwrap_or_default()
     }
 
-    /// Values, everything covered, and a context that is causally closed.
+    /// The replica's answer to a read: its live dots, all that it covers, and a causally closed
+    /// context.
     pub(super) fn read(&self, at: &Place) -> ReplicaAnswer {
         let entry = self.entry(at);
         said(&self.clock, &entry.residual, entry.values.keys().copied().collect())
     }
 
-    /// The values live beside a write whose writers had not seen it, and everything that those writers had seen.
+    /// The live siblings of a write whose writers had not seen it, and everything that those
+    /// writers had seen.
     pub(super) fn uncovered_by(&self, at: &Place, write: Dot) -> Dots {
         let mut uncovered = Dots::default();
         for (dot, value) in self.entry(at).values {
@@ -242,7 +245,7 @@ impl Slot {
         }
     }
 
-    /// What a requester with this clock may lack, after one place up to another.
+    /// The page for a requester with the clock `theirs`: what it may lack in a range of positions.
     pub(super) fn answer(
         &self,
         theirs: &Dots,
@@ -282,10 +285,12 @@ impl Slot {
         }
     }
 
-    /// Joins a page and, if it is the last, the clock that the sender had at first.
+    /// Joins a page. With the last page it also joins the clock that the sender had when the
+    /// exchange began.
     pub(super) fn absorb(&mut self, page: &SyncPage) {
         let last = page.upto.is_none();
-        // Then the sender's clock is adopted at once, and need not go into residual contexts.
+        // With a single page the sender's clock is adopted at once, and need not go into residual
+        // contexts.
         let whole = last && page.after.is_none() && page.began == page.clock;
         let mut listed: Vec<_> = page.entries.clone().into_iter().collect();
         if page.mark.is_some() {
@@ -334,7 +339,7 @@ impl Slot {
         })
     }
 
-    /// Raises the mark, if this one is higher, and drops covered log lines.
+    /// Raises the low-water mark if `mark` is higher, and trims the delete log accordingly.
     pub(super) fn raise(&mut self, mark: &Dots) {
         if !mark.within(&self.mark) {
             self.mark.join(mark);
@@ -345,14 +350,16 @@ impl Slot {
     /// Forgets the single dots of retired actors.
     pub(super) fn fold(&mut self, actors: &BTreeSet<u64>) {
         self.clock.close(actors);
-        // The specification leaves the mark as it is, which then has dots that no other replica can name.
+        // The specification leaves the mark as it is, which then has dots that no other replica can
+        // name.
         if self.mark.names(actors) {
             self.raise(&Dots { named: BTreeSet::new(), closed: self.clock.closed.clone() });
         }
         self.strip_all();
     }
 
-    /// Takes the lines below this out of the log, if there are any, and raises the mark.
+    /// Trims the deletes that `low` covers from the log, and raises the low-water mark if there are
+    /// any.
     pub(super) fn trim(&mut self, low: &Dots) {
         if self.log.keys().any(|dot| low.has(*dot)) {
             self.mark.join(low);
@@ -360,7 +367,8 @@ impl Slot {
         }
     }
 
-    /// The dots that all replicas are believed to have; `None` is a replica not heard.
+    /// The dots that all replicas are believed to have. `None` stands for a replica whose clock is
+    /// unknown.
     pub(super) fn low_water<'a>(&self, heard: impl Iterator<Item = Option<&'a Dots>>) -> Dots {
         let mut low = self.clock.clone();
         for theirs in heard {
@@ -392,7 +400,8 @@ pub(super) fn said(clock: &Dots, residual: &Dots, dots: BTreeSet<Dot>) -> Replic
     ReplicaAnswer { dots, covered, context }
 }
 
-/// The joined answer of several replicas: a value survives unless another answer covers its dot without holding it.
+/// The joined answer of several replicas: a value survives unless another answer covers its dot
+/// without holding it.
 pub(super) fn join<'a>(answers: impl IntoIterator<Item = &'a ReplicaAnswer>) -> ReplicaAnswer {
     let mut joined: Option<ReplicaAnswer> = None;
     for answer in answers {

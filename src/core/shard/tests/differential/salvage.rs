@@ -1,10 +1,11 @@
-//! The data that a damaged disk still yields, in the reference.
+//! The salvage of a damaged log, in the reference model.
 //!
-//! From the executable specification: the data left are true, and so is what they had seen. But the clock would claim
-//! lost data: it is reduced to the dots of the values left, and the delete log and the mark go with it. The reference
-//! cannot know which records were lost, so it checks those that are left, and goes on from there.
+//! The executable specification says that the surviving values are valid, and so is what they had
+//! seen. But the clock would claim lost data, so it is reduced to the dots of the surviving values,
+//! and the delete log and the low-water mark are discarded. The reference cannot know which records
+//! were lost. It checks the surviving ones, and continues from them.
 //!
-//! Not here: how the copy catches up after that (`lives`), and which records a log has.
+//! Not here: how the replica catches up afterwards (`actors`), and which records a log has.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -67,7 +68,7 @@ impl ClusterModel {
         Ok(())
     }
 
-    /// Values as they were written.
+    /// The originally written values of these dots.
     fn known(&self, slot: u16, live: &BTreeSet<Dot>) -> Result<Values, String> {
         let value = |dot: &Dot| {
             let (_, value) = self.written.get(&(slot, *dot))?;
@@ -77,8 +78,8 @@ impl ClusterModel {
         known.collect()
     }
 
-    /// Checks that the rest of a key was here and claims nothing that was not, and that no value comes back that was
-    /// replaced here.
+    /// Checks that a salvaged entry claims only dots that the replica had seen, and that no
+    /// replaced value can come back.
     fn check_saved(
         &mut self,
         at: &Place,

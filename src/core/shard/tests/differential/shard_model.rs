@@ -30,7 +30,7 @@ pub(super) struct Hint {
     pub(super) change: Change,
 }
 
-/// A write under way.
+/// A write in flight.
 #[derive(Debug)]
 pub(super) struct Put {
     pub(super) reply_to: ReplyTo,
@@ -49,16 +49,17 @@ pub(super) struct Put {
     pub(super) needed: usize,
     pub(super) strict: bool,
     pub(super) replicas: BTreeSet<u16>,
-    /// Fallbacks that keep it, and the replica that each stands for.
+    /// The fallbacks that keep a hint of the write, and the replica that each stands for.
     pub(super) fallbacks: BTreeMap<u16, Option<u16>>,
-    /// The same for fallbacks that were asked and have not answered yet.
+    /// The fallbacks that were asked and have not answered yet, and the replica that each stands
+    /// for.
     pub(super) standing: BTreeMap<u16, u16>,
-    /// The batch that it was written with, once that is known, until it is synced.
+    /// The batch that holds the write, from when that is known until it is fsynced.
     pub(super) batch: Option<Batch>,
 }
 
 impl Put {
-    /// A replica has it: a fallback that stands for it does not count any more.
+    /// Notes that a replica has the write. A fallback that stands for it no longer counts.
     fn has(&mut self, replica: u16) {
         self.replicas.insert(replica);
         self.fallbacks.retain(|_, stands_for| *stands_for != Some(replica));
@@ -70,7 +71,7 @@ impl Put {
     }
 }
 
-/// A read under way.
+/// A read in flight.
 #[derive(Debug)]
 pub(super) struct Get {
     pub(super) reply_to: ReplyTo,
@@ -112,7 +113,7 @@ pub(super) struct Seek {
 /// The result of a search for an operation.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// No write of it was found.
+    /// No write of the operation was found.
     Nothing,
     /// The write of an earlier attempt.
     Attempt(Change),
@@ -189,7 +190,7 @@ pub(super) struct Image {
     /// Actors that will be listed as retired, and those that are.
     pub(super) refused: BTreeSet<u64>,
     pub(super) retired: BTreeSet<u64>,
-    /// Whether synced data are missing.
+    /// Whether fsynced data is missing.
     pub(super) recovering: bool,
 }
 
@@ -204,7 +205,7 @@ pub(super) struct ShardModel {
     pub(super) member: u16,
     pub(super) actor_nonce: u64,
     pub(super) now: Image,
-    /// Data appended and not synced, by batch.
+    /// The disk contents after each batch that is appended but not fsynced.
     pub(super) images: BTreeMap<Batch, Image>,
     pub(super) durable: Image,
     pub(super) saved: Option<Image>,
@@ -223,20 +224,21 @@ pub(super) struct ShardModel {
     pub(super) operations: BTreeMap<u128, Operation>,
     pub(super) forwards: Vec<Forward>,
     pub(super) exchanges: BTreeMap<u64, Exchange>,
-    /// Hints on their way, with their recipient and deadline.
+    /// Hints in flight, with their recipient and deadline.
     pub(super) deliveries: BTreeMap<u64, (u16, Hint, Duration)>,
     pub(super) owed: Vec<Owed>,
     pub(super) rounds: BTreeMap<(u16, u16), u64>,
-    /// The epoch of its ring, and the newest that each member is known to have.
+    /// The epoch of the shard's ring, and the newest that each member is known to have.
     pub(super) epoch: u32,
     pub(super) epochs: BTreeMap<u16, u32>,
-    /// Whether it has heard of a ring in this process.
+    /// Whether the shard has had a ring in this process.
     pub(super) began: bool,
     /// Slots that count for no read, and the data that they must catch up with.
     pub(super) missed: BTreeMap<u16, Missed>,
     /// The last request about retired actors to each peer, by class.
     pub(super) fold_requests: BTreeMap<(u16, u16), u64>,
-    /// The dots of those actors here when a member asked, by member, class and request.
+    /// The shard's dots of retired actors when a member asked for them, by member, class and
+    /// request.
     pub(super) asked_of: BTreeMap<(u16, u16, u64), BTreeMap<u16, Dots>>,
     /// The other members' reports, by slot.
     pub(super) reports: BTreeMap<u16, BTreeMap<u16, Dots>>,
@@ -260,7 +262,7 @@ impl ShardModel {
         (self.actor(), counter)
     }
 
-    /// A lost member answers nothing any more.
+    /// Stops waiting for any answer of a member.
     pub(super) fn lost(&mut self, member: u16) {
         for get in &mut self.gets {
             get.asked.remove(&member);
@@ -275,7 +277,7 @@ impl ShardModel {
         self.deliveries.retain(|_, (to, _, _)| *to != member);
     }
 
-    /// The same for one request.
+    /// Stops waiting for a member's answer to one request.
     pub(super) fn declined(&mut self, member: u16, id: u64) {
         for get in self.gets.iter_mut().filter(|get| get.id == Some(id)) {
             get.asked.remove(&member);
@@ -356,7 +358,8 @@ impl ShardModel {
         at.map(|at| self.now.hints.remove(at)).is_some()
     }
 
-    /// Keeps a hint, unless it is kept already, and drops older ones that its writer had seen. Returns how many.
+    /// Keeps a hint, unless it is kept already, and drops older ones that its writer had seen.
+    /// Returns how many.
     pub(super) fn keep(&mut self, mut hint: Hint) -> usize {
         let of_key = || (0..self.now.hints.len()).filter(|at| self.now.hints[*at].key == hint.key);
         let same = |at: usize| {
@@ -370,7 +373,8 @@ impl ShardModel {
         for at in of_key().rev().take(SUPERSEDED_LOOK) {
             let older = &self.now.hints[at];
             let seen = older.change.dots().into_iter().all(|dot| hint.change.context.has(dot));
-            // Others have their own writes on their own disks.
+            // Only this node's own dots are carried on. Other coordinators have their writes on
+            // their own disks.
             let mut replaced = older.change.dots();
             replaced.retain(|(actor, _)| {
                 actor >> causality::Actor::NONCE_BITS == u64::from(self.member)
@@ -404,8 +408,8 @@ impl ShardModel {
 /// The repairs of finished reads, for each replica that had less.
 pub(super) type Repairs = VecDeque<(u16, Key, Change)>;
 
-/// The repairs that a finished read sends to replicas that had less: each value that they lack and whose bytes some
-/// replica sent, as it was written.
+/// The read repairs of a finished read: for each replica, the original delta of each value that it
+/// lacks and whose bytes some replica sent.
 pub(super) fn repairs(get: &Get, out: &mut Repairs) {
     let joined = get.joined();
     for (member, answer) in &get.answers {
@@ -434,7 +438,7 @@ pub(super) fn needed(level: Level, replica_set: usize) -> usize {
     }
 }
 
-// -- Conversion of the shard's types to those of the reference ---------------------------------------
+// ---- conversion of the shard's types to those of the reference ----
 
 pub(super) fn dots(set: &DotSet) -> Dots {
     let mut all = BTreeSet::new();

@@ -1,11 +1,15 @@
-//! Replica changes: which nodes refuse, which count, and when a copy may be dropped.
+//! Checks replica set changes: which nodes refuse requests, which count, and when a copy may be
+//! dropped.
 //!
-//! From the executable model of moves. A replica is a set of dots, as in the model. The model remembers from which
-//! members a new replica copied; this checks the data that it has: everything that enough replicas of each earlier set
-//! had when they began to refuse requests under that set. So every quorum of theirs is in it, and no other can form.
+//! This follows the executable model of moves, in which a replica is a set of dots. That model
+//! remembers from which members a new replica copied. This module checks the data instead: a new
+//! replica must have everything that enough replicas of each earlier set had when they began to
+//! refuse requests under that set. Then it has every quorum write of those sets, and no further
+//! quorum of theirs can form.
 //!
-//! Invariant: the checks compare the answers and effects of a step with the disks at that moment. Not here: the joining
-//! of copies, which is checked while replica sets stay as they are (`watch`).
+//! Invariant: the checks compare the answers and effects of a step with the disks at that moment.
+//! Not here: the joining of copies, which is checked while replica sets do not change
+//! (`cluster_model`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +40,7 @@ struct Node {
     now: Clocks,
     appended: BTreeMap<Batch, Clocks>,
     durable: Clocks,
-    /// Writes that it accepted, by their sender and request.
+    /// The writes that the node accepted, by sender and request.
     taken: Vec<(u16, u64, BTreeSet<Dot>, StoreReason)>,
 }
 
@@ -82,7 +86,7 @@ impl TransitionModel {
     pub(in crate::shard) fn crashed(&mut self, at: u16) {
         let node = self.nodes.get_mut(&at).expect("one of the cluster's");
         node.now = node.durable.clone();
-        // No node was told that it has the lost data.
+        // The lost data was never acknowledged, so no new replica needs it.
         for (_, fence) in self.fences.iter_mut().filter(|((_, of), _)| *of == at) {
             for (slot, clock) in fence {
                 *clock = clock.meet(&node.durable[slot]);
@@ -159,7 +163,7 @@ impl TransitionModel {
         Ok(())
     }
 
-    /// A node that knows another replica set refuses requests under this one.
+    /// Checks that a node refuses a write that names another replica set than it knows.
     fn hear_frame(
         &mut self,
         at: u16,
@@ -215,8 +219,8 @@ impl TransitionModel {
         Ok(())
     }
 
-    /// Checks that a new replica has everything that enough replicas of each set had when they began to refuse requests
-    /// under it.
+    /// Checks that a new replica has everything that enough replicas of each set had when they
+    /// began to refuse requests under it.
     fn check_settled(&self, at: u16, partition: &Partition, slot: u16, clock: &Dots) -> Checked {
         let Some((_, before)) = partition.settling() else { return Ok(()) };
         for set in before {
@@ -285,7 +289,7 @@ impl TransitionModel {
         }
     }
 
-    /// Checks that the report of a step is true of the disk, too.
+    /// Checks that a reported step also holds for the node's durable state.
     fn check_report(&self, at: u16, report: &Report) -> Checked {
         let node = &self.nodes[&at];
         let partition = &node.ring.as_ref().ok_or("it has no ring")?.partitions[0];
@@ -332,7 +336,8 @@ fn as_slot(number: u16) -> Slot {
     Slot::new(number).expect("a slot")
 }
 
-/// The next step that a partition may take, as its leader would decide, or none before the members are ready.
+/// The next step that a partition may take, as its leader would decide, or none before the members
+/// are ready.
 pub(super) fn next_step(
     seating: &TransitionModel,
     partition: &Partition,
