@@ -12,6 +12,7 @@
 //! Invariant: only its own thread touches a machine; threads exchange events through bounded queues, with room reserved
 //! for completions. Not here: the decisions of the machines (`shard`, `control`).
 
+mod auth;
 mod cluster;
 mod data;
 mod drivers;
@@ -19,7 +20,10 @@ mod listener;
 mod metrics;
 mod network;
 mod node;
-mod shared;
+mod notices;
+mod queues;
+mod requests;
+mod state;
 
 #[cfg(feature = "cli")]
 pub(crate) use crate::control::SECURE;
@@ -54,6 +58,6 @@ pub use crate::storage::{
 #[doc(inline)]
 pub use crate::wire::HintStats;
 #[cfg(feature = "cli")]
-pub(crate) use shared::access::AUDIT_TARGET;
+pub(crate) use auth::access::AUDIT_TARGET;
 
 ringdove_core::released_names!(server);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::control::{Notice, Severity};
 use crate::rt;
-use crate::server::shared::context::NodeContext;
+use crate::server::state::context::NodeContext;
 
 /// The pause between two look-ups.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(3);

@@ -22,12 +22,12 @@ use crate::rt;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::control_mailbox::{
+use crate::server::queues::control_mailbox::{
     ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
 };
-use crate::server::shared::driver_context::Clock;
-use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
+use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
+use crate::server::state::context::NodeContext;
+use crate::server::state::driver_context::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{Answer, Failure, FailureCode, LogStats, ProposedChange, Question, Response};

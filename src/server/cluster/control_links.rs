@@ -19,8 +19,8 @@ use crate::ring::NodeId;
 use crate::rt;
 use crate::security::Stream;
 use crate::server::network::greet;
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::control_mailbox::ReceivedMessage;
+use crate::server::queues::control_mailbox::ReceivedMessage;
+use crate::server::state::context::NodeContext;
 use crate::wire::control::ControlMessage;
 use crate::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use crate::control::Secrecy;
 use crate::rt::UdpSocket;
 use crate::security::{Envelope, NodeSecurity, Opened};
-use crate::server::shared::auth_failures::AuthFailureLog;
-use crate::server::shared::secrets::NodeSecrets;
+use crate::server::auth::auth_failures::AuthFailureLog;
+use crate::server::auth::secrets::NodeSecrets;
 
 /// Larger than any datagram of ours; one that is cut off at this length is invalid.
 const DATAGRAM_BYTES: usize = 2048;

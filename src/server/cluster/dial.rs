@@ -21,8 +21,8 @@ use crate::rt;
 use crate::security::{SecretId, Stream};
 use crate::server::network::greet;
 use crate::server::network::lanes::{lane_count, shards_of_lane};
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::inbox::{Completion, NewLane};
+use crate::server::queues::inbox::{Completion, NewLane};
+use crate::server::state::context::NodeContext;
 use crate::wire::{Greeting, Purpose, Welcome};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::rt;
 use crate::security::has_secret;
-use crate::server::shared::context::NodeContext;
+use crate::server::state::context::NodeContext;
 
 /// The time between two rounds, and before the first.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);

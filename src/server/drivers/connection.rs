@@ -13,10 +13,10 @@ use super::redis_client::RedisClient;
 use crate::resp::{Session, Settings};
 use crate::ring::MemberNumber;
 use crate::security::{DetachedStream, Received, SecretId, Tls, receive, send};
+use crate::server::auth::access::Access;
+use crate::server::auth::secrets::NodeSecrets;
 use crate::server::metrics::metrics::Counters;
-use crate::server::shared::access::Access;
-use crate::server::shared::inbox::{LaneGuard, NewClient, NewLane};
-use crate::server::shared::secrets::NodeSecrets;
+use crate::server::queues::inbox::{LaneGuard, NewClient, NewLane};
 use crate::wire::{self, Content, Frame, WireError};
 
 /// The size of the buffer for reading; frames up to this size are parsed in place.

@@ -26,9 +26,9 @@ use crate::resp::Request;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
-use crate::server::shared::driver_context::DriverContext;
-use crate::server::shared::gathers::Gathers;
-use crate::server::shared::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
+use crate::server::queues::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
+use crate::server::requests::gathers::Gathers;
+use crate::server::state::driver_context::DriverContext;
 use crate::shard::event::{Effect, Event, Now};
 use crate::shard::{Shard, ShardConfig};
 use crate::storage::{Disk, Store};

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use crate::server::shared::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
-use crate::server::shared::inbox::{Completion, Mailbox, frame_of};
+use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
+use crate::server::requests::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
 use crate::wire::{Failure, FailureCode, LogStats, Question, Request, Response};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::server::shared::inbox::Permit;
+use crate::server::queues::inbox::Permit;
 use crate::wire::MetricLabel;
 
 /// Requests of one client that may be under way; with more, the node stops reading from it.

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use crate::server::data::segment_worker::SegmentWorker;
 use crate::server::data::syncer::{SyncMode, Syncer};
-use crate::server::shared::driver_context::DriverContext;
-use crate::server::shared::inbox::Completion;
+use crate::server::queues::inbox::Completion;
+use crate::server::state::driver_context::DriverContext;
 use crate::shard::Shard;
 use crate::shard::event::Event;
 use crate::storage::{Batch, Disk, LogEnd, SegmentJobResult};

@@ -11,7 +11,7 @@ use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::server::network::lanes::{Direction, lane_count};
-use crate::server::shared::inbox::NewLane;
+use crate::server::queues::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::storage::Disk;
 use crate::wire::{Frame, Payload, Traffic};

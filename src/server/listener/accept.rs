@@ -13,11 +13,11 @@ use futures_lite::FutureExt;
 use super::admit::Caller;
 use crate::rt::{self, TcpListener, TcpStream};
 use crate::security::is_wrong_secret;
+use crate::server::auth::access::Access;
 use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::network::fronts::{self, Front};
-use crate::server::shared::access::Access;
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::inbox::Permit;
+use crate::server::queues::inbox::Permit;
+use crate::server::state::context::NodeContext;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -14,13 +14,13 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use crate::rt;
 use crate::security::Stream;
+use crate::server::auth::access::{Access, NEEDS_TLS, NO_TOKEN};
 use crate::server::network::fronts::Front;
 use crate::server::network::greet;
 use crate::server::network::lanes::lane_number;
-use crate::server::shared::access::{Access, NEEDS_TLS, NO_TOKEN};
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::driver_context::wall_ms;
-use crate::server::shared::inbox::{Completion, NewClient, NewLane, Permit};
+use crate::server::queues::inbox::{Completion, NewClient, NewLane, Permit};
+use crate::server::state::context::NodeContext;
+use crate::server::state::driver_context::wall_ms;
 use crate::wire::{Greeting, Hello, Purpose, Refusal, Refused, Welcome};
 
 /// The answers of a front that is closed.

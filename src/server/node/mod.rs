@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 use futures_lite::FutureExt;
 use rand::RngExt;
 
+use super::auth::access::AUDIT_TARGET;
+use super::auth::secrets::NodeSecrets;
 use super::cluster::advertised;
 use super::cluster::control::{ControlLoop, WaitingClients};
 use super::cluster::control_links::ControlLinks;
@@ -34,13 +36,11 @@ use super::listener::accept;
 use super::metrics::metrics::{Counters, Metrics};
 use super::network::listen::listen;
 use super::network::task_connections::TaskConnections;
-use super::shared::access::AUDIT_TARGET;
-use super::shared::context::{Identity, NodeContext, StartupGate};
-use super::shared::control_mailbox::control_channel;
-use super::shared::driver_context::Clock;
-use super::shared::inbox::Completion;
-use super::shared::notices::Notices;
-use super::shared::secrets::NodeSecrets;
+use super::notices::Notices;
+use super::queues::control_mailbox::control_channel;
+use super::queues::inbox::Completion;
+use super::state::context::{Identity, NodeContext, StartupGate};
+use super::state::driver_context::Clock;
 use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
@@ -172,7 +172,7 @@ impl Node {
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
-            http: super::shared::http_state::HttpState::of(&config),
+            http: super::state::http_state::HttpState::of(&config),
             connections: TaskConnections::new(),
             control: control_box,
             clients: Arc::new(AtomicUsize::new(0)),

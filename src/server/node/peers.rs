@@ -11,9 +11,9 @@ use rand::rngs::SysRng;
 
 use crate::control::{ControlConfig, ControlState, Predecessor, RollCall};
 use crate::rt;
+use crate::server::auth::secrets::NodeSecrets;
 use crate::server::cluster::datagrams::Datagrams;
 use crate::server::network::links::Links;
-use crate::server::shared::secrets::NodeSecrets;
 
 /// How often the names of the seeds are looked up, and how long all look-ups may take together.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);

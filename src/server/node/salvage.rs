@@ -14,7 +14,7 @@ use crate::control::{ControlState, Notice, OtherReplicas, Severity};
 use crate::rt;
 use crate::server::data::config::StartError;
 use crate::server::data::data_directory::DataDirectory;
-use crate::server::shared::notices::Notices;
+use crate::server::notices::Notices;
 use crate::shell;
 use crate::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage};
 

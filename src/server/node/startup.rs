@@ -18,7 +18,7 @@ use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
 use crate::server::metrics::descriptors::{log_files, raise_limit};
 use crate::server::metrics::metrics::Counters;
-use crate::server::shared::inbox::{Inbox, Mailbox, inbox};
+use crate::server::queues::inbox::{Inbox, Mailbox, inbox};
 use crate::storage::{DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError};
 
 /// A driver and its shard, before its thread runs.

@@ -9,8 +9,8 @@ use super::startup::PreparedDriver;
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
 use crate::server::metrics::memory;
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::driver_context::{Clock, DriverContext};
+use crate::server::state::context::NodeContext;
+use crate::server::state::driver_context::{Clock, DriverContext};
 use crate::shard::ShardConfig;
 use crate::storage::RestoreFile;
 

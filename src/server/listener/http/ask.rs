@@ -10,10 +10,10 @@ use crate::http::problem::Problem;
 use crate::http::writes;
 use crate::rt;
 use crate::security::TokenError;
-use crate::server::shared::access::{Access, Denied, NEEDS_TLS, audit};
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::driver_context::wall_ms;
-use crate::server::shared::local_client::LocalClient;
+use crate::server::auth::access::{Access, Denied, NEEDS_TLS, audit};
+use crate::server::queues::local_client::LocalClient;
+use crate::server::state::context::NodeContext;
+use crate::server::state::driver_context::wall_ms;
 use crate::wire::{Answer, Question, Request, RequestOutcome, Response, SideEffect};
 
 /// How long after a request's own timeout the front stops waiting for the shard.

@@ -28,10 +28,10 @@ use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
-use crate::server::shared::access::Denied;
-use crate::server::shared::driver_context::wall_ms;
-use crate::server::shared::http_state::Reservation;
-use crate::server::shared::local_client::{LocalClient, PendingReply, Stopped};
+use crate::server::auth::access::Denied;
+use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
+use crate::server::state::driver_context::wall_ms;
+use crate::server::state::http_state::Reservation;
 use crate::wire::{self, MetricLabel, Request, RequestOutcome};
 
 /// The content types of lines of JSON.

@@ -17,7 +17,7 @@ use crate::http::FullResponse;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
 use crate::rt;
-use crate::server::shared::http_state::{BodyBudget, Reservation};
+use crate::server::state::http_state::{BodyBudget, Reservation};
 
 /// How long the body of one request may take.
 const BODY_TIMEOUT: Duration = Duration::from_secs(120);

@@ -16,9 +16,9 @@ use crate::render::paint::Paint;
 use crate::render::status_text;
 use crate::rt;
 use crate::server::metrics::gauges::ShardGauges;
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::inbox::Completion;
-use crate::server::shared::local_client::LocalClient;
+use crate::server::queues::inbox::Completion;
+use crate::server::queues::local_client::LocalClient;
+use crate::server::state::context::NodeContext;
 use crate::wire::gossip::DiskState;
 use crate::wire::{Answer, Question, Status};
 

@@ -16,9 +16,9 @@ use crate::rt;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Metrics;
 use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::inbox::{Mailbox, Permit, ShardStats};
-use crate::server::shared::local_client::LocalClient;
+use crate::server::queues::inbox::{Mailbox, Permit, ShardStats};
+use crate::server::queues::local_client::LocalClient;
+use crate::server::state::context::NodeContext;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::DiskState;
 use crate::wire::{

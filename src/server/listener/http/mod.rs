@@ -24,6 +24,7 @@ mod batch;
 mod body;
 mod health;
 mod keys;
+mod local_dispatch;
 mod metrics;
 mod requests;
 
@@ -41,9 +42,9 @@ use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 use crate::rt::{self, TcpStream};
 use crate::security::Stream;
-use crate::server::shared::access::Access;
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::inbox::Permit;
+use crate::server::auth::access::Access;
+use crate::server::queues::inbox::Permit;
+use crate::server::state::context::NodeContext;
 
 /// The most bytes of a request's first line and headers.
 const HEAD_BYTES: usize = 64 * 1024;

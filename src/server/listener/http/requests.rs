@@ -23,10 +23,10 @@ use crate::http::writes::{self, WriteSummary};
 use crate::http::{FullResponse, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
-use crate::server::shared::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
-use crate::server::shared::context::NodeContext;
-use crate::server::shared::driver_context::wall_ms;
-use crate::server::shared::http_state::Reservation;
+use crate::server::auth::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
+use crate::server::state::context::NodeContext;
+use crate::server::state::driver_context::wall_ms;
+use crate::server::state::http_state::Reservation;
 use crate::wire::{self, Answer, Question};
 
 /// The most bytes of a plan or change of the ring.

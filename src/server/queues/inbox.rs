@@ -14,15 +14,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender};
 
-use super::access::Access;
-use super::gathers::Parts;
 use crate::causality::Actor;
 use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::security::{DetachedStream, Stream};
+use crate::server::auth::access::Access;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::metrics::Counters;
 use crate::server::metrics::timings::Timings;
+use crate::server::requests::gathers::Parts;
 use crate::shard::event::{Gathered, Origin};
 use crate::storage::{Batch, SegmentJobResult};
 use crate::wire::{Frame, HintStats, LogStats, Question, Request, Response};

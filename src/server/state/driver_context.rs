@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Instant, SystemTime};
 
-use super::control_mailbox::ControlMailbox;
-use super::inbox::Mailbox;
-use super::local_client::LocalClient;
-use super::secrets::NodeSecrets;
+use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
 use crate::server::metrics::metrics::Counters;
 use crate::server::network::links::Links;
+use crate::server::queues::control_mailbox::ControlMailbox;
+use crate::server::queues::inbox::Mailbox;
+use crate::server::queues::local_client::LocalClient;
 use crate::shard::event::Now;
 use crate::storage::RestoreFile;
 

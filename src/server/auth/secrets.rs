@@ -17,13 +17,13 @@ use super::auth_failures::AuthFailureLog;
 #[cfg(feature = "http")]
 use super::credential_files::FileGauges;
 use super::credential_files::{CODES, CredentialFiles};
-use super::notices::Notices;
 use super::revocations::{REVOCATIONS_UNDONE, Revocations, Update};
 use crate::control::Notice;
 use crate::ring::Ring;
 use crate::rt;
 use crate::security::{NodeSecurity, SecretId, Stream, Token, TokenError};
 use crate::server::data::config::{NodeConfig, StartError};
+use crate::server::notices::Notices;
 
 /// The interval at which the files are read.
 const READ_INTERVAL: Duration = Duration::from_secs(2);

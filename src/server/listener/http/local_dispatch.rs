@@ -2,10 +2,10 @@
 //!
 //! Not here: the requests under way, and their replies (`desk`).
 
-use super::context::NodeContext;
-use super::inbox::Completion;
-use super::local_client::{LOCAL_CONNECTION, LocalClient, PendingReply, Stopped};
-use super::validation::{Destination, validate};
+use crate::server::queues::inbox::Completion;
+use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, PendingReply, Stopped};
+use crate::server::requests::validation::{Destination, validate};
+use crate::server::state::context::NodeContext;
 use crate::shard::event::Origin;
 #[cfg(feature = "http")]
 use crate::wire::Question;

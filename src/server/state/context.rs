@@ -9,16 +9,16 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::control_mailbox::ControlMailbox;
-use super::inbox::Mailbox;
-use super::local_client::LocalClient;
-use super::notices::Notices;
-use super::secrets::NodeSecrets;
 use crate::ring::{NodeId, Ring};
 use crate::rt;
+use crate::server::auth::secrets::NodeSecrets;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
 use crate::server::network::task_connections::TaskConnections;
+use crate::server::notices::Notices;
+use crate::server::queues::control_mailbox::ControlMailbox;
+use crate::server::queues::inbox::Mailbox;
+use crate::server::queues::local_client::LocalClient;
 use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 
 /// The state that all parts of one node share.

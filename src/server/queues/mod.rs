@@ -1,0 +1,13 @@
+//! The queues between the threads and tasks of a node.
+//!
+//! - `inbox` leads to the driver of a shard.
+//! - `control_mailbox` leads to the control thread.
+//! - `local_client` carries replies back to tasks that sent a request from inside the node.
+
+pub(super) mod control_mailbox;
+pub(super) mod inbox;
+#[cfg_attr(
+    not(feature = "http"),
+    allow(dead_code, reason = "only the HTTP front asks from inside the node")
+)]
+pub(super) mod local_client;

@@ -1,0 +1,10 @@
+//! The state that the threads and tasks of one node share.
+//!
+//! - `context` has the node's identity, and the queues to its drivers and its control thread.
+//! - `driver_context` has the handles that one driver needs, and the node's clock.
+//! - `http_state` has the memory budget and the timings of the HTTP front.
+
+pub(super) mod context;
+pub(super) mod driver_context;
+#[cfg(feature = "http")]
+pub(super) mod http_state;
