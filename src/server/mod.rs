@@ -12,6 +12,7 @@
 //! Invariant: only its own thread touches a machine; threads exchange events through bounded queues, with room reserved
 //! for completions. Not here: the decisions of the machines (`shard`, `control`).
 
+mod actor_gc;
 mod auth;
 mod cluster;
 mod data;

@@ -19,6 +19,7 @@ use super::secret_probes::SecretProbes;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::ring::{MemberNumber, View};
 use crate::rt;
+use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
@@ -331,11 +332,7 @@ impl ControlLoop {
                 events.extend(waited_for.map(|member| Event::Lane(member, false)));
                 self.dialler.keep(&self.context, routes);
             }
-            Effect::Refuse(actors) => {
-                for driver in self.context.drivers.iter() {
-                    driver.complete(Completion::FenceActors(actors.clone()));
-                }
-            }
+            Effect::Refuse(actors) => fence_on_all_shards(&self.context.drivers, &actors),
             Effect::Answer(waits, outcome) => {
                 let Some(origin) = self.waiting.origins.remove(&waits) else { return };
                 self.reply(

@@ -21,7 +21,6 @@ use mio::{Events, Poll, Token, Waker};
 use super::connection::{BUFFER_BYTES, Connection};
 use super::log_appender::LogAppender;
 use super::sockets::Sockets;
-use crate::causality::Actor;
 use crate::resp::Request;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
@@ -236,13 +235,6 @@ impl<D: Disk> Driver<D> {
             self.log.log_space_change(&self.shard, self.now.elapsed);
         }
         self.log.request_urgent_fsync(&self.shard);
-    }
-
-    /// Tells the node's other shards that this one retired its actor ID.
-    pub(in crate::server) fn broadcast_retirement(&mut self, old: Actor, new: Actor) {
-        let drivers = 0..self.context.drivers.len() as u16;
-        let others = drivers.filter(|driver| *driver != self.context.number);
-        self.outbox.extend(others.map(|driver| (driver, Completion::ActorRetired(old, new))));
     }
 
     fn drain_inbox(&mut self) {

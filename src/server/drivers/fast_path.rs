@@ -10,6 +10,7 @@ use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
 use crate::ring::MemberNumber;
+use crate::server::actor_gc::retirement_notices;
 use crate::server::network::lanes::Direction;
 use crate::server::queues::local_client::LOCAL_CONNECTION;
 use crate::server::requests::gathers::GATHER_CONNECTION;
@@ -174,7 +175,9 @@ impl<D: Disk> Driver<D> {
             Effect::Refused(said) => {
                 self.context.control.retirement_votes(self.context.number, said)
             }
-            Effect::Retired(old, new) => self.broadcast_retirement(old, new),
+            Effect::Retired(old, new) => {
+                self.outbox.extend(retirement_notices(&self.context, old, new))
+            }
         }
     }
 }

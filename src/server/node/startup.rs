@@ -11,6 +11,7 @@ use rand::rngs::SysRng;
 use super::peers::Peers;
 use super::salvage::{REPLICA_WAIT, SalvageDecision, await_replicas, salvage_shard};
 use crate::control::{ControlState, Predecessor, RollCall};
+use crate::server::actor_gc::fence_retired_actors;
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::data::data_directory::{DataDirectory, LastState};
 use crate::server::data::options::NodeOptions;
@@ -50,7 +51,7 @@ impl Startup<'_> {
         let mut prepared = self.open_shards()?;
         if self.state.is_freshly_detached() {
             self.state.name_detached(self.peers.config)?;
-            refuse_retired(self.state, &mut prepared)?;
+            fence_retired_actors(self.state, prepared.iter_mut().map(|one| &mut one.store))?;
         }
         let advertise = self.peers.config.advertise;
         let predecessor = self.handle_lost_data(restore_file.as_ref(), &mut prepared)?;
@@ -255,21 +256,6 @@ fn give_up_id(
 fn save(directory: &DataDirectory, state: &ControlState) -> Result<(), StartError> {
     let saved = directory.save_control(state);
     saved.map_err(|why| StartError::Notes { dir: directory.path().to_owned(), why })
-}
-
-/// Has the logs of a detached backup refuse the actors that were retired while it was made. A shard that first heard of
-/// them from the ring would empty its slots, to copy them from replicas that this cluster does not have.
-fn refuse_retired(state: &ControlState, prepared: &mut [PreparedDriver]) -> Result<(), StartError> {
-    let retired = state.ring.as_ref().map_or(&[][..], |ring| ring.dead.actors());
-    for (shard, PreparedDriver { store, .. }) in (0..).zip(prepared) {
-        for actor in retired {
-            if !store.retired().contains(*actor) && !store.refuses(*actor) {
-                store.stage_refused(*actor);
-            }
-        }
-        store.make_durable().map_err(|why| StartError::Store { shard, why })?;
-    }
-    Ok(())
 }
 
 /// Records that synced data are missing, before the restore-detection file says that the directory is complete.
