@@ -1,12 +1,13 @@
 //! A shopping cart that two tills change at once, on two sides of a broken network.
 //!
-//! Three nodes in one process, with real sockets and disks. The link between them is cut, both sides go on selling, the
-//! link is repaired, and the cart shows both changes instead of losing one. The program merges them as a cart should be
-//! merged, and tells the store which changes the merge had seen.
+//! Three nodes in one process, with real sockets and disks. The link between them is cut, both
+//! sides go on selling, the link is repaired, and the cart shows both changes instead of losing
+//! one. The program merges them as a cart should be merged, and tells the store which changes the
+//! merge had seen.
 //!
-//! The nodes need a moment to reconnect after the repair, and until then a request at level `all` is refused. So the
-//! tills do what any client should: they retry as long as the error says that this does no harm, and a write keeps the
-//! operation ID of its first attempt.
+//! The nodes need a moment to reconnect after the repair, and until then a request at level `all`
+//! is refused. So the tills do what any client should: they retry as long as the error says that
+//! this does no harm, and a write keeps the operation ID of its first attempt.
 //!
 //! `cargo run --example cart`
 
@@ -35,7 +36,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Nodes with the same seed list found a cluster together.
+/// Starts three nodes with the same seed list, so that they form a cluster together.
 fn start_three(data: &Path, links: &Links) -> Result<Vec<Node>> {
     let addrs = free_addresses()?;
     let seeds: Vec<String> = addrs.iter().map(SocketAddr::to_string).collect();
@@ -79,7 +80,8 @@ async fn sell(addrs: &[SocketAddr], links: &Links) -> Result<()> {
         println!("  {dot}  {text:12}  written by {writer}");
     }
 
-    // A cart is a set: the merge has every item of both sides. The context says that it saw both values.
+    // A cart is a set: the merge has every item of both sides. The context says that it saw both
+    // values.
     let merged = union(&conflict);
     written(till_1.put(&cart, merged).context(conflict.context).level(Level::All)).await?;
     println!("resolved: {}", contents(&read(till_2.get(&cart).level(Level::All)).await?));
@@ -91,8 +93,9 @@ async fn read(request: GetRequest<'_>) -> Result<GetResponse> {
     patiently(async |_| request.clone().await).await
 }
 
-/// Writes. Every attempt has the operation ID of the first, so that the write never appears twice. Later ones are
-/// marked as retries: then the node first looks for the result of an earlier one.
+/// Writes, with retries. Every attempt has the operation ID of the first, so that the write never
+/// appears twice. Later attempts are marked as retries, so that the node first looks for the result
+/// of an earlier one.
 async fn written(request: PutRequest<'_>) -> Result<PutResponse> {
     patiently(async |first| match first {
         true => request.clone().await,
@@ -101,7 +104,7 @@ async fn written(request: PutRequest<'_>) -> Result<PutResponse> {
     .await
 }
 
-/// Retries after errors that the client calls harmless to retry, for at most half a minute.
+/// Retries after errors that the client reports as safe to retry, for at most half a minute.
 async fn patiently<T>(
     mut ask: impl AsyncFnMut(bool) -> std::result::Result<T, ClientError>,
 ) -> Result<T> {

@@ -1,14 +1,16 @@
-//! Measures the cost of an operation: throughput, latency, system calls and hand-offs between threads.
+//! Measures the cost of an operation: throughput, latency, system calls and hand-offs between
+//! threads.
 //!
 //! ```text
 //! cargo run --profile dist --example cost [-- --seconds 1 --runs 3 --bytes 100 --beside 'COMMAND']
 //! ```
 //!
-//! Three nodes in this process on loopback, N = 3, W = R = quorum, all requests to one of them. One thread keeps
-//! `conns` connections busy: each writes `pipe` requests at once, awaits all replies, and writes the next. Every row is
-//! measured once a round, and the median round is printed. `--beside` runs a command before each round, such as a
-//! benchmark of a store with the same message pattern and nothing behind it, so that both are measured in turns in the
-//! same minutes. Counts and server time are those of all three nodes together, per operation.
+//! Three nodes in this process on loopback, N = 3, W = R = quorum, all requests to one of them. One
+//! thread keeps `conns` connections busy: each writes `pipe` requests at once, awaits all replies,
+//! and writes the next. Every row of the table is measured once per round, and the median round is
+//! printed. `--beside` runs a command before each round, such as a benchmark of a store with the
+//! same message pattern and no storage, so that both are measured alternately under the same
+//! conditions. Counts and server CPU time are those of all three nodes together, per operation.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -47,7 +49,7 @@ fn main() -> Done<()> {
     let mut rows: Vec<(Cell, &Cluster, Vec<Run>)> = Vec::new();
     for cluster in &clusters {
         for write in [true, false] {
-            // Reads wait for no sync, so one mode is enough.
+            // Reads wait for no fsync, so one mode is enough.
             if !write && cluster.sync == "always" {
                 continue;
             }
@@ -268,7 +270,7 @@ impl Cell {
     }
 }
 
-/// Makes requests.
+/// The generator of requests.
 struct Load {
     cell: Cell,
     value: Bytes,
@@ -308,7 +310,8 @@ impl Load {
     }
 }
 
-/// A client's connection, written by hand, because the load must cost little beside the nodes.
+/// A minimal client connection. The library is not used, because the load must cost little CPU time
+/// compared with the nodes.
 struct Connection {
     socket: mio::net::TcpStream,
     out: Vec<u8>,
@@ -372,9 +375,9 @@ impl Connection {
     }
 }
 
-/// Processor time of all threads of this process except the calling one, which makes the load.
+/// The CPU time of all threads of this process except the calling one, which generates the load.
 fn server_time() -> Done<Duration> {
-    // In the kernel's ticks, 100 a second on every Linux that matters here.
+    // The kernel reports times in ticks, 100 per second on common Linux systems.
     const TICK: Duration = Duration::from_millis(10);
     let mut times = BTreeMap::new();
     for task in std::fs::read_dir("/proc/self/task")? {
@@ -382,7 +385,8 @@ fn server_time() -> Done<Duration> {
         let Ok(stat) = std::fs::read_to_string(format!("/proc/self/task/{name}/stat")) else {
             continue; // It has ended.
         };
-        // After the name in parentheses: field 14 and 15 are user and system time.
+        // Fields 14 and 15 are user and system time. Counting starts after the name in parentheses,
+        // which may contain blanks.
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ticks: u32 = fields.skip(11).take(2).map(|field| field.parse().unwrap_or(0)).sum();
         times.insert(name, ticks);

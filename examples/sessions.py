@@ -1,4 +1,4 @@
-"""Sessions of a web site, with the usual client for Redis: `pip install redis`.
+"""Sessions of a web site, with the standard Redis client: `pip install redis`.
 
 python3 examples/sessions.py [redis://127.0.0.1:7400]
 """
@@ -9,7 +9,7 @@ import sys
 
 import redis
 
-LIFETIME_SECONDS = 1800
+TTL_SECONDS = 1800
 
 
 class Sessions:
@@ -21,12 +21,12 @@ class Sessions:
     def begin(self, user: str) -> str:
         """Begins a session, and returns its name for the cookie."""
         name = secrets.token_urlsafe(16)
-        self.store.set(f"session:{name}", json.dumps({"user": user}), ex=LIFETIME_SECONDS)
+        self.store.set(f"session:{name}", json.dumps({"user": user}), ex=TTL_SECONDS)
         return name
 
     def user(self, name: str) -> str | None:
-        """The user of a session, which lives for another half hour now."""
-        session = self.store.getex(f"session:{name}", ex=LIFETIME_SECONDS)
+        """The user of a session. Reading it renews its TTL of half an hour."""
+        session = self.store.getex(f"session:{name}", ex=TTL_SECONDS)
         return json.loads(session)["user"] if session else None
 
     def end(self, name: str) -> None:

@@ -1,7 +1,7 @@
 //! Golden tests: the output that users see, as files under `tests/golden/cli`.
 //!
-//! `RINGDOVE_GOLDEN=write cargo test golden` writes them anew; read the difference before you
-//! commit it.
+//! `RINGDOVE_GOLDEN=write cargo test golden` regenerates the files; read the diff before you commit
+//! it.
 
 mod histories;
 

@@ -1,5 +1,5 @@
-//! Advised commands run as they are printed: in a real shell, for any key, and with the connection of the command that
-//! advised them.
+//! Suggested commands run as they are printed: in a real shell, for any key, and with the
+//! connection flags of the command that suggested them.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,8 @@ use data_encoding::BASE64;
 
 use super::process::{Ended, Peer, directory, ringdove, run};
 
-/// Runs a line in `sh`, in this directory and without any variable that would tell it where the node is.
+/// Runs a line in `sh`, in this directory and without any variable that would tell it where the
+/// node is.
 pub fn in_shell(line: &str, dir: &Path, variables: &[(&str, &str)]) -> Ended {
     let binary = Path::new(env!("CARGO_BIN_EXE_ringdove")).parent().expect("its directory");
     let path = format!("{}:{}", binary.display(), std::env::var("PATH").expect("a PATH"));
@@ -18,7 +19,7 @@ pub fn in_shell(line: &str, dir: &Path, variables: &[(&str, &str)]) -> Ended {
     Ended::of(shell.envs(variables.iter().copied()).output().expect("a shell"))
 }
 
-/// The rest of the last line of the output that has this command, from the command on.
+/// Finds the last line of the output that has this command, and returns it from the command on.
 fn advised(ended: &Ended, command: &str) -> String {
     let all = format!("{}{}", ended.out, ended.err);
     let found = all.lines().rev().find_map(|line| line.find(command).map(|at| &line[at..]));
@@ -123,7 +124,8 @@ fn commands_that_convert_a_file_make_one_that_loads() {
     }
 }
 
-/// The commands between backticks in the messages of all source files under a path, each with its file.
+/// The commands between backticks in the messages of all source files under a path, each with its
+/// file.
 fn commands_in_messages(path: &Path) -> Vec<(String, String)> {
     // Help texts, in `args`, mention commands by their names alone.
     if ["tests", "tests.rs", "args", "docs"].iter().any(|name| path.ends_with(name)) {
@@ -148,7 +150,8 @@ fn every_command_in_a_message_has_the_arguments_that_it_needs() {
     let commands = commands_in_messages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     assert!(commands.len() > 40, "{commands:?}");
     let is_refused = |(command, _): &(String, String)| {
-        // Eight digits are valid as a name, a path, a number and the number of a token.
+        // Placeholders become eight digits, which are valid as a name, a path, a number and the
+        // number of a token.
         let is_placeholder =
             |word: &str| word.contains('{') || word.starts_with(char::is_uppercase);
         let words =

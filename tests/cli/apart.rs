@@ -1,10 +1,11 @@
-//! Nodes that ran alone and then get common seeds: separate clusters never look like one, and they can be joined.
+//! Nodes that ran alone and then get common seeds. Separate clusters must never look like one, and
+//! it must be possible to merge them.
 
 use std::path::Path;
 
 use super::process::{Ended, Peer, directory, run};
 
-/// A node at an address that was in use before.
+/// Starts a node again at an address that it used before.
 fn again(data: &Path, addr: &str, name: &str, seeds: &str) -> Peer {
     let data = data.to_str().expect("a path in UTF-8");
     let common = ["start", "--listen", addr, "--data", data, "--name", name, "--seeds", seeds];
@@ -42,7 +43,7 @@ fn clusters_of_one_are_told_apart_and_joined_with_all_their_data() {
     let advice = advice.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(advice.contains("move its data directory away, start it again"), "{advice}");
 
-    // As it advises.
+    // Follow the advice of `doctor`.
     let old = data("old");
     let old = old.to_str().expect("a path in UTF-8");
     let refused = second.run(&["import", data("n2").to_str().expect("UTF-8")]).with(1);
@@ -52,7 +53,7 @@ fn clusters_of_one_are_told_apart_and_joined_with_all_their_data() {
     let second = again(&data("n2"), &addrs[1], "n2", &seeds);
     wait("60s").with(0);
     for _ in 0..2 {
-        // Once more does no harm.
+        // A repeated import duplicates nothing.
         let told = second.run(&["import", old]).with(0).out;
         assert!(told.starts_with("2 values imported from "), "{told}");
     }

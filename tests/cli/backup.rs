@@ -1,4 +1,4 @@
-//! `backup`, `verify` and `restore` as people type them.
+//! `backup`, `verify` and `restore`, run as users run them.
 
 use std::fs;
 use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
@@ -27,7 +27,7 @@ fn a_backup_of_a_running_node_is_checked_and_restored() {
     let again = run(&["backup", &backup, "--data", &data, "-o", "json"]).with(2).error();
     assert_eq!(again["message"], format!("{backup} is not empty"));
     assert_eq!(again["state"], "no backup was made");
-    // Moved away under the node, its directory would be lost to it.
+    // The advice must not be to move away a directory that a running node uses.
     for args in [["restore", &backup, "--data", &data], ["backup", &data, "--data", &data]] {
         let told = run(&args).with(2).err;
         assert!(told.contains("stop the node first"), "{told}");
@@ -48,7 +48,7 @@ fn a_backup_of_a_running_node_is_checked_and_restored() {
     assert_eq!(peer.run(&["get", "greeting"]).with(0).out, "hello");
 }
 
-/// Gives the note of a data directory another format, as a later release would.
+/// Changes the format number in a note of a data directory, as a later release would.
 fn from_the_future(note: &Path) {
     let mut bytes = fs::read(note).expect("a note");
     let format = bytes.windows(6).position(|part| part == b"format").expect("a field") + 6;
@@ -150,7 +150,7 @@ fn a_backup_is_detached_or_imported_with_its_siblings_and_ttls() {
     let told = target.run(&["import", &backup, "--skip-existing", "-o", "json"]).with(0).json();
     let counts = ["imported", "written", "skipped", "expired"].map(|count| told[count].as_u64());
     assert_eq!(counts, [2, 1, 1, 1].map(Some), "{told}");
-    // A deleted key comes back, and nothing is doubled.
+    // A deleted key comes back, and nothing is duplicated.
     for _ in 0..2 {
         target.run(&["delete", "session"]).with(0);
         target.run(&["import", &backup]).with(0);
@@ -178,7 +178,8 @@ fn a_backup_fills_an_empty_directory_that_it_cannot_replace() {
     }
     fs::write(path("crashed/backup.unfinished/lock"), "").expect("written");
     symlink("linked", path("link")).expect("new");
-    // Root may write anywhere, so another user runs a link to the binary, which it may not reach in its place.
+    // Root may write anywhere, so the command runs as another user. That user may be unable to
+    // reach the build directory, and so runs a link to the binary.
     let user = rustix::process::geteuid().is_root().then_some(65534);
     let binary = env!("CARGO_BIN_EXE_ringdove");
     fs::hard_link(binary, path("ringdove"))
@@ -236,7 +237,7 @@ fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
     }
     let bob = start("bob", &["--seeds", &ann.addr]);
     bob.run(&["apply", "leave", "ann"]).with(0);
-    // The doctor of the other member names them, too.
+    // `doctor` on the other member names the corrupt values, too.
     let commands = eventually(|| {
         let told = bob.run(&["doctor"]).out;
         let commands = told.split('`').filter(|part| part.starts_with("ringdove delete"));

@@ -1,4 +1,4 @@
-//! `bench` on real nodes: counts that must hold, and no times.
+//! `bench` on real nodes. The tests check counts, never timings.
 
 use serde_json::Value;
 
@@ -9,7 +9,8 @@ fn number(measured: &Value, field: &str) -> u64 {
     measured[field].as_u64().unwrap_or_else(|| panic!("{field}: {measured}"))
 }
 
-/// Every due request has one end, and everything answered is in a histogram.
+/// Checks that every due request has exactly one outcome, and that every answered one is in a
+/// histogram.
 fn check_counts(measured: &Value) {
     let [operations, unknown, failed] =
         ["operations", "unknown", "failed"].map(|field| number(measured, field));
@@ -59,7 +60,7 @@ fn only_requests_under_way_are_lost_with_a_node() {
     let args = ["bench", "--connections", "4", "--in-flight", "2", "--seconds", "3"];
     let args = [&args[..], &["--keys", "50", "-o", "json", "--endpoint", &endpoint]].concat();
     let bench = ringdove(&args).spawn().expect("it runs");
-    // It is well under way once another node lists a key that it wrote.
+    // The benchmark is running once another node lists a key that it wrote.
     while three.at(1).run(&["keys", "-b", "bench"]).with(0).out.is_empty() {}
     three.peers[2] = None;
     let ended = Ended::of(bench.wait_with_output().expect("it ends"));

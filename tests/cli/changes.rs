@@ -1,4 +1,5 @@
-//! Ring changes with an unknown outcome, and one that removes the asked node from the cluster.
+//! Ring changes with an unknown outcome, and a change that removes the node which was asked to make
+//! it.
 
 use ringdove::wire::{Answer, Message, Question};
 
@@ -23,7 +24,7 @@ fn a_change_that_nobody_answers_is_told_as_unknown_and_sent_once() {
         else {
             panic!("a change, not {request:?}")
         };
-        // The node's end of the connection is closed now.
+        // The mock node's end of the connection has been dropped, without an answer.
         let told = Ended::of(asked.wait_with_output().expect("it ends")).with(5);
         for part in [
             "error: the outcome of the ring change is unknown: ",
@@ -68,7 +69,7 @@ fn what_is_applied_is_what_was_planned() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     peer.run(&["put", "k", "value"]).with(0);
-    // A node that does not run yet cannot be applied: the steps are named.
+    // `apply` cannot name a node that does not run yet, so the plan lists the steps instead.
     let steps = "To apply, copying data only once:\n  ringdove apply joins manual\n  start the new node with \
                  --zone attic and a member's address as its seed\n  ringdove apply replace ann NEW\n  \
                  ringdove apply joins automatic\n";

@@ -1,4 +1,4 @@
-//! A node that may open few files refuses clients, and not writes.
+//! A node with a low limit on open files refuses new clients, so that its writes do not fail.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,5 +1,5 @@
-//! Files as people save them: spreadsheets, editors on Windows, other encodings; unreadable ones are reported before
-//! anything is written.
+//! Files as users save them: from spreadsheets, from editors on Windows, and in other encodings.
+//! Unreadable ones are reported before anything is written.
 
 use std::io::Write;
 use std::path::Path;
@@ -67,7 +67,7 @@ fn lines_are_read_as_people_save_them() {
         assert_eq!(told.err, "", "{name}");
         assert_eq!(peer.run(&["get", "user/1", "-b", name]).with(0).out, first, "{name}");
         assert_eq!(peer.run(&["get", "user/2", "-b", name]).with(0).out, "José", "{name}");
-        // The same through a pipe.
+        // The same bytes must also load through a pipe.
         let put = [&["put", "--lines", "-", "-b", "pipe"], more].concat();
         peer.fed(&put, &bytes).with(0);
         assert_eq!(peer.run(&["get", "user/1", "-b", "pipe"]).with(0).out, first, "{name}");
@@ -160,7 +160,7 @@ fn what_is_read_as_json_can_be_written_again() {
         text.lines().map(line).collect()
     };
     assert_eq!(values(&again.out), values(&read.out));
-    // Without -b each goes into its original bucket.
+    // Without -b each key goes into its original bucket.
     peer.run(&["delete", "poem", "-b", "copy"]).with(0);
     peer.fed(&["put", "--lines", "-"], again.out.as_bytes()).with(0);
     assert_eq!(peer.run(&["get", "poem", "-b", "copy"]).with(0).out, "two\nlines");

@@ -1,4 +1,4 @@
-//! Commands that are interrupted, or whose output is not read on.
+//! Commands that are interrupted, or whose output is closed by its reader.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
@@ -47,7 +47,7 @@ fn reading_ends_when_nobody_reads_on() {
     out.read_line(&mut line).expect("a line");
     assert!(line.starts_with("k\tvvv"), "{line}");
     drop(out);
-    // It ends by itself: the pipe that it reads from breaks.
+    // The command exits by itself, which breaks the pipe that it reads from.
     while keys.write_all(b"k\n").is_ok() {
         std::thread::yield_now();
     }
@@ -63,7 +63,8 @@ fn a_second_interrupt_ends_a_stop_that_waits() {
     for other in others {
         other.as_ref().expect("it runs").freeze();
     }
-    // A write that can have no answer keeps the node from stopping. It is under way once its first replica has it.
+    // A write that cannot be answered keeps the node from stopping. It is in flight once its first
+    // replica has it.
     let wait = ["-w", "all", "--timeout", "1m", "--endpoint", &first.addr];
     let put = ringdove(&[&["put", "k", "v"], &wait[..]].concat()).spawn();
     let mut put = put.expect("it runs");

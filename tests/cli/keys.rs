@@ -121,7 +121,8 @@ fn an_export_keeps_all_values_and_an_import_doubles_none() {
     from.run(&["import", data.to_str().expect("UTF-8"), "--skip-existing"]).with(2);
 }
 
-/// The list has a value that only one replica has. A quorum answers without it, and the next replica with it.
+/// The list counts a value that only one replica has. A quorum read misses it, so the export must
+/// ask one more replica.
 #[test]
 fn an_export_has_each_listed_value_that_a_replica_has() {
     let port = Port::open();
@@ -213,7 +214,7 @@ fn a_list_without_a_quorum_names_the_members_that_are_missing() {
         told.err
     );
     peers[0].run(&["export", "-r", "one"]).with(5);
-    // Released scripts list conflicts while members are down.
+    // Existing scripts rely on `siblings list` succeeding while members are down.
     let told = peers[0].run(&["siblings", "list"]).with(0);
     assert!(told.out.contains("No answer from n1 and n2"), "{}", told.out);
     let told = peers[0].run(&["siblings", "list", "-o", "json"]).with(0);

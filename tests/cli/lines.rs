@@ -1,4 +1,5 @@
-//! `put --lines` and `get --lines`: one takes the other's output, and the last line of a key wins.
+//! `put --lines` and `get --lines`: `put` accepts the output of `get`, and the last line of a key
+//! wins.
 
 use ringdove::wire::{Failure, FailureCode, Message};
 
@@ -16,7 +17,7 @@ fn the_last_of_the_lines_that_write_one_key_wins() {
     let put = ringdove(&["put", "--lines", file, "--endpoint", &port.addr()]).spawn();
     let put = put.expect("it runs");
     let mut node = port.accept();
-    // An overloaded node is sent the line again, and no later line overtakes it.
+    // The line is retried at an overloaded node, and no later line with its key overtakes it.
     let busy = Message::Failure(Failure::new(FailureCode::Overloaded, "later"));
     let mut values = Vec::new();
     for reply in [busy].into_iter().chain(vec![written(); 9]) {
@@ -42,7 +43,7 @@ fn a_load_says_at_once_that_the_disk_is_full_and_where_to_go_on() {
     };
     let full = || Message::Failure(Failure::new(FailureCode::DiskFull, "no room"));
 
-    // With space in time the load goes on, and the command has said why it waited.
+    // If space is freed in time the load continues, and the command has said why it waited.
     let put = load(&["--timeout", "1m"]);
     let mut node = port.accept();
     for reply in [full(), full(), written(), written(), written(), written()] {
@@ -53,7 +54,7 @@ fn a_load_says_at_once_that_the_disk_is_full_and_where_to_go_on() {
     assert_eq!(ended.err.matches("the node refuses writes because its disk is full").count(), 1);
     assert!(ended.out.starts_with("4 lines: 4 written, 0 unknown, 0 failed"), "{}", ended.out);
 
-    // Without it, no further line is tried.
+    // If no space is freed, no further line is tried.
     let put = load(&["--timeout", "200ms", "-o", "json"]);
     let mut node = port.accept();
     let request = node.request();

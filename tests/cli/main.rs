@@ -1,6 +1,7 @@
-//! The command as people and scripts use it: the real binary, real sockets, real exit codes.
+//! The command as users and scripts run it: the real binary, real sockets, real exit codes.
 //!
-//! Waits are for conditions, within a bound; every process started here is ended here.
+//! Every wait is for a condition, with a timeout, and every process that a test starts is ended by
+//! that test.
 
 mod advice;
 mod apart;
@@ -80,7 +81,8 @@ fn a_value_comes_back_as_it_was_and_outlives_its_node() {
     assert!(told.err.contains("notes.txt is not a segment"), "{}", told.err);
 }
 
-/// Commands in an answer are meant for the node that gave it, which may not be the default endpoint.
+/// Suggested commands must go to the node that gave the answer, which may not be the default
+/// endpoint.
 #[test]
 fn who_named_a_node_is_told_how_to_ask_it_again() {
     let dir = directory();
@@ -195,7 +197,8 @@ fn the_cluster_is_shown_in_the_promised_shapes() {
     let bench = ["bench", "--seconds", "0.3", "--connections", "2", "--in-flight", "4"];
     let bench = peer.run(&[&bench[..], &["--keys", "50", "-o", "json"]].concat()).with(0).json();
     assert_eq!(bench["failed"], 0);
-    // Eight requests wait all the time, so their waits add up to about eight times the time.
+    // Eight requests are always in flight, so their latencies add up to about eight times the
+    // duration.
     let waited = |side: &str| {
         let number = |name: &str| bench[side][name].as_f64().expect("a number");
         number("count") * number("mean_us") / 1e6
@@ -215,7 +218,7 @@ fn the_ring_is_changed_and_what_is_refused_changes_nothing() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     let epoch = || peer.run(&["ring", "-o", "json"]).with(0).json()["epoch"].clone();
-    // It leads once it has been there for a second.
+    // The node becomes the leader once it has been up for a second.
     let well = |_| peer.run(&["doctor", "--check"]).with(0).out.contains("Nothing is stuck");
     assert!((0..1000).any(well));
     let plan = peer.run(&["plan", "weight", "ann", "2", "-o", "json"]).with(0).json();
@@ -386,7 +389,7 @@ fn a_node_starts_from_a_file_and_flags_go_before_it() {
     let peer = Peer::serving(&["start", "--config", path, "--zone", "attic"]);
     let ann = &peer.run(&["members", "-o", "json"]).with(0).json()[0];
     assert_eq!((&ann["name"], &ann["zone"]), (&"ann".into(), &"attic".into()));
-    // A node names its files before it reads them: this one finds the directory in use.
+    // A node names its files before it reads them, so it does even if the directory is in use.
     let second = run(&["start", "--config", path]).with(1);
     let reads = format!(
         "settings from {path}\ndata in {} (existing data, loading now), synced every 100 ms\n",
@@ -398,7 +401,7 @@ fn a_node_starts_from_a_file_and_flags_go_before_it() {
     assert!(refused.err.contains("the request had no effect"), "{}", refused.err);
     assert_eq!(peer.stop(), 0);
 
-    // It listens on all addresses, so it must be told which one others can reach.
+    // The node listens on all addresses, so it needs to be told which one others can reach.
     let port = free_addr().port();
     let (everywhere, here) = (format!("0.0.0.0:{port}"), format!("127.0.0.1:{port}"));
     let start = ["start", "--config", path, "--listen", &everywhere];
@@ -476,7 +479,7 @@ fn help_teaches_by_example() {
 
 #[test]
 fn the_demo_makes_a_conflict_and_explains_it() {
-    // Three of four hold the cart: some on either side.
+    // Three of the four nodes are replicas of the cart, so each side has at least one.
     let script = "\
 # a cart on both sides of a split
 put cart tea -w all

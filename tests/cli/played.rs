@@ -1,4 +1,5 @@
-//! A node that a test plays: it accepts the command, reads its requests, and answers as the test says.
+//! A mock node: it accepts the command's connection, reads its requests, and answers as the test
+//! says.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +10,7 @@ use ringdove::wire::{self, Frame, Greeting, Message, Outcome, PutReply, Welcome}
 
 use super::process::PATIENCE;
 
-/// Where a command can connect to.
+/// A listening port that a command can connect to.
 pub struct Port(TcpListener);
 
 impl Port {
@@ -21,7 +22,7 @@ impl Port {
         self.0.local_addr().expect("bound").to_string()
     }
 
-    /// Accepts the next command.
+    /// Accepts the connection of the next command.
     pub fn accept(&self) -> Played {
         let (stream, _) = self.0.accept().expect("a command dials");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
@@ -42,14 +43,14 @@ impl Port {
         played
     }
 
-    /// Whether no client dialled.
+    /// Whether no client has connected.
     pub fn is_untouched(&self) -> bool {
         self.0.set_nonblocking(true).expect("a socket");
         self.0.accept().is_err()
     }
 }
 
-/// The answer to a write that is on the one disk that was asked for.
+/// The answer to a successful write with one of one required acknowledgements.
 pub fn written() -> Message {
     Message::PutReply(PutReply {
         outcome: Outcome::Ok,
@@ -62,7 +63,7 @@ pub fn written() -> Message {
     })
 }
 
-/// The node's end of a connection.
+/// The mock node's end of a connection.
 pub struct Played {
     stream: TcpStream,
     read: BytesMut,

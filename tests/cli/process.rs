@@ -1,6 +1,7 @@
-//! The command run once, and nodes in processes of their own.
+//! Helpers that run the command once, or a node in a process of its own.
 //!
-//! Invariant: waits are for conditions, within a bound; a node that was started ends when it is dropped.
+//! Invariant: every wait is for a condition, with a timeout. A node's process is ended when its
+//! handle is dropped.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -12,7 +13,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// How long anything may take that is waited for.
+/// The timeout of every wait.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn ringdove(args: &[&str]) -> Command {
@@ -87,19 +88,19 @@ impl Peer {
         Peer::serving(&["start", "--listen", "127.0.0.1:0", "--data", data, "--name", "ann"])
     }
 
-    /// One that has a cluster.
+    /// Starts a node, and waits until it serves a cluster.
     pub fn serving(args: &[&str]) -> Self {
         let peer = Peer::listening(args);
         peer.says("serving cluster ");
         peer
     }
 
-    /// One that may still wait for others.
+    /// Starts a node, and waits only until it listens. It may still be waiting for other nodes.
     pub fn listening(args: &[&str]) -> Self {
         Peer::run_by(ringdove(args))
     }
 
-    /// One that this command runs.
+    /// Starts a node with this command.
     pub fn run_by(mut command: Command) -> Self {
         let pages = tempfile::tempdir().expect("a temporary directory");
         let mut child = command.env("RINGDOVE_PAGES", pages.path()).spawn().expect("it runs");
@@ -119,7 +120,7 @@ impl Peer {
         peer
     }
 
-    /// Waits for a line that begins so.
+    /// Waits for a line of the node's output that begins with `front`.
     pub fn says(&self, front: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(PATIENCE);
@@ -138,7 +139,7 @@ impl Peer {
         fed(&[args, &["--endpoint", &self.addr]].concat(), input)
     }
 
-    /// Stops it, so that it neither runs nor ends, and returns when none of its threads runs any more.
+    /// Suspends the process with SIGSTOP, and returns once none of its threads runs.
     pub fn freeze(&self) {
         let id = Pid::from_child(&self.child);
         kill_process(id, Signal::STOP).expect("its child");
@@ -147,7 +148,7 @@ impl Peer {
         assert!(stopped.is_some_and(|status| status.stopped()));
     }
 
-    /// Asks it to stop, as a service manager does, and returns its exit code.
+    /// Asks the node to stop, as a service manager does, and returns its exit code.
     pub fn stop(mut self) -> i32 {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("its child");
         self.says("stopped; ");

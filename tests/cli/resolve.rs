@@ -34,7 +34,7 @@ fn json_siblings_are_united() {
     let told = resolve("cart", &[]).with(0);
     assert!(told.err.contains("one value already; nothing was written"), "{}", told.err);
 
-    // A value that already is the union keeps its bytes, spaces too.
+    // A sibling that already equals the union keeps its exact bytes, including spaces.
     conflict(&peer, "same", &[r#"{"b":1,  "a":2}"#, r#"{"a":2}"#]);
     resolve("same", &[]).with(0);
     assert_eq!(peer.run(&["get", "same"]).with(0).out, r#"{"b":1,  "a":2}"#);
@@ -51,7 +51,7 @@ fn json_siblings_are_united() {
     }
     peer.run(&["get", "price"]).with(4);
 
-    // A byte order mark is no part of a text.
+    // A byte order mark is not part of the JSON text.
     conflict(&peer, "marked", &["\u{feff}[\"tea\",\"milk\"]", "[\"tea\",\"bread\"]"]);
     resolve("marked", &[]).with(0);
     assert_eq!(peer.run(&["get", "marked"]).with(0).out, r#"["tea","milk","bread"]"#);
@@ -63,7 +63,7 @@ fn json_siblings_are_united() {
     assert!(resolve("twice", &[]).with(1).err.contains("twice"));
     resolve("absent", &[]).with(3);
 
-    // With the common ancestor, a removal is one.
+    // With the common ancestor, the merge recognises a removal.
     let base = dir.path().join("base.json");
     let path = base.to_str().expect("UTF-8");
     fs::write(&base, r#"{"items":["pen","book"],"n":1}"#).expect("written");
@@ -76,9 +76,10 @@ fn json_siblings_are_united() {
     peer.run(&["siblings", "resolve", "three", "--pick", "1", "--base", path]).with(2);
 }
 
-/// A replica that was down holds the value that the others replaced: the ancestor of their siblings. Slot sync soon
-/// updates it, so the ancestor may be gone before the command asks. The command says which merge it is, and one of a
-/// few attempts is early enough.
+/// A replica that was down holds the value that the others replaced: the ancestor of their
+/// siblings. Anti-entropy soon updates that replica, so the ancestor may be gone before the command
+/// asks. The command says whether it found the ancestor, so the test retries until one attempt is
+/// early enough.
 #[test]
 fn an_owner_that_was_away_still_holds_the_ancestor() {
     let mut three = Three::start();
@@ -110,7 +111,7 @@ fn an_owner_that_was_away_still_holds_the_ancestor() {
     panic!("it was always too late");
 }
 
-/// An editor: a script that finds the file's path in `$1`.
+/// Writes a script that acts as an editor. It finds the file's path in `$1`.
 fn script(dir: &Path, text: &str) -> PathBuf {
     let path = dir.join("editor.sh");
     fs::write(&path, format!("#!/bin/sh\n{text}\n")).expect("written");
@@ -145,7 +146,7 @@ impl Desk {
         drafts
     }
 
-    /// Reads and removes the files left.
+    /// Reads and removes the drafts that the command left behind.
     fn left(&self) -> Vec<String> {
         let paths = fs::read_dir(self.drafts()).expect("listed").map(|file| file.expect("a file"));
         let take = |file: fs::DirEntry| {
@@ -215,7 +216,8 @@ fn siblings_are_merged_by_hand() {
     assert!(told.err.contains("one value already"), "no editor is opened: {}", told.err);
 }
 
-/// A file that was left is finished in an editor, which ends it with a newline and may save it in its own way.
+/// A draft that was left behind is finished in an editor, which adds a final newline and may change
+/// the encoding or the line ends.
 #[test]
 fn a_text_that_was_left_is_written_when_it_is_finished() {
     let dir = directory();
@@ -327,7 +329,7 @@ fn an_unknown_outcome_is_followed_by_a_command_that_exists() {
     );
 }
 
-/// The answer to a write that is on fewer disks than it must be.
+/// The answer to a write that has fewer acknowledgements than its level needs.
 fn unknown() -> Message {
     let Message::PutReply(reply) = written() else { unreachable!("it is one") };
     Message::PutReply(PutReply { outcome: Outcome::Unknown, needed: 2, ..reply })

@@ -1,4 +1,5 @@
-//! A cluster with a secret, as an operator makes one, and what its nodes write down.
+//! A cluster with a secret, set up as an operator would, and what its nodes write to their logs and
+//! disks.
 
 mod files;
 
@@ -12,7 +13,7 @@ use ringdove::security::{Secrets, Token, number_text};
 
 use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
 
-/// Runs a command whose output goes to a file, as `>` makes it.
+/// Runs a command with its output redirected to a file, as `>` does.
 fn into_file(args: &[&str], path: &Path) -> String {
     let file = File::create(path).expect("a file");
     Ended::of(ringdove(args).stdout(Stdio::from(file)).output().expect("it runs")).with(0);
@@ -199,7 +200,7 @@ fn the_proposed_command_makes_a_file_that_lets_in_the_nodes_that_still_lack_it()
     let home = directory();
     let data = home.path().join("data");
     let data = data.to_str().expect("UTF-8");
-    // An address for documentation. Without seeds the node sends nothing.
+    // The address is reserved for documentation. Without seeds the node sends nothing.
     let public = ["--listen", "127.0.0.1:0", "--advertise", "192.0.2.1:7400"];
     let node = Peer::run_by(ringdove(&[&["start", "--data", data], &public[..]].concat()));
     let warning = node.says("warning: anyone who reaches ");
@@ -240,7 +241,7 @@ fn no_error_repeats_a_secret_or_token_that_was_typed_in_the_wrong_place() {
             }
         }
     }
-    // A node that runs logs what is wrong.
+    // A running node logs the problem.
     let (log, data) = (home.path().join("log"), named("data"));
     let args = ["start", "--listen", "127.0.0.1:0", "--data", &data, "--seeds", &secret];
     let mut start = ringdove(&args);

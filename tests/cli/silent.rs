@@ -1,4 +1,5 @@
-//! A node that is stopped (SIGSTOP) breaks no connection. Clients get past it all the same.
+//! A node that is stopped with SIGSTOP keeps its connections open. Clients must still fail over to
+//! other nodes.
 
 use std::io::Write;
 use std::process::Stdio;

@@ -1,4 +1,5 @@
-//! `--wait stable` with three peers in processes of their own, of which one is stopped and started.
+//! `--wait stable` with three nodes in processes of their own, of which one is stopped and started
+//! again.
 
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use tempfile::TempDir;
 use super::process::{Peer, directory, run};
 use super::tools::free_addr;
 
-/// Three peers that found a cluster together.
+/// Three nodes that form a cluster together.
 pub(super) struct Three {
     dir: TempDir,
     addrs: Vec<String>,
@@ -36,7 +37,7 @@ impl Three {
         Peer::listening(&args)
     }
 
-    /// Starts a peer again that was stopped.
+    /// Starts a stopped node again.
     pub(super) fn restart(&mut self, peer: usize) {
         let again = self.listening(peer);
         again.says("serving cluster ");
@@ -78,7 +79,7 @@ fn a_delete_is_stable_when_every_owner_has_it() {
     }
     assert!(told.out.is_empty(), "{}", told.out);
     three.at(0).run(&["get", "cart"]).with(3);
-    // With the floor in the advice, `get` fails: cyd has not seen the delete.
+    // The suggested `get` with its floor fails, because cyd has not seen the delete.
     let is_read = |line: &&str| line.contains("ringdove get ");
     let again = told.err.lines().find(is_read).expect("a command");
     let again: Vec<&str> = again.split_whitespace().skip(1).collect();
@@ -91,7 +92,7 @@ fn a_delete_is_stable_when_every_owner_has_it() {
     let error = told.error();
     assert_eq!((&error["detail"], &error["exit"]), (&"not_stable".into(), &5.into()));
 
-    // A wait that began while it is down ends when it is back.
+    // A wait that began while cyd is down ends when it is back.
     let addr = three.at(0).addr.clone();
     let waiting = std::thread::spawn(move || {
         run(&["delete", "other", "--wait", "stable", "--endpoint", &addr])

@@ -1,4 +1,4 @@
-//! A TTL survives every way in which a value travels, or the command says that it does not.
+//! A TTL survives every way of copying a value, or the command says that it does not.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove, run};
 
 const PAST: &str = "2001-01-01T00:00:00Z";
-/// In the middle of a day, so that the time which a copy takes never changes the date.
+/// A deadline in the middle of a day, so that the time which a copy takes never changes the date.
 const LATER: &str = "2201-06-15T12:00:00Z";
 const LAST: &str = "2301-06-15T12:00:00Z";
 
@@ -27,7 +27,8 @@ fn values(peer: &Peer, key: &str) -> Vec<String> {
     values
 }
 
-/// A line as `get -o json` prints it, for values with these deadlines. An empty deadline is none.
+/// A line as `get -o json` prints it, for values with these deadlines. An empty string means no
+/// deadline.
 fn line(key: &str, values: &[(&str, &str)]) -> String {
     let value = |(value, at): &(&str, &str)| serde_json::json!({"value": value, "expires_at": (!at.is_empty()).then_some(at)});
     let values: Vec<Value> = values.iter().map(value).collect();

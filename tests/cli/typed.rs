@@ -1,4 +1,5 @@
-//! Words as people and machines type them: values that look like flags, empty variables, odd bytes.
+//! Awkward command lines: values that look like flags, empty environment variables, and bytes that
+//! are not UTF-8.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

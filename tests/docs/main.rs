@@ -1,6 +1,8 @@
-//! All a reader can run: the commands on every page, the scripts in `tools`, the examples.
+//! Runs everything that a reader of the manual can run: the commands on every page, the scripts in
+//! `tools`, and the examples.
 //!
-//! All run as real processes on free ports, and everything that is started is ended by its own process id.
+//! All of them run as real processes on free ports, and every process that is started is ended by
+//! its ID.
 
 mod pages;
 #[path = "../tools/mod.rs"]
@@ -20,7 +22,8 @@ fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| free_addr().port()).collect()
 }
 
-/// The hundred thousand of the script take long in the unoptimised binary of the tests.
+/// The number of words in short runs. The script's own hundred thousand take long with the
+/// unoptimised test binary.
 const WORDS_OF_SHORT_RUNS: u32 = 3_000;
 
 /// Whether `RINGDOVE_TESTS` asks for every test at its full length.
@@ -64,7 +67,7 @@ fn a_stopped_process_comes_back_to_a_conflict_that_is_explained_and_resolved() {
     assert!(resolved.contains("$ ringdove get cart -r all\nbook, pen, lamp"), "{told}");
 }
 
-/// Every page is played, and linked from the README.
+/// Defines a test for each page, and the list by which another test checks that none is left out.
 macro_rules! pages {
     ($($(#[ignore = $needs:literal])? $name:ident: $page:literal,)*) => {
         $(#[test]
@@ -134,7 +137,8 @@ fn systemd_accepts_the_service() {
     output_of(Command::new("systemd-analyze").arg("verify").arg(&unit));
 }
 
-/// The binary names the keys that it knows when it is given one that it does not.
+/// Compares the page with the binary, which lists the keys that it knows when it is given an
+/// unknown one.
 #[test]
 fn the_page_has_the_keys_of_the_configuration_file_and_no_others() {
     let page = std::fs::read_to_string(root().join("src/docs/settings.md")).expect("the page");
@@ -151,7 +155,7 @@ fn the_page_has_the_keys_of_the_configuration_file_and_no_others() {
         let known = told.split_once("expected one of ").expect("it names its keys").1;
         let known = known.lines().next().unwrap_or_default().split(", ");
         let known: BTreeSet<&str> = known.map(|key| key.trim_matches('`')).collect();
-        // Keys that name files have a # in front: the files are not there.
+        // Keys that name files are commented out on the page, because the files do not exist.
         let keys = lines.lines().filter_map(|line| line.trim_start_matches("# ").split_once(" = "));
         let keys = keys.map(|(key, _)| key);
         let on_the_page: BTreeSet<&str> =
@@ -176,7 +180,7 @@ fn example(name: &str) -> String {
     output_of(&mut Command::new(binary))
 }
 
-/// Whether the two tills met, and sold a pen and a lamp.
+/// Checks that the two tills had a conflict, and sold a pen and a lamp.
 fn sold(told: &str) {
     for part in ["  book, pen ", "  book, lamp ", "resolved: book, lamp, pen\n"] {
         assert!(told.contains(part), "{part:?} is not in\n{told}");

@@ -1,4 +1,5 @@
-//! The pages, as programs: each page's commands are run in their order, in one shell, by real processes.
+//! Runs the pages of the manual as programs: the commands of each page run in order, in one shell,
+//! as real processes.
 //!
 //! | block | what is done with it |
 //! |---|---|
@@ -9,8 +10,9 @@
 //! | any, below `<!-- not run: REASON -->` | nothing |
 //! | `<!-- also run:` up to `-->` | runs, as the reader's steps on other machines |
 //!
-//! A command that fails in a `console` block prints `(exit code N)`, as a reader would see with `echo $?`. Ports from 7400
-//! on are replaced by free ones on loopback, and system paths by some in a directory of the test's own.
+//! A command that fails in a `console` block prints `(exit code N)`, as a reader would see with
+//! `echo $?`. Ports from 7400 on are replaced by free ones on loopback, and system paths by some in
+//! a directory of the test's own.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -18,7 +20,7 @@ use std::process::{Command, Stdio};
 
 use super::{free_ports, output_of, root};
 
-/// Why a block may be left out. All others on a page run.
+/// The accepted reasons for not running a block. All other blocks of a page run.
 const NOT_RUN: [&str; 7] = [
     "needs a build of its own",
     "run by the simulator's own tests",
@@ -74,7 +76,8 @@ fn blocks(page: &Path) -> Vec<Block> {
     found
 }
 
-/// A page's shell script, and the output expected by its transcripts: per command, marked by its number.
+/// A page's shell script, and the output that its transcripts expect of each command, by the
+/// command's number.
 #[derive(Default)]
 struct Script {
     text: String,
@@ -134,7 +137,7 @@ impl Script {
         );
     }
 
-    /// Every line of a transcript was printed by its command, in this order.
+    /// Checks that every line of a transcript was printed by its command, in this order.
     fn check(&self, page: &Path, printed: &str) {
         for (number, (line, expected)) in self.expected.iter().enumerate() {
             let (_, told) = printed.split_once(&format!("@@{number}\n")).expect("it was reached");
@@ -159,7 +162,7 @@ impl Script {
 pub fn play(name: &str, needs: &str) {
     let page = root().join(name);
     let script = Script::of(&blocks(&page));
-    // Otherwise the page would pass here and fail for someone who lacks the program.
+    // Otherwise the page would pass here, and fail for a reader who lacks the program.
     for program in OTHER_PROGRAMS.into_iter().filter(|program| script.text.contains(program)) {
         assert!(needs.contains(program), "{name} uses {program}: mark its test as needing that");
     }

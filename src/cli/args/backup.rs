@@ -1,10 +1,10 @@
-//! The commands about backups.
+//! The arguments of `backup`, `verify` and `restore`.
 
 use std::path::PathBuf;
 
 use clap::Args;
 
-/// The node's directory, as `start` finds it.
+/// The flags that name a node's data directory, in the same way as for `start`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DataArgs {
     /// Data directory of the node [default: ringdove-data]
@@ -28,7 +28,7 @@ the node deletes or replaces later stays on the disk until the backup is removed
 survives the disk, name a directory on another one, or copy the backup there.
 `ringdove restore` puts it back.";
 
-/// `backup`
+/// The arguments of `backup`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = BACKUP_EXAMPLES, override_usage = "ringdove backup [OPTIONS] <DIR>")]
 pub(crate) struct BackupArgs {
@@ -50,7 +50,7 @@ and lists each damaged place with the keys that it concerns. An incomplete copy 
 as damaged.
 It needs as much memory as a node with the same keys.";
 
-/// `verify`
+/// The arguments of `verify`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = VERIFY_EXAMPLES, override_usage = "ringdove verify [OPTIONS] <DIR>")]
 pub(crate) struct VerifyArgs {
@@ -74,7 +74,7 @@ nodes before you start any.
 To try a backup or to look at old values, add --detach: the node is then a separate cluster of one.
 `ringdove import BACKUP` writes the values of a backup to a running cluster.";
 
-/// `restore`
+/// The arguments of `restore`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = RESTORE_EXAMPLES, override_usage = "ringdove restore [OPTIONS] <BACKUP>")]
 pub(crate) struct RestoreArgs {

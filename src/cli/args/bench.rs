@@ -18,7 +18,7 @@ is answered. With --rate, requests are due at fixed times, and latency counts fr
 answer delays no later request. Each request goes to a replica of its key.
 The keys stay in the bucket (`bench` by default).";
 
-/// `bench`
+/// The arguments of `bench`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = BENCH_EXAMPLES)]
 pub(crate) struct BenchArgs {
@@ -72,7 +72,8 @@ pub(crate) struct BenchArgs {
         value_parser = clap::value_parser!(u64).range(1..)
     )]
     pub keys: u64,
-    /// Choose the first keys more often: the K-th with a probability proportional to 1/K^THETA [without a value: 0.99]
+    /// Choose the first keys more often: the K-th with a probability proportional to 1/K^THETA
+    /// [without a value: 0.99]
     #[arg(
         long,
         value_name = "THETA",

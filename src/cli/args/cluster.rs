@@ -1,4 +1,4 @@
-//! The commands about nodes and the cluster.
+//! The arguments of the commands about nodes and the cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -41,7 +41,8 @@ environment variables take precedence over the file:
   hint-bytes = 1_073_741_824     # hints for down nodes
   key-memory = 8_589_934_592     # memory for keys";
 
-/// `start`. A field that is `None` may be in the file, and has a default otherwise.
+/// The arguments of `start`. For a field that is `None`, the configuration file or the default
+/// applies.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = START_EXAMPLES)]
 pub(crate) struct StartArgs {
@@ -51,7 +52,8 @@ pub(crate) struct StartArgs {
     /// Address that others use for this node, if it is not the one it listens on
     #[arg(long, value_name = "H:P", env = "RINGDOVE_ADVERTISE", hide_env = true)]
     pub advertise: Option<String>,
-    /// Names by which HTTP clients call this node, beside `localhost` and those in --listen and --advertise
+    /// Names by which HTTP clients call this node, beside `localhost` and those in --listen and
+    /// --advertise
     #[arg(
         long,
         value_name = "NAME,…",
@@ -87,7 +89,8 @@ pub(crate) struct StartArgs {
         value_parser = copy_count
     )]
     pub copies: Option<u8>,
-    /// Number of shards, a power of two; fixed when the data directory is created [default: by cores]
+    /// Number of shards, a power of two; fixed when the data directory is created [default: by
+    /// cores]
     #[arg(
         long,
         value_name = "S",
@@ -96,8 +99,8 @@ pub(crate) struct StartArgs {
         value_parser = shard_count
     )]
     pub shards: Option<u16>,
-    /// When writes are synced to disk: before each acknowledgement, every 100 ms, or when the system does it
-    /// [default: always]
+    /// When writes are synced to disk: before each acknowledgement, every 100 ms, or when the
+    /// system does it [default: always]
     #[arg(
         long,
         value_enum,
@@ -118,16 +121,19 @@ pub(crate) struct StartArgs {
         value_delimiter = ','
     )]
     pub fronts: Option<Vec<FrontChoice>>,
-    /// Certificate of this host, for callers that use its name, such as browsers; read again when it changes
+    /// Certificate of this host, for callers that use its name, such as browsers; read again when
+    /// it changes
     #[arg(long, value_name = "FILE", env = "RINGDOVE_TLS_CERT", hide_env = true)]
     pub tls_cert: Option<PathBuf>,
     /// Key of that certificate
     #[arg(long, value_name = "FILE", env = "RINGDOVE_TLS_KEY", hide_env = true)]
     pub tls_key: Option<PathBuf>,
-    /// Directory for the restore-detection file; must not be backed up with the data [default: /dev/shm]
+    /// Directory for the restore-detection file; must not be backed up with the data [default:
+    /// /dev/shm]
     #[arg(long, value_name = "DIR", env = "RINGDOVE_PAGES", hide_env = true)]
     pub pages: Option<PathBuf>,
-    /// Keep the cluster on its present protocol after an upgrade, so that nodes can go back to the release before
+    /// Keep the cluster on its present protocol after an upgrade, so that nodes can go back to the
+    /// release before
     #[arg(
         long,
         value_name = "yes|no",
@@ -140,15 +146,15 @@ pub(crate) struct StartArgs {
         value_parser = switch()
     )]
     pub hold_protocol: Option<bool>,
-    /// The data was restored from a backup, or partly lost: rejoin with a new node ID, and keep the data. Nodes
-    /// that notice do this by themselves
+    /// The data was restored from a backup, or partly lost: rejoin with a new node ID, and keep the
+    /// data. Nodes that notice do this by themselves
     #[arg(long)]
     pub restored: bool,
     /// Keep the old node ID although data is missing: only when all members were restored at once
     #[arg(long)]
     pub keep_id: bool,
-    /// Recover what is readable from a damaged log even if it may be the last copy, and keep the damaged one beside it.
-    /// Nodes do this by themselves when other replicas answer
+    /// Recover what is readable from a damaged log even if it may be the last copy, and keep the
+    /// damaged one beside it. Nodes do this by themselves when other replicas answer
     #[arg(long)]
     pub salvage: bool,
     /// Join with restored or copied data, although the member that it came from may still run
@@ -183,7 +189,7 @@ pub(crate) enum SyncChoice {
     Os,
 }
 
-/// How many replicas there may be.
+/// Parses the number of replicas.
 pub(crate) fn copy_count(text: &str) -> Result<u8, String> {
     match text.parse::<u8>() {
         Ok(count) if (1..=7).contains(&count) => Ok(count),
@@ -191,7 +197,7 @@ pub(crate) fn copy_count(text: &str) -> Result<u8, String> {
     }
 }
 
-/// How many shards a node may have.
+/// Parses the number of shards of a node.
 pub(crate) fn shard_count(text: &str) -> Result<u16, String> {
     match text.parse::<u16>() {
         Ok(count) if count.is_power_of_two() && count <= 64 => Ok(count),
@@ -215,7 +221,7 @@ superseded + pending. `node_copied` is the number of bytes that it copied from o
 since the start those written and those moved to free space. `node_disk_full_in_s` is the number of
 seconds until that disk is full, if the log grows as in the last hour.";
 
-/// `status`
+/// The arguments of `status`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = STATUS_EXAMPLES)]
 pub(crate) struct StatusArgs {
@@ -240,7 +246,7 @@ Examples:
 States: U up or D down, as the asked node sees it; then N normal, J joining (no data yet), G growing
 (more data is coming), L leaving. Up means that a member answers heartbeats and takes data.";
 
-/// `members`
+/// The arguments of `members`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = MEMBERS_EXAMPLES)]
 pub(crate) struct MembersArgs {}
@@ -250,7 +256,7 @@ Examples:
   ringdove ring                      one screen, however large the cluster
   ringdove ring --all                every partition with its replicas";
 
-/// `ring`
+/// The arguments of `ring`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = RING_EXAMPLES)]
 pub(crate) struct RingArgs {
@@ -265,7 +271,7 @@ Examples:
 
 Reads the file and changes nothing. The node may be running.";
 
-/// `inspect`
+/// The arguments of `inspect`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = INSPECT_EXAMPLES, override_usage = "ringdove inspect [OPTIONS] <FILE>")]
 pub(crate) struct InspectArgs {
@@ -283,7 +289,7 @@ Examples:
 The nodes are real: each has its own sockets on 127.0.0.1 and its own directory. The demo can cut
 the links between them. All data is removed at the end.";
 
-/// `demo`
+/// The arguments of `demo`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = DEMO_EXAMPLES)]
 pub(crate) struct DemoArgs {

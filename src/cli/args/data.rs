@@ -1,4 +1,4 @@
-//! The commands about keys.
+//! The arguments of the commands about keys.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub(crate) struct KeyArgs {
     pub bucket: BucketArgs,
 }
 
-/// How a key is typed.
+/// How a key is encoded on the command line.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct KeyEncoding {
     /// KEY is in base64, for keys with bytes that cannot be typed
@@ -79,13 +79,12 @@ pub(crate) struct WriteArgs {
     pub strict: bool,
 }
 
-/// Whether this is another attempt at a write.
+/// Whether a write is a retry.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct RetryArgs {
-    /// Retry a write whose outcome is unknown, with the operation ID in the error, or in `operation` of -o json; all else
-    /// must be the same.
-    /// With --context or --blind no write is lost, and no reader sees the value twice. Without them the retry also
-    /// replaces newer writes
+    /// Retry a write whose outcome is unknown, with the operation ID in the error, or in
+    /// `operation` of -o json; all else must be the same. With --context or --blind no write is
+    /// lost, and no reader sees the value twice. Without them the retry also replaces newer writes
     #[arg(
         long,
         value_name = "OPERATION",
@@ -120,7 +119,7 @@ pub(crate) struct WaitArgs {
 }
 
 impl WaitArgs {
-    /// How long to wait until every owner has it, if that was asked for.
+    /// How long to wait until every replica has the write; `None` without `--wait`.
     pub(crate) fn stable(&self) -> Option<Duration> {
         self.wait.map(|WaitUntil::Stable| self.wait_time)
     }
@@ -144,7 +143,7 @@ Examples:
 If values conflict, the command lists them on standard error and exits with 4. If there is no
 value, it exits with 3.";
 
-/// `get`
+/// The arguments of `get`.
 #[derive(Debug, Clone, Args)]
 #[command(
     after_help = GET_EXAMPLES,
@@ -161,7 +160,8 @@ pub(crate) struct GetArgs {
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: ReadArgs,
-    /// Wait until the replicas have all that this context covers, so that you read your own writes on any node
+    /// Wait until the replicas have all that this context covers, so that you read your own writes
+    /// on any node
     #[arg(long, value_name = "CONTEXT", conflicts_with = "lines")]
     pub floor: Option<String>,
     /// If values conflict, print all, each on a line
@@ -174,14 +174,16 @@ pub(crate) struct GetArgs {
     pub many: LinesArgs,
 }
 
-/// How lines are written down, and how many of them are under way at once.
+/// The format of the input of `--lines`, and how many lines are in flight at once.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct LinesArgs {
-    /// With --lines: the file's format. tsv and csv may have cells in quotes, jsonl is what `get -o json` prints, and
-    /// lines takes every byte after the first tab as the value [default: lines, or jsonl if line 1 is an object]
+    /// With --lines: the file's format. tsv and csv may have cells in quotes, jsonl is what `get -o
+    /// json` prints, and lines takes every byte after the first tab as the value [default: lines,
+    /// or jsonl if line 1 is an object]
     #[arg(long, value_enum, value_name = "tsv|csv|jsonl|lines", hide_possible_values = true)]
     pub format: Option<LinesFormat>,
-    /// With --lines: skip the first line. In tsv and csv it may name the columns `key`, `value`, and `ttl` or `expires_at`
+    /// With --lines: skip the first line. In tsv and csv it may name the columns `key`, `value`,
+    /// and `ttl` or `expires_at`
     #[arg(long)]
     pub skip_header: bool,
     /// With --lines: skip the lines before this one, to go on with a load that stopped
@@ -199,7 +201,7 @@ pub(crate) struct LinesArgs {
     pub in_flight: u16,
 }
 
-/// How keys and values are written down in a file.
+/// The format of a file of keys and values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LinesFormat {
     /// A key, a tab and a value a line; every byte stands for itself.
@@ -232,7 +234,7 @@ the context that --context takes.
 is refused before anything is written. Values keep their `expires_at` or `ttl`, and those that have
 expired are counted and left out. Ctrl-C stops it and prints how many lines were written.";
 
-/// `put`
+/// The arguments of `put`.
 #[derive(Debug, Clone, Args)]
 #[command(
     after_help = PUT_EXAMPLES,
@@ -267,7 +269,8 @@ pub(crate) struct PutArgs {
     /// Replace nothing: the value becomes a sibling of the others
     #[arg(long)]
     pub blind: bool,
-    /// Delete the value after this time, by the clocks of the nodes. With --lines it replaces the expiries in the file
+    /// Delete the value after this time, by the clocks of the nodes. With --lines it replaces the
+    /// expiries in the file
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: Option<Duration>,
     #[command(flatten)]
@@ -296,7 +299,7 @@ With --wait stable the key is deleted at its level first. Then the command waits
 also for one that is down. If that takes longer than --wait-time, it names the replicas and exits
 with 5; the key stays deleted.";
 
-/// `delete`
+/// The arguments of `delete`.
 #[derive(Debug, Clone, Args)]
 #[command(
     after_help = DELETE_EXAMPLES,
@@ -349,7 +352,7 @@ Examples:
 Concurrent writes are all kept, as siblings, until one write replaces them. `ringdove explain KEY`
 shows how the conflict arose.";
 
-/// `siblings`
+/// The arguments of `siblings`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = SIBLINGS_EXAMPLES, arg_required_else_help = true)]
 pub(crate) struct SiblingsArgs {
@@ -433,7 +436,7 @@ and --edited writes it once it is finished.
 Both are three-way merges if the common ancestor is known: from --base, or from a node that was down
 and still has it (up to 256 bytes). Without it, nothing counts as removed.";
 
-/// `siblings resolve`
+/// The arguments of `siblings resolve`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("how").required(true).args(["pick", "value", "merge", "edit", "edited"]))]
 pub(crate) struct ResolveArgs {
@@ -473,7 +476,7 @@ pub(crate) struct ResolveArgs {
     pub no_ttl: bool,
 }
 
-/// How values are merged without a person.
+/// How values are merged automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum MergeKind {
     /// The union of JSON values.
@@ -489,7 +492,7 @@ Shows each value with its writer, the values that the writer had read, and the n
 line in the drawing leads from a value to a later one whose writer had read it. Clock times are for
 information only: they decide nothing.";
 
-/// `explain`
+/// The arguments of `explain`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXPLAIN_EXAMPLES, override_usage = "ringdove explain [OPTIONS] <KEY>")]
 pub(crate) struct ExplainArgs {

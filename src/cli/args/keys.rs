@@ -22,7 +22,7 @@ With --unsorted it prints them at once, in the order of the ring, which every no
 A key is listed if a quorum of its replicas knows it. If there is no quorum, the command names the
 members that do not answer, and exits with 5.";
 
-/// `keys`
+/// The arguments of `keys`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = KEYS_EXAMPLES)]
 pub(crate) struct KeysArgs {
@@ -78,7 +78,7 @@ pub(crate) struct PaceArgs {
     pub in_flight: u16,
 }
 
-/// `export`
+/// The arguments of `export`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXPORT_EXAMPLES)]
 pub(crate) struct ExportArgs {
@@ -118,7 +118,7 @@ backup of each member.
 
 A data directory is for a node that ran alone and then joined a cluster with a new directory.";
 
-/// `import`
+/// The arguments of `import`.
 #[derive(Debug, Clone, Args)]
 #[command(
     after_help = IMPORT_EXAMPLES,
@@ -126,7 +126,8 @@ A data directory is for a node that ran alone and then joined a cluster with a n
                       ringdove import [OPTIONS] <DIRECTORY>"
 )]
 pub(crate) struct ImportArgs {
-    /// Exported lines, a backup, or the data directory of a node that ran alone and does not run now
+    /// Exported lines, a backup, or the data directory of a node that ran alone and does not run
+    /// now
     #[arg(value_name = "FILE|-|DIRECTORY")]
     pub source: PathBuf,
     /// Leave keys as they are that have other values

@@ -1,4 +1,4 @@
-//! The command that writes the files of a package.
+//! The arguments of `manual`, which writes man pages and shell completions for packages.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ Examples:
 Writes a man page for each command, and completions for bash, zsh, fish, elvish and PowerShell.
 Files of the same names are replaced.";
 
-/// `manual`
+/// The arguments of `manual`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = MANUAL_EXAMPLES)]
 pub(crate) struct ManualArgs {

@@ -1,9 +1,10 @@
-//! What can be typed: every command, flag and environment variable, with the help that teaches them.
+//! The definition of the command line: every command, flag and environment variable, with its help.
+//! Doc comments on commands, flags and their values are the help that users see.
 //!
-//! Invariant: a flag that sets up a node or a person's way of working has an environment variable `RINGDOVE_…`. One that is
-//! meant for a single call has none, because it would hold for the next call, too, unseen. Every command's help ends with an
-//! example, and the demo's prompt parses its commands with the same table.
-//! Not here: the work of the commands.
+//! Invariant: a flag that configures a node, or a user's preference, has an environment variable
+//! `RINGDOVE_…`. A flag that is meant for a single call has none, because the variable would
+//! silently apply to the next call, too. Every command's help ends with an example, and the demo's
+//! prompt parses its commands with the same table. Not here: running the commands (`commands`).
 
 mod backup;
 mod bench;
@@ -42,7 +43,7 @@ pub(crate) use plan::{
 pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
 
-/// The node that commands ask unless they are given another.
+/// The endpoint that commands connect to unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
 
 const ABOUT: &str = "A leaderless key-value store: every node takes reads and writes, also in a \
@@ -122,8 +123,8 @@ pub(crate) struct Common {
         help_heading = "Everywhere"
     )]
     pub output: Format,
-    /// How long to wait for an answer. A write without an answer has an unknown outcome. A ring change may take 22 s in
-    /// any case
+    /// How long to wait for an answer. A write without an answer has an unknown outcome. A ring
+    /// change may take 22 s in any case
     #[arg(
         long,
         global = true,
@@ -147,7 +148,8 @@ pub(crate) struct Common {
         help_heading = "Everywhere"
     )]
     pub writer: String,
-    /// File with the secret of the cluster: `start` makes a member by it, and all other commands may do everything
+    /// File with the secret of the cluster: `start` makes a member by it, and all other commands
+    /// may do everything
     #[arg(
         long,
         global = true,
@@ -167,7 +169,8 @@ pub(crate) struct Common {
         help_heading = "Everywhere"
     )]
     pub token_file: Option<PathBuf>,
-    /// Whether no credentials are shown, whatever the variables say: the nodes of the demo have no secret.
+    /// Whether no credentials are sent, whatever the environment says. The nodes of the demo have
+    /// no secret.
     #[arg(skip)]
     pub without_credentials: bool,
 }
@@ -242,7 +245,8 @@ pub(crate) enum Command {
     Import(ImportArgs),
 }
 
-/// The parser of switches: an environment variable of `0`, `no`, `off`, `false` or nothing is off.
+/// The parser of boolean flags. An environment variable that is `0`, `no`, `off`, `false` or empty
+/// means off.
 fn switch() -> FalseyValueParser {
     FalseyValueParser::new()
 }
@@ -276,7 +280,8 @@ mod tests {
         command.get_subcommands().for_each(|sub| walk(sub, see));
     }
 
-    /// Flags that say something of one call. Another one must not be told the same by a variable that is left.
+    /// Flags that are meant for a single call. A variable that stays set would apply them to later
+    /// calls, too.
     const ONE_CALL: &[&str] = &[
         "after",
         "all",
@@ -334,7 +339,8 @@ mod tests {
                     continue;
                 }
                 assert!(env.starts_with("RINGDOVE_"), "{name} --{id}");
-                // A variable that is set, if only to say no, would keep another flag from being typed.
+                // A variable that is set, even to "no", would count as a conflict with another
+                // flag.
                 assert!(command.get_arg_conflicts_with(arg).is_empty(), "{name} --{id}");
                 if matches!(arg.get_action(), clap::ArgAction::SetTrue) {
                     let values = arg.get_value_parser().possible_values().expect("a switch's");
@@ -371,9 +377,9 @@ mod tests {
         walk(&Cli::command(), &mut |command| {
             let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             for line in help.lines().filter(|line| line.starts_with("  ringdove ")) {
-                // Two spaces end the command and begin what is said of it.
+                // Two spaces separate the command from its explanation.
                 let typed = line.trim().split("  ").next().unwrap_or_default();
-                // The shell's part.
+                // What the shell would handle is not an argument.
                 let end = [" <", " >", " |"].iter().filter_map(|sign| typed.find(sign)).min();
                 let typed = end.map_or(typed, |end| &typed[..end]);
                 let words = crate::cli::words::split(typed).expect("balanced quotes");

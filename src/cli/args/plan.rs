@@ -1,4 +1,5 @@
-//! Arguments of the commands that change the ring: `plan`, `apply`, `pause`, `resume`, `abort`, `force-epoch`; and `doctor`.
+//! Arguments of the commands that change the ring: `plan`, `apply`, `pause`, `resume`, `abort`,
+//! `force-epoch`; and `doctor`.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ A plan shows each member's share before and after, the data that moves, and the 
 Nothing is changed until `ringdove apply`. Nodes need no `apply` to join: start one with the address
 of a member as its seed.";
 
-/// `plan`
+/// The arguments of `plan`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = PLAN_EXAMPLES)]
 pub(crate) struct PlanArgs {
@@ -141,7 +142,7 @@ A majority of the members decides on the whole change, or on nothing. Then data 
 of a partition at a time, while reads and writes continue; crashes do no harm. `ringdove status`
 shows progress, `doctor` shows problems, and `pause`, `resume` and `abort` control it.";
 
-/// `apply`
+/// The arguments of `apply`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = APPLY_EXAMPLES)]
 pub(crate) struct ApplyArgs {
@@ -218,7 +219,7 @@ Examples:
 
 Steps under way finish first, so no partition is left without a quorum.";
 
-/// `pause`
+/// The arguments of `pause`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = PAUSE_EXAMPLES)]
 pub(crate) struct PauseArgs {}
@@ -228,7 +229,7 @@ Examples:
   ringdove resume
   ringdove resume --wait 10m         shows progress until that is done";
 
-/// `resume`
+/// The arguments of `resume`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = RESUME_EXAMPLES)]
 pub(crate) struct ResumeArgs {
@@ -247,7 +248,7 @@ Examples:
 
 Data that has moved stays where it is; the rest does not move. Members that were leaving stay.";
 
-/// `abort`
+/// The arguments of `abort`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = ABORT_EXAMPLES)]
 pub(crate) struct AbortArgs {}
@@ -262,7 +263,7 @@ with --restored: then it rejoins, and brings the data that only it had. `doctor`
 until they rejoin, or until `apply leave NAME --lost`.
 Never run it on both sides of a network split: that makes two clusters.";
 
-/// `force-epoch`
+/// The arguments of `force-epoch`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = FORCE_EXAMPLES)]
 pub(crate) struct ForceArgs {
@@ -283,7 +284,7 @@ Examples:
 It lists every problem, the gravest first: !! you must act, .. passes by itself, -- a note. In JSON,
 `code` names the kind of problem.";
 
-/// `doctor`
+/// The arguments of `doctor`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = DOCTOR_EXAMPLES)]
 pub(crate) struct DoctorArgs {

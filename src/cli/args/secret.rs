@@ -1,4 +1,4 @@
-//! The commands about the cluster's secret, and clients' tokens.
+//! The arguments of `secret` and `token`.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ members have the new one, give clients new tokens and the new output of `secret 
 take the old line out.
 A last line `plain` lets in nodes and clients without a secret, while a cluster begins to use one.";
 
-/// `secret`
+/// The arguments of `secret`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = SECRET_EXAMPLES)]
 pub(crate) struct SecretArgs {
@@ -51,7 +51,7 @@ Examples:
 A token says what its holder may do. The node needs no list of them, so this works without one.
 HTTP clients send it as `authorization: Bearer TOKEN`, Redis clients as their password.";
 
-/// `token`
+/// The arguments of `token`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = TOKEN_EXAMPLES)]
 pub(crate) struct TokenArgs {
@@ -82,7 +82,7 @@ Roles:
   write   the same, and writes, deletes and resolves
   admin   the same, and changes the ring, if it is for all buckets";
 
-/// `token new`
+/// The arguments of `token new`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = NEW_EXAMPLES)]
 pub(crate) struct NewTokenArgs {
@@ -105,7 +105,7 @@ Examples:
 `ringdove token show` tells the number of a token. All members refuse a revoked one within seconds,
 also over connections that are open. While the network is split, the smaller side still takes it.";
 
-/// `token revoke`
+/// The arguments of `token revoke`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = REVOKE_EXAMPLES)]
 pub(crate) struct RevokeArgs {
@@ -117,7 +117,7 @@ pub(crate) struct RevokeArgs {
     pub only: bool,
 }
 
-/// How long a token lasts; without end if `None`.
+/// How long a token is valid; `None` if it never expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Validity(pub Option<Duration>);
 
@@ -132,7 +132,7 @@ fn parse_validity(text: &str) -> Result<Validity, String> {
     }
 }
 
-/// A role as it is typed.
+/// A token's role, as it is named on the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RoleChoice {
     /// Read keys, and look at the cluster

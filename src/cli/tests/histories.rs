@@ -1,6 +1,7 @@
-//! The output for a key's history: its explanation, and its values.
+//! Golden tests of the output for a key's history: its explanation, and its values.
 //!
-//! The rules of `causality` make the histories, so an explanation only shows states that can occur.
+//! The histories are built with the rules of `causality`, so an explanation only shows states that
+//! can occur.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +56,8 @@ impl World {
         }
     }
 
-    /// A write via one node, by a writer that had seen `context`, which reaches these replicas.
+    /// Writes through the node `via`, as a writer that had seen `context`. The write reaches the
+    /// replicas `to`.
     fn put(&mut self, via: usize, text: &str, context: DotSet, to: &[usize]) -> Delta<Value> {
         self.now_ms += 1_234;
         let dot = self.mint(via);

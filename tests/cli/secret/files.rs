@@ -1,4 +1,5 @@
-//! Secrets, tokens and certificates as people bring them, and the commands that refusals advise.
+//! Files of secrets, tokens and certificates in the forms that users supply, and the commands that
+//! errors about them suggest.
 
 use std::os::unix::process::CommandExt;
 
@@ -20,7 +21,7 @@ fn shell(directory: &Path, script: &str) {
         .with(0);
 }
 
-/// A node in this directory, whose log is the file `log` there.
+/// Starts a node in this directory, with its log in the file `log` there.
 fn start_in(home: &Path, more: &[&str]) -> Peer {
     let mut command =
         ringdove(&[&["start", "--listen", "127.0.0.1:0", "--data", "n"], more].concat());
@@ -104,7 +105,7 @@ fn secrets_and_tokens_are_read_however_they_were_saved() {
     }
 }
 
-/// The command in an error, which begins with this word.
+/// The suggested command in an error that begins with the word `first`.
 fn advised<'a>(error: &'a str, first: &str) -> &'a str {
     let from = error.find(first).unwrap_or_else(|| panic!("no {first:?} in {error}"));
     error[from..].lines().next().expect("a line")
@@ -148,7 +149,7 @@ fn certificates_are_read_or_refused_with_a_command_that_converts_them() {
         let start = |file: &str| if is_key { start("cert", file) } else { start(file, "key") };
         let error = start(wrong).with(2).err;
         assert!(error.contains(&format!("{wrong} has {cause}")), "{error}");
-        // A person would type the password.
+        // A user would type the password at a prompt.
         let password =
             if is_key || wrong == "a bundle" { " -passin pass:word -in " } else { " -in " };
         shell(home, &advised(&error, "(umask").replace(" -in ", password));
@@ -177,7 +178,7 @@ fn as_root_the_advice_of_a_refusal_lets_another_user_read_the_secret() {
         shell(home, advised(&read_as(NOBODY).with(2).err, first));
         read_as(NOBODY).with(0);
     }
-    // Adding a secret as root must not take the file from the node's group.
+    // Adding a secret as root must not make the file unreadable for the node's group.
     shell(
         home,
         &format!("chown 0:{NOBODY} secret; chmod 440 secret; ./ringdove secret new >>secret"),
