@@ -175,9 +175,9 @@ impl From<ClientError> for CliError {
             }
             other => other.next().to_owned(),
         };
-        let mut trouble = CliError::new(exit, error.what(), error.state(), next);
-        trouble.detail = detail;
-        trouble
+        let mut failure = CliError::new(exit, error.what(), error.state(), next);
+        failure.detail = detail;
+        failure
     }
 }
 
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_context_is_told_before_it_is_sent() {
+    fn an_invalid_context_is_refused_before_it_is_sent() {
         let error = context_of("not base64!").expect_err("no context");
         assert_eq!(error.exit, Exit::Usage);
         assert_eq!(context_of(" AQL_ "), Ok(vec![1, 2, 255]));

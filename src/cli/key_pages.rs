@@ -120,8 +120,8 @@ pub(super) fn progress(output: &Output) -> ProgressBar {
 
 /// The error for a temporary file of keys that cannot be written or read.
 pub(super) fn no_space(error: &std::io::Error) -> CliError {
-    let mut trouble =
+    let mut failure =
         CliError::io("a temporary file for sorting failed", error, "no key was printed");
-    trouble.next = "free some space, set TMPDIR to another directory, or add --unsorted".to_owned();
-    trouble
+    failure.next = "free some space, set TMPDIR to another directory, or add --unsorted".to_owned();
+    failure
 }

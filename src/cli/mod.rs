@@ -57,9 +57,9 @@ pub fn main() -> ExitCode {
     let ended = commands::run(&cli.common, &cli.command, &mut output);
     let exit = match ended {
         Ok(exit) => exit,
-        Err(trouble) => {
-            output.error(&trouble);
-            trouble.exit
+        Err(failure) => {
+            output.error(&failure);
+            failure.exit
         }
     };
     output.end(exit, state_if_output_fails(&cli.command)).into()

@@ -203,9 +203,9 @@ fn invalid_line(path: &Path, text: &str, error: &toml::de::Error) -> CliError {
         ),
     };
     let what = format!("{}, line {}: {what}", path.display(), line + 1);
-    let mut trouble = CliError::new(Exit::Usage, what, "the node did not start", next);
-    trouble.lines = vec![shown.to_owned()];
-    trouble
+    let mut failure = CliError::new(Exit::Usage, what, "the node did not start", next);
+    failure.lines = vec![shown.to_owned()];
+    failure
 }
 
 fn copies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u8>, D::Error> {
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_say_everything_and_flags_go_before_it() {
+    fn a_file_may_set_everything_and_flags_take_precedence() {
         let file = r#"
             listen = "10.0.0.1:1"
             advertise = "10.0.0.1:2"

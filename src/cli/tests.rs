@@ -236,7 +236,7 @@ fn says(sentences: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn golden_ring_on_the_move() {
+fn golden_ring_while_rebalancing() {
     let ring = moving();
     golden("ring-moving.txt", &ring_text(&ring, WIDTH, Paint::Plain));
     golden(
@@ -335,7 +335,7 @@ fn ring(members: usize) -> RingInfo {
     let partitions = (0..count).map(|index| PartitionInfo {
         first: first(index) as u16,
         slots: (first(index + 1) - first(index)) as u16,
-        owners: (0..3.min(members)).map(|seat| name((index + seat) % members)).collect(),
+        owners: (0..3.min(members)).map(|replica| name((index + replica) % members)).collect(),
         change: String::new(),
         goal: Vec::new(),
         former: Vec::new(),
@@ -358,7 +358,7 @@ fn ring(members: usize) -> RingInfo {
 }
 
 #[test]
-fn golden_ring_with_weights_and_members_that_own_nothing() {
+fn golden_ring_with_weights_and_members_without_data() {
     let mut ring = ring(5);
     // A member with twice the weight of the others has a replica of everything.
     for partition in &mut ring.partitions {
@@ -381,7 +381,7 @@ fn golden_ring_with_weights_and_members_that_own_nothing() {
 }
 
 #[test]
-fn golden_ring_fits_one_output() {
+fn golden_ring_fits_one_screen() {
     golden("ring-1.txt", &ring_text(&ring(1), WIDTH, Paint::Plain));
     for width in [60, 80] {
         let narrow = ring_text(&ring(5), width, Paint::Plain);

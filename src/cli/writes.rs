@@ -48,11 +48,11 @@ pub(crate) async fn write(
             if let ClientError::NotStable(unstable) = &error {
                 return Err(not_stable(key, unstable, verb));
             }
-            let mut trouble = CliError::from(error);
-            if trouble.exit == Exit::Conflict {
-                trouble.next = format!("resolve them:\n{}", key_command("siblings show", key, ""));
+            let mut failure = CliError::from(error);
+            if failure.exit == Exit::Conflict {
+                failure.next = format!("resolve them:\n{}", key_command("siblings show", key, ""));
             }
-            return Err(trouble);
+            return Err(failure);
         }
     };
     match output.format {

@@ -175,7 +175,7 @@ fn sentences(plan: &PlanInfo, volume: Volume) -> Vec<String> {
             plan.copies
         )
     });
-    let under_way = (plan.under_way > 0).then(|| {
+    let rebalancing = (plan.under_way > 0).then(|| {
         format!(
             "{} rebalancing now, and would finish first.",
             count(plan.under_way.into(), "partition is", "partitions are")
@@ -189,7 +189,7 @@ fn sentences(plan: &PlanInfo, volume: Volume) -> Vec<String> {
         too_few_members_warning(plan),
         down_members_warning(plan),
         zones,
-        under_way,
+        rebalancing,
     ]
     .into_iter()
     .flatten()

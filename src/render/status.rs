@@ -96,11 +96,11 @@ fn disk(status: &Status) -> String {
 }
 
 /// The write amplification of a node's log.
-fn write_amplification(LogStats { written: write_amplification, moved, .. }: LogStats) -> String {
-    let times = (write_amplification + moved) as f64 / write_amplification as f64;
+fn write_amplification(LogStats { written, moved, .. }: LogStats) -> String {
+    let times = (written + moved) as f64 / written as f64;
     format!(
         "{} of new records since the start · {times:.1} times as much with compaction",
-        size(write_amplification)
+        size(written)
     )
 }
 

@@ -152,21 +152,21 @@ pub(crate) fn get_json(key: &Key, reply: &GetResponse) -> String {
 /// The object that [`get_json`] prints, for embedding in a larger document.
 pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize + use<'a> {
     let values = NumberedValues::of(reply).values.into_iter().map(|shown| {
-        let shape = JsonBytes::of(&shown.bytes);
+        let encoded = JsonBytes::of(&shown.bytes);
         ValueJson {
-            value: shape.text().map(str::to_owned),
-            value_base64: shape.base64().map(str::to_owned),
+            value: encoded.text().map(str::to_owned),
+            value_base64: encoded.base64().map(str::to_owned),
             dot: shown.dot,
             written_at: words::time(shown.written_at_ms),
             written_by: shown.written_by,
             expires_at: shown.expires_at_ms.map(words::time),
         }
     });
-    let shape = JsonBytes::of(key.key());
+    let encoded = JsonBytes::of(key.key());
     GetJson {
         bucket: key.bucket(),
-        key: shape.text().map(str::to_owned),
-        key_base64: shape.base64().map(str::to_owned),
+        key: encoded.text().map(str::to_owned),
+        key_base64: encoded.base64().map(str::to_owned),
         context: data_encoding::BASE64URL_NOPAD.encode(&reply.context),
         values: values.collect(),
         omitted: reply.omitted,

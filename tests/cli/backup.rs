@@ -222,9 +222,9 @@ fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
     };
     let ann = start("ann", &[]);
     ann.run(&["apply", "joins", "manual"]).with(0);
-    let lines = r#"{"key":"cart","values":[{"value":"ROTTEN"},{"value":"tea"}]}
-{"key":"-it's $HOME","bucket":"b","value":"ROTTEN"}
-{"key":"a\u0000`b","value":"ROTTEN"}
+    let lines = r#"{"key":"cart","values":[{"value":"BROKEN"},{"value":"tea"}]}
+{"key":"-it's $HOME","bucket":"b","value":"BROKEN"}
+{"key":"a\u0000`b","value":"BROKEN"}
 {"key":"other","value":"milk"}
 "#;
     ann.fed(&["import", "-"], lines.as_bytes()).with(0);
@@ -232,7 +232,7 @@ fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
     let (bytes, file) =
         (fs::read(&segment).expect("a segment"), fs::File::options().write(true).open(&segment));
     let file = file.expect("a segment");
-    for (at, _) in bytes.windows(6).enumerate().filter(|(_, part)| *part == b"ROTTEN") {
+    for (at, _) in bytes.windows(6).enumerate().filter(|(_, part)| *part == b"BROKEN") {
         file.write_all_at(b"r", at as u64).expect("written");
     }
     let bob = start("bob", &["--seeds", &ann.addr]);

@@ -54,7 +54,7 @@ fn a_zipfian_choice_prefers_the_first_keys() {
 }
 
 #[test]
-fn only_requests_under_way_are_lost_with_a_node() {
+fn only_requests_in_flight_are_lost_with_a_node() {
     let mut three = Three::start();
     let endpoint = three.at(0).addr.clone();
     let args = ["bench", "--connections", "4", "--in-flight", "2", "--seconds", "3"];
@@ -67,7 +67,7 @@ fn only_requests_under_way_are_lost_with_a_node() {
     let measured = ended.json();
     check_counts(&measured);
     let lost = number(&measured, "unknown") + number(&measured, "failed");
-    assert!(lost <= 8, "no more than eight were under way: {measured}");
+    assert!(lost <= 8, "no more than eight were in flight: {measured}");
     assert!(number(&measured, "operations") > lost, "{measured}");
     let code = match (number(&measured, "unknown"), number(&measured, "failed")) {
         (0, 0) => 0,

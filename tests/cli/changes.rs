@@ -8,7 +8,7 @@ use super::process::{Ended, Peer, directory, ringdove};
 use super::stable::Three;
 
 #[test]
-fn a_change_that_nobody_answers_is_told_as_unknown_and_sent_once() {
+fn an_unanswered_change_is_reported_as_unknown_and_sent_once() {
     let changes: [&[&str]; 3] = [
         &["apply", "leave", "bob"],
         &["pause"],
@@ -39,7 +39,7 @@ fn a_change_that_nobody_answers_is_told_as_unknown_and_sent_once() {
 }
 
 #[test]
-fn what_the_node_does_not_know_in_time_is_told_as_unknown() {
+fn a_change_that_is_not_decided_in_time_is_reported_as_unknown() {
     let port = Port::open();
     let asked = ringdove(&["resume", "-o", "json", "--endpoint", &port.addr()]).spawn();
     let asked = asked.expect("it runs");

@@ -33,7 +33,7 @@ fn an_import_that_is_interrupted_says_how_much_is_written() {
 }
 
 #[test]
-fn reading_ends_when_nobody_reads_on() {
+fn reading_ends_when_the_output_is_closed() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     peer.run(&["put", "k", &"v".repeat(1000)]).with(0);

@@ -84,7 +84,7 @@ fn a_value_comes_back_as_it_was_and_outlives_its_node() {
 /// Suggested commands must go to the node that gave the answer, which may not be the default
 /// endpoint.
 #[test]
-fn who_named_a_node_is_told_how_to_ask_it_again() {
+fn suggested_commands_keep_the_endpoint() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     let again = format!("weight ann 2 --endpoint {}\n", peer.addr);
@@ -376,7 +376,7 @@ fn errors_say_what_happened_what_is_left_and_what_to_do() {
 }
 
 #[test]
-fn a_node_starts_from_a_file_and_flags_go_before_it() {
+fn a_node_starts_from_a_file_and_flags_take_precedence() {
     let dir = directory();
     let file = dir.path().join("ringdove.toml");
     let settings = |text: &str| std::fs::write(&file, text).expect("written");
@@ -430,7 +430,7 @@ fn a_node_starts_from_a_file_and_flags_go_before_it() {
 }
 
 #[test]
-fn a_node_that_waits_says_for_whom() {
+fn a_waiting_node_names_the_nodes_that_it_waits_for() {
     let dir = directory();
     let addrs: Vec<String> = (0..2).map(|_| free_addr().to_string()).collect();
     let (seeds, missing) = (addrs.join(","), format!("waiting for {} (no answer yet)", addrs[1]));

@@ -81,7 +81,7 @@ fn json_siblings_are_united() {
 /// asks. The command says whether it found the ancestor, so the test retries until one attempt is
 /// early enough.
 #[test]
-fn an_owner_that_was_away_still_holds_the_ancestor() {
+fn a_replica_that_was_down_still_holds_the_ancestor() {
     let mut three = Three::start();
     for attempt in 0..20 {
         let key = format!("cart {attempt}");
@@ -119,12 +119,12 @@ fn script(dir: &Path, text: &str) -> PathBuf {
     path
 }
 
-struct Desk {
+struct EditFixture {
     dir: tempfile::TempDir,
     peer: Peer,
 }
 
-impl Desk {
+impl EditFixture {
     fn edit(&self, key: &str, script_text: &str) -> Ended {
         let editor = script(self.dir.path(), script_text);
         self.run(key, Some(editor.to_str().expect("UTF-8")))
@@ -166,11 +166,11 @@ impl Desk {
 fn siblings_are_merged_by_hand() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
-    let desk = Desk { dir, peer };
-    conflict(&desk.peer, "poem", &["one\ntwo\nend", "one\nzwei\nend"]);
-    desk.peer.run(&["get", "poem"]).with(4);
+    let fixture = EditFixture { dir, peer };
+    conflict(&fixture.peer, "poem", &["one\ntwo\nend", "one\nzwei\nend"]);
+    fixture.peer.run(&["get", "poem"]).with(4);
 
-    let told = desk.run("poem", None).with(2);
+    let told = fixture.run("poem", None).with(2);
     assert!(told.err.contains("neither VISUAL nor EDITOR is set"), "{}", told.err);
     let nothing = [
         ("true", "the file was not changed"),
@@ -178,33 +178,33 @@ fn siblings_are_merged_by_hand() {
         ("exit 3", "the editor failed (exit status: 3)"),
     ];
     for (script, words) in nothing {
-        let told = desk.edit("poem", script).with(1);
+        let told = fixture.edit("poem", script).with(1);
         assert!(told.err.contains(words), "{}", told.err);
         assert!(told.err.contains("state: nothing was written"), "{}", told.err);
-        assert_eq!(desk.left(), Vec::<String>::new(), "no work is in it: {words}");
+        assert_eq!(fixture.left(), Vec::<String>::new(), "no work is in it: {words}");
     }
     let work = [
         ("echo my end >>\"$1\"", "line 2 is still a conflict marker"),
         ("echo my end >\"$1\"; exit 1", "the editor failed (exit status: 1)"),
     ];
     for (script, words) in work {
-        let told = desk.edit("poem", script).with(1);
+        let told = fixture.edit("poem", script).with(1);
         assert!(told.err.contains(words), "{}", told.err);
         assert!(told.err.contains("the edited text is kept in "), "{}", told.err);
         assert!(told.err.contains("ringdove siblings resolve poem --edited "), "{}", told.err);
-        let left = desk.left();
+        let left = fixture.left();
         assert_eq!(left.len(), 1);
         assert!(left[0].contains("my end\n"), "what was typed is in it: {left:?}");
     }
-    desk.peer.run(&["get", "poem"]).with(4);
+    fixture.peer.run(&["get", "poem"]).with(4);
 
     // The editor sees the blocks, and may be a command with arguments.
-    let seen = desk.dir.path().join("seen");
+    let seen = fixture.dir.path().join("seen");
     let editor = format!("sed -i.before -e '/^[<=>]/d' -e w{}", seen.display());
-    let told = desk.run("poem", Some(&editor)).with(0);
+    let told = fixture.run("poem", Some(&editor)).with(0);
     assert!(told.out.starts_with("ok resolved: "), "{}", told.out);
-    assert_eq!(desk.get("poem"), "one\ntwo\nzwei\nend");
-    let left = desk.left();
+    assert_eq!(fixture.get("poem"), "one\ntwo\nzwei\nend");
+    let left = fixture.left();
     assert_eq!(left.len(), 1, "what the editor left is its own");
     let lines: Vec<&str> = left[0].lines().collect();
     assert!(lines[1].starts_with("<<<<<<< #1 written by cli via ann at "), "{lines:?}");
@@ -212,7 +212,7 @@ fn siblings_are_merged_by_hand() {
     assert!(lines[5].starts_with(">>>>>>> #2 written by cli via ann at "), "{lines:?}");
     assert_eq!(lines[6..], ["end"]);
 
-    let told = desk.edit("poem", "exit 1").with(0);
+    let told = fixture.edit("poem", "exit 1").with(0);
     assert!(told.err.contains("one value already"), "no editor is opened: {}", told.err);
 }
 
@@ -222,22 +222,22 @@ fn siblings_are_merged_by_hand() {
 fn a_text_that_was_left_is_written_when_it_is_finished() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
-    let desk = Desk { dir, peer };
+    let fixture = EditFixture { dir, peer };
     let utf16: Vec<u8> = "\u{feff}milk\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     for saved in [&b"milk\n"[..], b"\xef\xbb\xbfmilk\r\n", &utf16] {
-        conflict(&desk.peer, "drink", &["milk", "coffee"]);
-        let told = desk.edit("drink", "echo milk >>\"$1\"").with(1);
+        conflict(&fixture.peer, "drink", &["milk", "coffee"]);
+        let told = fixture.edit("drink", "echo milk >>\"$1\"").with(1);
         let command = told.err.lines().find_map(|line| line.split_once("ringdove siblings "));
         let words: Vec<&str> = command.expect("a command").1.split(' ').collect();
         let file = words.iter().skip_while(|word| **word != "--edited").nth(1).expect("a file");
         let again = [&["siblings"], &words[..]].concat();
-        let told = desk.peer.run(&again).with(1);
+        let told = fixture.peer.run(&again).with(1);
         assert!(told.err.contains("is still a conflict marker"), "{}", told.err);
         fs::write(file, saved).expect("written");
-        desk.peer.run(&again).with(0);
-        assert_eq!(desk.get("drink"), "milk");
+        fixture.peer.run(&again).with(0);
+        assert_eq!(fixture.get("drink"), "milk");
         assert_eq!(fs::read(file).expect("it is the user's"), saved);
-        desk.peer.run(&["delete", "drink"]).with(0);
+        fixture.peer.run(&["delete", "drink"]).with(0);
     }
 }
 
@@ -246,39 +246,39 @@ fn what_comes_while_the_editor_is_open_is_left() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
     let addr = peer.addr.clone();
-    let desk = Desk { dir, peer };
-    conflict(&desk.peer, "cart", &["tea", "milk"]);
+    let fixture = EditFixture { dir, peer };
+    conflict(&fixture.peer, "cart", &["tea", "milk"]);
     let put = format!(
         "{} put cart honey --blind --endpoint {addr} && echo 'tea, milk' >\"$1\"",
         env!("CARGO_BIN_EXE_ringdove")
     );
-    let told = desk.edit("cart", &put).with(4);
+    let told = fixture.edit("cart", &put).with(4);
     assert!(told.out.contains("ok resolved: "), "{}", told.out);
     assert!(told.err.contains("cart still has 2 conflicting values"), "{}", told.err);
     assert!(told.err.contains("those written since"), "{}", told.err);
-    assert_eq!(desk.peer.run(&["get", "cart", "--all"]).with(0).out, "honey\ntea, milk\n");
-    assert_eq!(desk.left(), Vec::<String>::new(), "the work is written");
+    assert_eq!(fixture.peer.run(&["get", "cart", "--all"]).with(0).out, "honey\ntea, milk\n");
+    assert_eq!(fixture.left(), Vec::<String>::new(), "the work is written");
 
     // If the node is gone after the edit, the text is kept.
-    let Desk { dir, peer } = desk;
+    let EditFixture { dir, peer } = fixture;
     let pid = peer.child.id();
-    let desk = Desk { dir, peer };
-    let told = desk.edit("cart", &format!("echo all >\"$1\"; kill -9 {pid}"));
+    let fixture = EditFixture { dir, peer };
+    let told = fixture.edit("cart", &format!("echo all >\"$1\"; kill -9 {pid}"));
     assert!(matches!(told.code, 5 | 6), "{}: {}", told.code, told.err);
     assert!(told.err.contains("the edited text is kept in "), "{}", told.err);
-    assert_eq!(desk.left(), ["all\n"]);
+    assert_eq!(fixture.left(), ["all\n"]);
 }
 
 #[test]
 fn bytes_are_not_edited() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
-    let desk = Desk { dir, peer };
-    conflict(&desk.peer, "photo", &["text"]);
-    desk.peer.fed(&["put", "photo", "-", "--blind"], &[0xff, 0]).with(0);
-    let told = desk.edit("photo", "echo x >\"$1\"").with(1);
+    let fixture = EditFixture { dir, peer };
+    conflict(&fixture.peer, "photo", &["text"]);
+    fixture.peer.fed(&["put", "photo", "-", "--blind"], &[0xff, 0]).with(0);
+    let told = fixture.edit("photo", "echo x >\"$1\"").with(1);
     assert!(told.err.contains("is not text, so it cannot be edited"), "{}", told.err);
-    assert_eq!(desk.left(), Vec::<String>::new());
+    assert_eq!(fixture.left(), Vec::<String>::new());
 }
 
 /// `resolve` has no `--retry`, so it must not advise one.

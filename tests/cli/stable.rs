@@ -56,7 +56,7 @@ impl Three {
 }
 
 #[test]
-fn a_delete_is_stable_when_every_owner_has_it() {
+fn a_delete_is_stable_when_every_replica_has_it() {
     let mut three = Three::start();
     let told = three.at(0).run(&["put", "cart", "tea", "--wait", "stable"]).with(0);
     assert!(told.out.starts_with("ok written: on disk at "), "{}", told.out);
@@ -106,7 +106,7 @@ fn a_delete_is_stable_when_every_owner_has_it() {
 }
 
 #[test]
-fn what_waits_for_what_is_checked() {
+fn the_flags_for_waiting_are_checked() {
     run(&["delete", "k", "--wait", "forever"]).with(2);
     run(&["put", "k", "v", "--wait", "stable", "--wait-time", "soon"]).with(2);
     run(&["put", "--lines", "-", "--wait", "stable"]).with(2);

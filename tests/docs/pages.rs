@@ -4,7 +4,7 @@
 //! | block | what is done with it |
 //! |---|---|
 //! | `sh` | its commands run, and none may fail |
-//! | `console` with `$ ` | its commands run, and print the lines below them; `…` is any rest of a line |
+//! | `console` with `$ ` | its commands run and print the lines below; `…` matches any rest |
 //! | `console` with `a> ` | the same at the demo's prompt |
 //! | `toml`, `ini` | saved as the node's configuration and its service |
 //! | any, below `<!-- not run: REASON -->` | nothing |

@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cursor_is_told_as_such() {
+    fn an_invalid_cursor_is_named_as_such() {
         for words in [&["keys", "--unsorted", "--from", "xyz"][..], &["export", "--from", "xyz"]] {
             let error = parsed(words).expect_err("no cursor").to_string();
             assert!(error.contains("not a cursor that this command printed"), "{error}");

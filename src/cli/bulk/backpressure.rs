@@ -27,7 +27,7 @@ pub(super) struct InFlightBudget(Arc<(Mutex<Used>, Condvar)>);
 /// One line's part of the budget, which is returned when the permit is dropped.
 #[derive(Debug)]
 pub(super) struct Permit {
-    room: InFlightBudget,
+    budget: InFlightBudget,
     bytes: usize,
 }
 
@@ -44,7 +44,7 @@ impl InFlightBudget {
         used.lines += 1;
         used.bytes += bytes;
         drop(used);
-        Permit { room: self.clone(), bytes }
+        Permit { budget: self.clone(), bytes }
     }
 
     fn used(&self) -> MutexGuard<'_, Used> {
@@ -55,18 +55,18 @@ impl InFlightBudget {
 impl Permit {
     /// Adds the size of an answer that is kept until the line is reported.
     pub(super) fn grow(&mut self, bytes: usize) {
-        self.room.used().bytes += bytes;
+        self.budget.used().bytes += bytes;
         self.bytes += bytes;
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut used = self.room.used();
+        let mut used = self.budget.used();
         used.lines -= 1;
         used.bytes -= self.bytes;
         drop(used);
-        self.room.0.1.notify_one();
+        self.budget.0.1.notify_one();
     }
 }
 
@@ -75,16 +75,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_waits_for_room_and_a_huge_one_for_all_of_it() {
-        let room = InFlightBudget::default();
-        let mut first = room.acquire(BYTES_MAX * 2);
+    fn a_huge_line_takes_the_whole_budget_and_the_next_waits() {
+        let budget = InFlightBudget::default();
+        let mut first = budget.acquire(BYTES_MAX * 2);
         first.grow(5);
         let waits = {
-            let room = room.clone();
-            std::thread::spawn(move || drop(room.acquire(1)))
+            let budget = budget.clone();
+            std::thread::spawn(move || drop(budget.acquire(1)))
         };
         let used = || {
-            let used = room.used();
+            let used = budget.used();
             (used.lines, used.bytes)
         };
         assert_eq!(used(), (1, BYTES_MAX * 2 + 5));

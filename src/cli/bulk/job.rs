@@ -84,24 +84,24 @@ impl Job<'_> {
             summary.interrupted = true;
             return Ok(());
         };
-        let (source, survey) =
+        let (source, findings) =
             looked.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
-        let source = self.usable(source, (file, &name), survey, output)?;
+        let source = self.usable(source, (file, &name), findings, output)?;
 
         let client = connect(self.common).await?;
         let progress = progress(source.size, output);
         let records = source.records(form, &progress);
         let records = records.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
-        let records = records.map_err(|flaw| refused(&name, &flaw.what(), AS_SAID))?;
+        let records = records.map_err(|invalid| refused(&name, &invalid.what(), AS_SAID))?;
         // Only writes need locks: of several lines with the same key, the last one must win.
-        let turns = (!matches!(self.request, Request::Get { .. } | Request::Export { .. }))
+        let locks = (!matches!(self.request, Request::Get { .. } | Request::Export { .. }))
             .then(KeyLocks::default);
         let from = self.lines.from_line.unwrap_or(1);
         let reader = {
             let stop = Arc::clone(&stop);
             std::thread::Builder::new()
                 .name("lines".to_owned())
-                .spawn(move || read(records, from, &lines, turns.as_ref(), &stop))
+                .spawn(move || read(records, from, &lines, locks.as_ref(), &stop))
         };
         let reader =
             reader.map_err(|error| CliError::io("no thread for reading", &error, NOTHING_SENT))?;
@@ -138,15 +138,15 @@ impl Job<'_> {
         if let Some(watch) = watch {
             watch.cancel().await;
         }
-        if let Some(mut trouble) = stopped {
+        if let Some(mut failure) = stopped {
             // The reader is not joined, because it may be blocked on a pipe. It ends with the
             // process.
             if summary.next_line.is_none() {
                 let sent = count(summary.lines, "line was sent", "lines were sent");
-                trouble.state =
+                failure.state =
                     format!("{sent}, with the results counted above; the rest was not sent");
             }
-            return Err(trouble);
+            return Err(failure);
         }
         if summary.interrupted || output.is_closed() {
             return Ok(());
@@ -178,10 +178,10 @@ impl Job<'_> {
         &self,
         source: Source,
         (file, name): (Option<&Path>, &str),
-        survey: Preflight,
+        findings: Preflight,
         output: &mut Output,
     ) -> Result<Source, CliError> {
-        match survey.objection {
+        match findings.objection {
             Some((_, Objection::NotText(why))) => {
                 let mut error = input::not_text(file, &why, NOTHING_SENT);
                 let may_be_data =
@@ -205,7 +205,7 @@ impl Job<'_> {
             None => {}
         }
         if self.wanted() != Wanted::Keys {
-            survey.notes.iter().for_each(|note| output.note(note));
+            findings.notes.iter().for_each(|note| output.note(note));
         }
         Ok(source)
     }
@@ -221,26 +221,23 @@ fn read(
     mut records: Records<TextStream>,
     from: u64,
     lines: &Sender<Line>,
-    turns: Option<&KeyLocks>,
+    locks: Option<&KeyLocks>,
     stop: &AtomicBool,
 ) -> io::Result<()> {
-    let room = InFlightBudget::default();
-    let mut place = 0;
+    let budget = InFlightBudget::default();
+    let mut position = 0;
     while !stop.load(Ordering::Relaxed) {
         let Some(Record { line: number, entry }) = records.next()? else { break };
         if number < from {
             continue;
         }
-        let room = room.acquire(entry.as_ref().map_or(0, Entry::len));
+        let permit = budget.acquire(entry.as_ref().map_or(0, Entry::len));
         let key = entry.as_ref().map(|entry| entry.key.as_slice());
-        let turn = turns.and_then(|turns| key.ok().map(|key| turns.lock(key)));
-        if lines
-            .send_blocking(Line { number, position: place, entry, key_guard: turn, permit: room })
-            .is_err()
-        {
+        let key_guard = locks.and_then(|locks| key.ok().map(|key| locks.lock(key)));
+        if lines.send_blocking(Line { number, position, entry, key_guard, permit }).is_err() {
             break;
         }
-        place += 1;
+        position += 1;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ pub(crate) struct KeyLocks(Arc<(Mutex<HashSet<Vec<u8>>>, Condvar)>);
 
 /// The lock on one key, which is released when the guard is dropped.
 pub(crate) struct KeyGuard {
-    turns: KeyLocks,
+    locks: KeyLocks,
     key: Vec<u8>,
 }
 
@@ -26,13 +26,13 @@ impl KeyLocks {
         let busy = busy.lock().expect(NOT_POISONED);
         let mut busy = freed.wait_while(busy, |busy| busy.contains(key)).expect(NOT_POISONED);
         busy.insert(key.to_vec());
-        KeyGuard { turns: self.clone(), key: key.to_vec() }
+        KeyGuard { locks: self.clone(), key: key.to_vec() }
     }
 }
 
 impl Drop for KeyGuard {
     fn drop(&mut self) {
-        let (busy, freed) = &*self.turns.0;
+        let (busy, freed) = &*self.locks.0;
         busy.lock().expect(NOT_POISONED).remove(&self.key);
         freed.notify_one();
     }

@@ -110,7 +110,7 @@ impl Worker {
             let outcome = match entry {
                 _ if self.is_stopped() => LineOutcome::NotSent,
                 Ok(entry) => self.line(entry, &done).await,
-                Err(flaw) => LineOutcome::Failed(flaw.what()),
+                Err(invalid) => LineOutcome::Failed(invalid.what()),
             };
             drop(key_guard);
             match &outcome {

@@ -74,14 +74,14 @@ impl Source {
         form: InputFormat,
         stop: &AtomicBool,
     ) -> io::Result<(Source, Preflight)> {
-        let of_form = |flaw: RecordError| Preflight {
-            objection: Some((flaw.what(), Objection::WrongFormat(AS_SAID))),
+        let of_form = |invalid: RecordError| Preflight {
+            objection: Some((invalid.what(), Objection::WrongFormat(AS_SAID))),
             notes: Vec::new(),
         };
-        let survey = if self.file.is_some() {
+        let findings = if self.file.is_some() {
             match form.records(&mut self.text)? {
                 Ok(mut records) => input::preflight(&mut records, stop)?,
-                Err(flaw) => of_form(flaw),
+                Err(invalid) => of_form(invalid),
             }
         } else {
             let front = self.text.fill_buf()?;
@@ -94,10 +94,10 @@ impl Source {
             let cells = matches!(form.args.format, Some(LinesFormat::Tsv | LinesFormat::Csv));
             match form.records(&front[..if cells { 0 } else { whole }])? {
                 Ok(mut records) => input::preflight(&mut records, stop)?,
-                Err(flaw) => of_form(flaw),
+                Err(invalid) => of_form(invalid),
             }
         };
-        Ok((self, survey))
+        Ok((self, findings))
     }
 
     /// Returns the records, starting again at the first one.

@@ -39,10 +39,10 @@ pub(crate) async fn export(
     let pages = KeyPages::new(&client, bucket, prefix, from)?;
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was exported");
     let (keys, pipe) = std::io::pipe().map_err(no_pipe)?;
-    let marks = PageCursors::default();
+    let cursors = PageCursors::default();
     let listing = {
-        let marks = Arc::clone(&marks);
-        std::thread::spawn(move || rt::block_on(list(pages, pipe, &marks)))
+        let cursors = Arc::clone(&cursors);
+        std::thread::spawn(move || rt::block_on(list(pages, pipe, &cursors)))
     };
     let (ended, left) = bulk::export(common, args, Box::new(keys), output).await;
     if output.is_closed() {
@@ -57,10 +57,10 @@ pub(crate) async fn export(
         },
         ended => ended,
     };
-    if !whole || ended.as_ref().is_err_and(|trouble| trouble.exit != Exit::LevelNotMet) {
-        let marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
+    if !whole || ended.as_ref().is_err_and(|failure| failure.exit != Exit::LevelNotMet) {
+        let cursors = cursors.lock().unwrap_or_else(PoisonError::into_inner);
         // Continue at the start of the page that has the first key that was not printed.
-        if let Some((_, cursor)) = marks.iter().rev().find(|(first, _)| *first <= left) {
+        if let Some((_, cursor)) = cursors.iter().rev().find(|(first, _)| *first <= left) {
             output.note(&format!(
                 "to continue this export, add --from {cursor} and append to its file"
             ));
@@ -70,12 +70,16 @@ pub(crate) async fn export(
 }
 
 /// Writes the keys of all pages into a pipe, until its other end is closed.
-async fn list(mut pages: KeyPages, pipe: PipeWriter, marks: &PageCursors) -> Result<(), CliError> {
+async fn list(
+    mut pages: KeyPages,
+    pipe: PipeWriter,
+    cursors: &PageCursors,
+) -> Result<(), CliError> {
     let (mut pipe, mut next) = (BufWriter::new(pipe), 1);
     loop {
         if let Some(cursor) = pages.cursor().filter(|cursor| !cursor.is_empty()) {
-            let mut marks = marks.lock().unwrap_or_else(PoisonError::into_inner);
-            marks.push((next, cursor.to_owned()));
+            let mut cursors = cursors.lock().unwrap_or_else(PoisonError::into_inner);
+            cursors.push((next, cursor.to_owned()));
         }
         let Some(keys) = pages.next(PAGE_KEYS).await? else { break };
         for line in &keys {

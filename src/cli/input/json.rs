@@ -148,7 +148,7 @@ mod tests {
         match entry(line.as_bytes(), 1) {
             Ok(Some(entry)) => Ok((text(entry.key), entry.values.into_iter().map(text).collect())),
             Ok(None) => Ok((String::new(), Vec::new())),
-            Err(flaw) => Err(flaw.what()),
+            Err(invalid) => Err(invalid.what()),
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn preflight<R: BufRead>(
     records: &mut Records<R>,
     stop: &AtomicBool,
 ) -> io::Result<Preflight> {
-    let mut survey = Preflight::default();
+    let mut findings = Preflight::default();
     let (mut good, mut first_bad, mut quotes, mut doubt) = (0_u64, None, None, None);
     let (mut with_tab, mut with_space) = (0, 0);
     while !stop.load(Ordering::Relaxed) {
@@ -51,12 +51,12 @@ pub(crate) fn preflight<R: BufRead>(
                     } else {
                         "--skip-header".to_owned()
                     };
-                    survey.notes.push(format!(
+                    findings.notes.push(format!(
                         "line {line} looks like a header, and is a key like the others; {flag} leaves it out"
                     ));
                 }
                 if (1..TITLE_LINES).contains(&good) && is_header(&entry) {
-                    survey.notes.push(format!(
+                    findings.notes.push(format!(
                         "line {line} looks like a header, and it and the lines above it are keys like the others; \
                          --from-line {} leaves them out",
                         line + 1
@@ -82,20 +82,20 @@ pub(crate) fn preflight<R: BufRead>(
                 first_bad.get_or_insert((line, why, Objection::Fields));
             }
             Err(RecordError::WrongFormat(why)) => {
-                survey.objection =
+                findings.objection =
                     Some((format!("line {line}: {why}"), Objection::WrongFormat(AS_IT_IS)));
-                return Ok(survey);
+                return Ok(findings);
             }
             Err(RecordError::NotText(why)) => {
-                survey.objection = Some((why.to_string(), Objection::NotText(why)));
-                return Ok(survey);
+                findings.objection = Some((why.to_string(), Objection::NotText(why)));
+                return Ok(findings);
             }
         }
     }
-    survey.notes.extend(quotes.map(|line| {
+    findings.notes.extend(quotes.map(|line| {
         format!("line {line}: the quotes around its value are kept; --format tsv takes them off")
     }));
-    survey.notes.extend(doubt);
+    findings.notes.extend(doubt);
     for (count, note) in [
         (
             with_tab,
@@ -106,13 +106,13 @@ pub(crate) fn preflight<R: BufRead>(
             "every value begins with a space, which is kept; the file may have spaces after its separators",
         ),
     ] {
-        survey.notes.extend((good > 1 && count == good).then(|| note.to_owned()));
+        findings.notes.extend((good > 1 && count == good).then(|| note.to_owned()));
     }
     // A few invalid records fail one by one later. If none is valid, the format is probably wrong.
     if let (0, Some((line, why, objection))) = (good, first_bad) {
-        survey.objection = Some((format!("line {line}: {why}"), objection));
+        findings.objection = Some((format!("line {line}: {why}"), objection));
     }
-    Ok(survey)
+    Ok(findings)
 }
 
 fn is_header(entry: &Entry) -> bool {

@@ -294,7 +294,7 @@ mod tests {
         let records = Records::new(text.as_bytes(), format, false, Wanted::Values);
         let mut records = match records.expect("memory") {
             Ok(records) => records,
-            Err(flaw) => return vec![(0, Err(flaw.what()))],
+            Err(invalid) => return vec![(0, Err(invalid.what()))],
         };
         let mut read = Vec::new();
         while let Some(Record { line, entry }) = records.next().expect("memory") {
@@ -302,7 +302,7 @@ mod tests {
                 let parts = [vec![entry.key], entry.values].concat();
                 String::from_utf8(parts.join(&b'|')).expect("text")
             };
-            read.push((line, entry.map(words).map_err(|flaw| flaw.what())));
+            read.push((line, entry.map(words).map_err(|invalid| invalid.what())));
         }
         read
     }
@@ -341,7 +341,7 @@ mod tests {
         let read = |wanted, text: &str| {
             let records = Records::new(text.as_bytes(), None, false, wanted).expect("memory");
             let record = records.expect("a form").next().expect("memory").expect("a record");
-            record.entry.map(|entry| entry.key).map_err(|flaw| flaw.what())
+            record.entry.map(|entry| entry.key).map_err(|invalid| invalid.what())
         };
         for (text, why) in [("a\t1", "a tab"), ("\"a\"", "in quotes"), ("[{\"k\":1}]", "like JSON")]
         {

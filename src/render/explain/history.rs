@@ -108,7 +108,7 @@ impl<'a> History<'a> {
 
     /// The indices of the live values, in the order of their numbers.
     pub(super) fn numbered(&self) -> Vec<usize> {
-        self.indices(|told| told.live)
+        self.indices(|entry| entry.live)
     }
 
     /// The number of different writes that are live: two attempts at one write are not a conflict.
@@ -116,9 +116,9 @@ impl<'a> History<'a> {
         let operations: BTreeSet<&str> = self
             .values
             .iter()
-            .filter(|told| told.live)
-            .map(|told| match told.shown.operation.as_str() {
-                "" => told.shown.dot.as_str(),
+            .filter(|entry| entry.live)
+            .map(|entry| match entry.shown.operation.as_str() {
+                "" => entry.shown.dot.as_str(),
                 operation => operation,
             })
             .collect();
@@ -174,18 +174,18 @@ impl<'a> History<'a> {
     /// The values that a replica stores, as indices into `values`.
     pub(super) fn held_by(&self, replica: &ReplicaInfo) -> Vec<usize> {
         let held: BTreeSet<&str> = replica.values.iter().map(|value| value.dot.as_str()).collect();
-        self.indices(|told| held.contains(told.shown.dot.as_str()))
+        self.indices(|entry| held.contains(entry.shown.dot.as_str()))
     }
 
     /// The values that a replica has applied and no longer has.
     pub(super) fn replaced_at(&self, replica: &ReplicaInfo) -> Vec<usize> {
-        self.indices(|told| replica.replaced.contains(&told.shown.dot))
+        self.indices(|entry| replica.replaced.contains(&entry.shown.dot))
     }
 
     /// The live values that a replica has never applied.
     pub(super) fn lacked_by(&self, replica: &ReplicaInfo) -> Vec<usize> {
         let (held, replaced) = (self.held_by(replica), self.replaced_at(replica));
-        let mut lacked = self.indices(|told| told.live);
+        let mut lacked = self.indices(|entry| entry.live);
         lacked.retain(|at| !held.contains(at) && !replaced.contains(at));
         lacked
     }
@@ -194,8 +194,8 @@ impl<'a> History<'a> {
         let mut indices: Vec<usize> =
             (0..self.values.len()).filter(|at| wanted(&self.values[*at])).collect();
         indices.sort_by_key(|at| {
-            let told = &self.values[*at];
-            (!told.live, told.shown.written_at_ms, told.shown.dot.clone())
+            let entry = &self.values[*at];
+            (!entry.live, entry.shown.written_at_ms, entry.shown.dot.clone())
         });
         indices
     }
@@ -250,7 +250,7 @@ fn number_by_stamp(values: &mut [HistoryValue<'_>]) {
 
 /// Names for all actors that occur: the member's name alone, if it has only one actor ID here.
 fn actor_names(explanation: &Explanation, values: &[HistoryValue<'_>]) -> BTreeMap<Actor, String> {
-    let written = values.iter().map(|told| told.shown);
+    let written = values.iter().map(|entry| entry.shown);
     let written = written.flat_map(|shown| [shown.context_dots(), shown.own_dot()]);
     let replicas = explanation.replicas.iter();
     let applied = replicas.flat_map(|shown| [shown.clock_dots(), shown.residual_dots()]);

@@ -12,28 +12,28 @@ use crate::wire::{Explanation, ReplicaInfo};
 
 /// The explanation as JSON: the conclusions of its [`History`], then the answer of every replica.
 pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
-    let story = History::of(explanation);
-    let shape = JsonBytes::of(key.key());
+    let history = History::of(explanation);
+    let encoded = JsonBytes::of(key.key());
     let nodes = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
         let replicas = explanation.replicas.iter().filter(|replica| inside(replica));
         replicas.map(|replica| replica.name.clone()).collect()
     };
-    let values = story.values.iter().map(|told| {
-        let dot = &told.shown.dot;
-        let head = JsonBytes::of(&told.shown.head);
+    let values = history.values.iter().map(|entry| {
+        let dot = &entry.shown.dot;
+        let head = JsonBytes::of(&entry.shown.head);
         ValueJson {
-            label: told.label.clone(),
+            label: entry.label.clone(),
             dot: dot.clone(),
-            live: told.live,
+            live: entry.live,
             value: head.text().map(str::to_owned),
             value_base64: head.base64().map(str::to_owned),
-            bytes: told.shown.len,
-            via: told.shown.via.clone(),
-            written_by: told.shown.written_by.clone(),
-            written_at: time(told.shown.written_at_ms),
-            expires_at: told.shown.expires_at_ms.map(time),
-            saw: told.saw.iter().map(|at| story.values[*at].shown.dot.clone()).collect(),
-            context: told.shown.context.clone(),
+            bytes: entry.shown.len,
+            via: entry.shown.via.clone(),
+            written_by: entry.shown.written_by.clone(),
+            written_at: time(entry.shown.written_at_ms),
+            expires_at: entry.shown.expires_at_ms.map(time),
+            saw: entry.saw.iter().map(|at| history.values[*at].shown.dot.clone()).collect(),
+            context: entry.shown.context.clone(),
             held_by: nodes(&|replica| replica.values.iter().any(|held| held.dot == *dot)),
             replaced_at: nodes(&|replica| replica.replaced.contains(dot)),
             hinted_by: nodes(&|replica| replica.hints.iter().any(|hint| hint.dots.contains(dot))),
@@ -54,15 +54,15 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
     });
     json_line(&ExplainJson {
         bucket: key.bucket(),
-        key: shape.text(),
-        key_base64: shape.base64(),
+        key: encoded.text(),
+        key_base64: encoded.base64(),
         token: &explanation.token,
         slot: explanation.slot,
-        replica_set: story.replicas(),
-        conflict: story.live_writes() > 1,
-        verdict: verdict(key, &story),
-        reasons: reasons(&story),
-        outlook: outlook(&story),
+        replica_set: history.replicas(),
+        conflict: history.live_writes() > 1,
+        verdict: verdict(key, &history),
+        reasons: reasons(&history),
+        outlook: outlook(&history),
         values: values.collect(),
         replicas: replicas.collect(),
         missing: &explanation.missing,

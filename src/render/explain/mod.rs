@@ -33,35 +33,35 @@ pub(crate) fn explain_text(
     paint: Paint,
     complete: impl Fn(&str) -> String,
 ) -> String {
-    let story = History::of(explanation);
-    let mut text = format!("{}\n", paint.bold(&verdict(key, &story)));
-    let _ = writeln!(text, "{}", paint.dim(&placement(&story)));
-    if !story.values.is_empty() {
+    let history = History::of(explanation);
+    let mut text = format!("{}\n", paint.bold(&verdict(key, &history)));
+    let _ = writeln!(text, "{}", paint.dim(&placement(&history)));
+    if !history.values.is_empty() {
         let days: BTreeSet<String> =
-            story.values.iter().map(|told| day(told.shown.written_at_ms)).collect();
+            history.values.iter().map(|entry| day(entry.shown.written_at_ms)).collect();
         let days = list(&days.into_iter().collect::<Vec<_>>());
         let _ = writeln!(text, "\n{}", paint.bold("History"));
         let about = format!(
             "A line leads from a value to a later one whose writer had read it. Times are UTC, {days}."
         );
         let _ = writeln!(text, "{}", paint.dim(&wrapped(&about, "", "", width)));
-        text.push_str(&timeline(&story, width, paint));
+        text.push_str(&timeline(&history, width, paint));
     }
-    let why = reasons(&story);
+    let why = reasons(&history);
     if !why.is_empty() {
         let heading =
-            if story.live_writes() > 1 { "Why they conflict" } else { "How it came about" };
+            if history.live_writes() > 1 { "Why they conflict" } else { "How it came about" };
         let _ = writeln!(text, "\n{}\n", paint.bold(heading));
         why.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
     }
     let _ = writeln!(text, "\n{}\n", paint.bold("Copies"));
-    text.push_str(&holders(&story, width, paint));
-    let outlook = outlook(&story);
+    text.push_str(&holders(&history, width, paint));
+    let outlook = outlook(&history);
     if !outlook.is_empty() {
         text.push('\n');
         outlook.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
     }
-    if story.live_writes() > 1 {
+    if history.live_writes() > 1 {
         let resolve = |flags| complete(&key_command("siblings resolve", key, flags));
         let _ = writeln!(text, "\n{} {}", paint.bold("next:"), resolve("--pick 1"));
         let _ = writeln!(text, "      {}", resolve("--value MERGED"));
@@ -70,16 +70,16 @@ pub(crate) fn explain_text(
 }
 
 /// The state of the key in one sentence.
-fn verdict(key: &Key, story: &History<'_>) -> String {
-    let missing = !story.explanation.missing.is_empty();
-    match story.live_writes() {
-        0 if story.explanation.replicas.is_empty() => {
+fn verdict(key: &Key, history: &History<'_>) -> String {
+    let missing = !history.explanation.missing.is_empty();
+    match history.live_writes() {
+        0 if history.explanation.replicas.is_empty() => {
             format!("{key}: no member answered.")
         }
         0 if missing => format!("{key} has no value on the members that answered."),
         0 => format!("{key} has no value."),
         1 if missing => format!("{key} has one value on the members that answered."),
-        1 => match lagging_replicas(story).as_slice() {
+        1 => match lagging_replicas(history).as_slice() {
             [] => format!("{key} has one value, on every replica."),
             lacking => {
                 let names: Vec<&str> = lacking.iter().map(|r| r.name.as_str()).collect();
@@ -94,32 +94,32 @@ fn verdict(key: &Key, story: &History<'_>) -> String {
     }
 }
 
-fn placement(story: &History<'_>) -> String {
-    let explanation = story.explanation;
+fn placement(history: &History<'_>) -> String {
+    let explanation = history.explanation;
     let answered = explanation.replicas.len();
     let asked = answered + explanation.missing.len();
     format!(
         "slot {} · replicas {} · {answered} of {} answered",
         explanation.slot,
-        list(&story.replicas()),
+        list(&history.replicas()),
         count(asked as u64, "member", "members"),
     )
 }
 
-fn holders(story: &History<'_>, width: usize, paint: Paint) -> String {
-    let clock = format!("CLOCK OF SLOT {}", story.explanation.slot);
+fn holders(history: &History<'_>, width: usize, paint: Paint) -> String {
+    let clock = format!("CLOCK OF SLOT {}", history.explanation.slot);
     let mut rows = vec![
         ["NODE", "ROLE", "HAS", "LACKS", "REPLACED", "HINTS", &clock].map(str::to_owned).to_vec(),
     ];
-    let mut replicas: Vec<&ReplicaInfo> = story.explanation.replicas.iter().collect();
+    let mut replicas: Vec<&ReplicaInfo> = history.explanation.replicas.iter().collect();
     replicas.sort_by_key(|replica| (!replica.owner, &replica.name));
     let interesting = |replica: &&&ReplicaInfo| {
         replica.owner || !replica.hints.is_empty() || !replica.values.is_empty()
     };
-    rows.extend(replicas.iter().filter(interesting).map(|replica| holder(story, replica)));
-    let owners: BTreeSet<String> = story.replicas().into_iter().collect();
-    for name in story.missing() {
-        let role = if owners.contains(&name) { "replica" } else { "other" };
+    rows.extend(replicas.iter().filter(interesting).map(|replica| holder(history, replica)));
+    let replica_set: BTreeSet<String> = history.replicas().into_iter().collect();
+    for name in history.missing() {
+        let role = if replica_set.contains(&name) { "replica" } else { "other" };
         rows.push(vec![name, role.to_owned(), "(no answer)".to_owned()]);
     }
     // Empty columns are left out.
@@ -142,13 +142,13 @@ fn holders(story: &History<'_>, width: usize, paint: Paint) -> String {
     table.lines().map(|line| format!("  {line}\n")).collect()
 }
 
-fn holder(story: &History<'_>, replica: &ReplicaInfo) -> Vec<String> {
-    let labels = |values: Vec<usize>| match story.labels(&values) {
+fn holder(history: &History<'_>, replica: &ReplicaInfo) -> Vec<String> {
+    let labels = |values: Vec<usize>| match history.labels(&values) {
         labels if labels.is_empty() => "-".to_owned(),
         labels => labels.join(" "),
     };
-    let lacks = if replica.owner { labels(story.lacked_by(replica)) } else { "-".to_owned() };
-    let set = |dots: DotSet| format!("{{{}}}", story.named(&dots));
+    let lacks = if replica.owner { labels(history.lacked_by(replica)) } else { "-".to_owned() };
+    let set = |dots: DotSet| format!("{{{}}}", history.named(&dots));
     let mut clock = set(replica.clock_dots());
     if !replica.residual.is_empty() {
         let _ = write!(clock, " and, for this key, {}", set(replica.residual_dots()));
@@ -156,46 +156,46 @@ fn holder(story: &History<'_>, replica: &ReplicaInfo) -> Vec<String> {
     vec![
         replica.name.clone(),
         if replica.owner { "replica" } else { "fallback" }.to_owned(),
-        labels(story.held_by(replica)),
+        labels(history.held_by(replica)),
         lacks,
-        labels(story.replaced_at(replica)),
-        hints(story, replica),
+        labels(history.replaced_at(replica)),
+        hints(history, replica),
         clock,
     ]
 }
 
 /// The hints that a node keeps for others: `#1 for d and e`.
-fn hints(story: &History<'_>, replica: &ReplicaInfo) -> String {
+fn hints(history: &History<'_>, replica: &ReplicaInfo) -> String {
     let mut owed: Vec<(String, Vec<&str>)> = Vec::new();
     for hint in &replica.hints {
-        let label = |dot: DotSet| match story.values.iter().find(|it| it.shown.own_dot() == dot) {
-            Some(told) => told.label.clone(),
-            None => format!("{} (a delete, or replaced since)", story.named(&dot)),
+        let label = |dot: DotSet| match history.values.iter().find(|it| it.shown.own_dot() == dot) {
+            Some(entry) => entry.label.clone(),
+            None => format!("{} (a delete, or replaced since)", history.named(&dot)),
         };
         let what = hint.dots().map(label).collect::<Vec<_>>().join(" ");
         match owed.iter_mut().find(|(other, _)| *other == what) {
-            Some((_, whom)) => whom.push(&hint.owed_to),
+            Some((_, targets)) => targets.push(&hint.owed_to),
             None => owed.push((what, vec![&hint.owed_to])),
         }
     }
     let parts: Vec<String> =
-        owed.iter().map(|(what, whom)| format!("{what} for {}", list(whom))).collect();
+        owed.iter().map(|(what, targets)| format!("{what} for {}", list(targets))).collect();
     if parts.is_empty() { "-".to_owned() } else { parts.join("; ") }
 }
 
 /// The replicas that answered and lack a live value.
-fn lagging_replicas<'s>(story: &'s History<'_>) -> Vec<&'s ReplicaInfo> {
-    let replicas = story.explanation.replicas.iter().filter(|replica| replica.owner);
-    replicas.filter(|replica| !story.lacked_by(replica).is_empty()).collect()
+fn lagging_replicas<'s>(history: &'s History<'_>) -> Vec<&'s ReplicaInfo> {
+    let replicas = history.explanation.replicas.iter().filter(|replica| replica.owner);
+    replicas.filter(|replica| !history.lacked_by(replica).is_empty()).collect()
 }
 
 /// Sentences on what is still open: which replicas will be repaired, and which members did not
 /// answer.
-fn outlook(story: &History<'_>) -> Vec<String> {
+fn outlook(history: &History<'_>) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut lacking: Vec<(Vec<usize>, Vec<&str>)> = Vec::new();
-    for replica in lagging_replicas(story) {
-        let lacked = story.lacked_by(replica);
+    for replica in lagging_replicas(history) {
+        let lacked = history.lacked_by(replica);
         match lacking.iter_mut().find(|(other, _)| *other == lacked) {
             Some((_, names)) => names.push(&replica.name),
             None => lacking.push((lacked, vec![&replica.name])),
@@ -203,13 +203,13 @@ fn outlook(story: &History<'_>) -> Vec<String> {
     }
     for (lacked, names) in lacking {
         let verb = if names.len() == 1 { "lacks" } else { "lack" };
-        let (names, lacked) = (list(&names), list(&story.labels(&lacked)));
+        let (names, lacked) = (list(&names), list(&history.labels(&lacked)));
         sentences.push(format!(
             "{names} still {verb} {lacked}, and will get it by a hint, read repair or slot sync."
         ));
     }
-    if !story.explanation.missing.is_empty() {
-        let missing = list(&story.missing());
+    if !history.explanation.missing.is_empty() {
+        let missing = list(&history.missing());
         sentences.push(format!("No answer from {missing}, so some values may be missing here."));
     }
     sentences

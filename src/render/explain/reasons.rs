@@ -7,10 +7,10 @@ use crate::render::words::{list, time_between};
 use crate::wire::ReplicaInfo;
 
 /// The reasons for the key's state, in sentences.
-pub(super) fn reasons(story: &History<'_>) -> Vec<String> {
+pub(super) fn reasons(history: &History<'_>) -> Vec<String> {
     let mut sentences = Vec::new();
-    let live = story.live();
-    if story.live_writes() > 1 {
+    let live = history.live();
+    if history.live_writes() > 1 {
         match live.as_slice() {
             [one, other] => sentences.push(two(one, other)),
             many => sentences.push(format!(
@@ -19,15 +19,15 @@ pub(super) fn reasons(story: &History<'_>) -> Vec<String> {
                 many[many.len() - 1].label
             )),
         }
-        sentences.extend(common_past(story, &live));
-        sentences.extend(blind_writes(story));
+        sentences.extend(common_past(history, &live));
+        sentences.extend(blind_writes(history));
         sentences.push(
             "None replaces another, so all are kept until one write replaces them.".to_owned(),
         );
         sentences.extend(stamps(&live));
     }
-    sentences.extend(replaced_values(story));
-    sentences.extend(clock_skew(story));
+    sentences.extend(replaced_values(history));
+    sentences.extend(clock_skew(history));
     sentences
 }
 
@@ -39,30 +39,30 @@ fn two(one: &HistoryValue<'_>, other: &HistoryValue<'_>) -> String {
 }
 
 /// A sentence on the values that all writers of the live values had read.
-fn common_past(story: &History<'_>, live: &[&HistoryValue<'_>]) -> Option<String> {
+fn common_past(history: &History<'_>, live: &[&HistoryValue<'_>]) -> Option<String> {
     let (first, others) = live.split_first()?;
     let mut earlier = first.earlier.clone();
     let mut saw: BTreeSet<usize> = first.saw.iter().copied().collect();
-    for told in others {
-        earlier = earlier.meet(&told.earlier);
-        saw.retain(|at| told.saw.contains(at));
+    for entry in others {
+        earlier = earlier.meet(&entry.earlier);
+        saw.retain(|at| entry.saw.contains(at));
     }
-    let mut parts = story.labels(&saw);
+    let mut parts = history.labels(&saw);
     if !earlier.is_empty() {
-        parts.push(format!("earlier writes, {}", story.named(&earlier)));
+        parts.push(format!("earlier writes, {}", history.named(&earlier)));
     }
     let all = if live.len() == 2 { "Both" } else { "All" };
     (!parts.is_empty()).then(|| format!("{all} writers had read {}.", list(&parts)))
 }
 
 /// A sentence on the live values whose writers had read nothing at all.
-fn blind_writes(story: &History<'_>) -> Option<String> {
-    let saw_nothing = |told: &HistoryValue<'_>| {
-        told.saw.is_empty() && told.earlier.is_empty() && !told.saw_retired_actors()
+fn blind_writes(history: &History<'_>) -> Option<String> {
+    let saw_nothing = |entry: &HistoryValue<'_>| {
+        entry.saw.is_empty() && entry.earlier.is_empty() && !entry.saw_retired_actors()
     };
-    let blind = |told: &&HistoryValue<'_>| told.live && saw_nothing(told);
+    let blind = |entry: &&HistoryValue<'_>| entry.live && saw_nothing(entry);
     let values: Vec<usize> =
-        story.numbered().into_iter().filter(|at| blind(&&story.values[*at])).collect();
+        history.numbered().into_iter().filter(|at| blind(&&history.values[*at])).collect();
     let (verb, it) = match values.len() {
         0 => return None,
         1 => ("was", "it replaces"),
@@ -71,7 +71,7 @@ fn blind_writes(story: &History<'_>) -> Option<String> {
     Some(format!(
         "{} {verb} written without reading any value: with --blind, or on a node that had no data of \
          this slot. So {it} nothing.",
-        list(&story.labels(&values))
+        list(&history.labels(&values))
     ))
 }
 
@@ -91,15 +91,15 @@ fn stamps(live: &[&HistoryValue<'_>]) -> Option<String> {
 }
 
 /// Sentences on the values that some node still has although they are replaced, grouped by cause.
-fn replaced_values(story: &History<'_>) -> Vec<String> {
+fn replaced_values(history: &History<'_>) -> Vec<String> {
     type Cause = (Vec<usize>, Vec<String>);
     let mut causes: Vec<(Cause, Vec<usize>)> = Vec::new();
-    for (at, told) in story.values.iter().enumerate().filter(|(_, told)| !told.live) {
-        let seen = |other: &usize| story.values[*other].saw.contains(&at);
-        let later: Vec<usize> = (0..story.values.len()).filter(seen).collect();
-        let dot = &told.shown.dot;
+    for (at, entry) in history.values.iter().enumerate().filter(|(_, entry)| !entry.live) {
+        let seen = |other: &usize| history.values[*other].saw.contains(&at);
+        let later: Vec<usize> = (0..history.values.len()).filter(seen).collect();
+        let dot = &entry.shown.dot;
         let names = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
-            let replicas = story.explanation.replicas.iter().filter(|replica| inside(replica));
+            let replicas = history.explanation.replicas.iter().filter(|replica| inside(replica));
             replicas.map(|replica| replica.name.clone()).collect()
         };
         let nodes = if later.is_empty() {
@@ -114,7 +114,7 @@ fn replaced_values(story: &History<'_>) -> Vec<String> {
     }
     let mut sentences = Vec::new();
     for ((later, nodes), values) in causes {
-        let labels = list(&story.labels(&values));
+        let labels = list(&history.labels(&values));
         let (is, it) = if values.len() == 1 { ("is", "it") } else { ("are", "them") };
         let nodes_named = list(&nodes);
         sentences.push(if later.is_empty() {
@@ -123,7 +123,7 @@ fn replaced_values(story: &History<'_>) -> Vec<String> {
                  The other copies will be removed."
             )
         } else {
-            let by = list(&story.labels(&later));
+            let by = list(&history.labels(&later));
             let have = if nodes.len() == 1 { "has" } else { "have" };
             let still = match nodes.as_slice() {
                 [] => "Only a hint still has".to_owned(),
@@ -137,19 +137,19 @@ fn replaced_values(story: &History<'_>) -> Vec<String> {
 
 /// Sentences on clock skew. A value with an earlier timestamp than one that its writer had read
 /// proves that clocks differ; for each pair of nodes, the largest such difference is reported.
-fn clock_skew(story: &History<'_>) -> Vec<String> {
+fn clock_skew(history: &History<'_>) -> Vec<String> {
     let mut worst: BTreeMap<(&str, &str), (u64, &HistoryValue<'_>, &HistoryValue<'_>)> =
         BTreeMap::new();
-    for told in &story.values {
-        for seen in told.saw.iter().map(|at| &story.values[*at]) {
-            let behind = seen.shown.written_at_ms.saturating_sub(told.shown.written_at_ms);
-            let pair = (told.shown.via.as_str(), seen.shown.via.as_str());
+    for entry in &history.values {
+        for seen in entry.saw.iter().map(|at| &history.values[*at]) {
+            let behind = seen.shown.written_at_ms.saturating_sub(entry.shown.written_at_ms);
+            let pair = (entry.shown.via.as_str(), seen.shown.via.as_str());
             if behind > worst.get(&pair).map_or(0, |(most, _, _)| *most) {
-                worst.insert(pair, (behind, told, seen));
+                worst.insert(pair, (behind, entry, seen));
             }
         }
     }
-    let sentence = |((via, other), (behind, told, seen)): (
+    let sentence = |((via, other), (behind, entry, seen)): (
         _,
         (u64, &HistoryValue<'_>, &HistoryValue<'_>),
     )| {
@@ -164,7 +164,7 @@ fn clock_skew(story: &History<'_>) -> Vec<String> {
         format!(
             "{clocks}: {} has an earlier time than {}, which its writer had read. The order above is \
              right.",
-            told.label, seen.label
+            entry.label, seen.label
         )
     };
     worst.into_iter().map(sentence).collect()

@@ -21,15 +21,15 @@ const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 pub(super) struct EventLoop {
     pub links: Links,
     pub requests: Requests,
-    pub pace: Schedule,
-    pub tally: Stats,
+    pub schedule: Schedule,
+    pub stats: Stats,
     /// The time that a request may wait for a node that can take it.
     pub timeout: Duration,
 }
 
 /// What a benchmark measured.
 pub(super) struct Results {
-    pub tally: Stats,
+    pub stats: Stats,
     /// The length of the measured period, without the warm-up.
     pub took: Duration,
     /// The client's CPU time per request; `None` if the system does not report it.
@@ -43,31 +43,31 @@ impl EventLoop {
         // Requests that no node could take yet.
         let mut waiting = VecDeque::new();
         let mut ended = Vec::new();
-        let (mut all, mut under_way) = (0_u32, 0_usize);
+        let (mut all, mut in_flight) = (0_u32, 0_usize);
         loop {
             let now = Instant::now();
             self.links.maintain(now, &mut ended);
             let sent = self.send(&mut waiting, now);
             all = all.saturating_add(u32::try_from(sent).unwrap_or(u32::MAX));
-            under_way += sent;
+            in_flight += sent;
             self.links.write(&mut ended);
-            if under_way == 0 && waiting.is_empty() && self.pace.is_finished(now) {
+            if in_flight == 0 && waiting.is_empty() && self.schedule.is_finished(now) {
                 break;
             }
             if ended.is_empty() {
                 // Requests that wait for a node can be sent only after an event on a socket. A
                 // timer that is already due would make this a busy loop.
-                let wakes = self.pace.next_wakeup().filter(|_| waiting.is_empty());
+                let wakes = self.schedule.next_wakeup().filter(|_| waiting.is_empty());
                 self.links.wait(wakes, &mut ended)?;
             }
-            under_way -= ended.len();
+            in_flight -= ended.len();
             for ended in ended.drain(..) {
                 self.end(ended, &mut waiting);
             }
         }
         let spent = thread_time().zip(begun).map(|(now, begun)| now.saturating_sub(begun));
-        let took = self.pace.took(self.tally.last);
-        Ok(Results { tally: self.tally, took, client: spent.map(|spent| spent / all.max(1)) })
+        let took = self.schedule.took(self.stats.last);
+        Ok(Results { stats: self.stats, took, client: spent.map(|spent| spent / all.max(1)) })
     }
 
     /// Sends all requests that are due, as far as nodes can take them. Returns how many were sent.
@@ -75,8 +75,8 @@ impl EventLoop {
         let mut sent = 0;
         while let Some(request) = waiting.pop_front().or_else(|| self.next(now)) {
             if now > request.due + self.timeout {
-                self.tally.unsent(&request);
-                self.pace.ended(now, true);
+                self.stats.unsent(&request);
+                self.schedule.ended(now, true);
                 continue;
             }
             let key = self.requests.key(&request);
@@ -91,9 +91,9 @@ impl EventLoop {
     }
 
     fn next(&mut self, now: Instant) -> Option<Request> {
-        let (due, counts) = self.pace.next(now)?;
+        let (due, counts) = self.schedule.next(now)?;
         let request = self.requests.next(due, counts);
-        self.tally.due(&request);
+        self.stats.due(&request);
         Some(request)
     }
 
@@ -105,7 +105,7 @@ impl EventLoop {
             return waiting.push_back(ended.request);
         }
         let at = ended.at;
-        let is_accepted = self.tally.end(ended);
-        self.pace.ended(at, !is_accepted);
+        let is_accepted = self.stats.end(ended);
+        self.schedule.ended(at, !is_accepted);
     }
 }

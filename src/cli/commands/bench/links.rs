@@ -55,7 +55,7 @@ pub(super) struct Links {
     /// For each node, the indices of its connections in `links`.
     pub(super) by_node: Vec<Vec<usize>>,
     /// The latency estimates by which a node is chosen.
-    pub(super) quickest: NodeSelector,
+    pub(super) selector: NodeSelector,
     /// The connections that may have bytes to write.
     pub(super) dirty: Vec<usize>,
     pub(super) hello: Hello,
@@ -89,7 +89,7 @@ impl Links {
             routes,
             links: Vec::new(),
             by_node: Vec::new(),
-            quickest: NodeSelector::default(),
+            selector: NodeSelector::default(),
             dirty: Vec::new(),
             hello,
             credentials,
@@ -129,7 +129,7 @@ impl Links {
             let (before, after) = links.split_at(self.turn / nodes.len() % links.len());
             after.iter().chain(before).take(CANDIDATES_MAX).copied().find(fits)
         };
-        self.quickest.fastest(nodes, self.turn, link)
+        self.selector.fastest(nodes, self.turn, link)
     }
 
     /// Adds a request to the next write of a connection.
@@ -144,7 +144,7 @@ impl Links {
         let encode = |id, out: &mut Vec<u8>| requests.encode(&request, key, id, out);
         let asked = self.links[link].connection.enqueue(Outgoing::Request(request), now, encode);
         asked.expect("the longest value fits into a frame");
-        self.quickest.asked(self.links[link].node);
+        self.selector.asked(self.links[link].node);
         self.dirty.push(link);
     }
 
@@ -195,16 +195,16 @@ impl Links {
     fn read(&mut self, at: usize, to_end: bool, ended: &mut Vec<Completion>) {
         let mut answers = Vec::new();
         let link = &mut self.links[at];
-        let (node, quickest) = (link.node, &mut self.quickest);
+        let (node, selector) = (link.node, &mut self.selector);
         let read = link.connection.read(&mut self.bytes, to_end, |answer| match answer.asked {
             Outgoing::Request(request) => {
                 let outcome = Outcome::of(answer.message);
                 match outcome {
                     Outcome::Read(_) | Outcome::Written => {
                         let after = answer.at.saturating_duration_since(answer.sent);
-                        quickest.answered(node, after, answer.at);
+                        selector.answered(node, after, answer.at);
                     }
-                    _ => quickest.failed(node, answer.at),
+                    _ => selector.failed(node, answer.at),
                 }
                 ended.push(Completion {
                     request,
@@ -240,11 +240,11 @@ impl Links {
         };
         link.dial_at = now + pause;
         link.why = why.to_owned();
-        self.quickest.lost(link.node, now);
+        self.selector.lost(link.node, now);
         for (asked, sent) in link.connection.close(now) {
             if let Outgoing::Request(request) = asked {
                 let outcome = Outcome::Disconnected(format!("{}: {why}", node.name));
-                self.quickest.failed(link.node, now);
+                self.selector.failed(link.node, now);
                 ended.push(Completion { request, link: at, sent, at: now, outcome });
             }
         }

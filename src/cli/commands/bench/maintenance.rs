@@ -35,7 +35,7 @@ impl Links {
                 });
             }
             self.by_node.push((first..self.links.len()).collect());
-            self.quickest.add();
+            self.selector.add();
         }
     }
 
@@ -95,7 +95,7 @@ impl Links {
         let Some(limit) = now.checked_sub(self.connect_timeout.1) else { return };
         while let Some((asked, sent)) = self.links[at].connection.take_timed_out(limit) {
             if let Outgoing::Request(request) = asked {
-                self.quickest.failed(self.links[at].node, now);
+                self.selector.failed(self.links[at].node, now);
                 ended.push(Completion {
                     request,
                     link: at,

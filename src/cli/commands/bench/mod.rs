@@ -82,11 +82,11 @@ pub(crate) async fn bench(
     let places = u32::from(args.connections) * u32::from(args.in_flight);
     let measured = rt::blocking(move || {
         let start = Instant::now();
-        let pace = match rate {
+        let schedule = match rate {
             Some(rate) => Schedule::open_loop(start, warm, length, rate),
             None => Schedule::closed_loop(start, warm, length, places),
         };
-        EventLoop { links, requests, pace, tally: Stats::new(timeout), timeout }.run()
+        EventLoop { links, requests, schedule, stats: Stats::new(timeout), timeout }.run()
     });
     let results: Results = measured.await.map_err(|error| poll_error(&error))?;
     report::report(args, nodes, &results, output)

@@ -96,7 +96,7 @@ pub(super) fn report(
     results: &Results,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let (sum, took) = (&results.tally, results.took);
+    let (sum, took) = (&results.stats, results.took);
     let (reads, writes) = (Latencies::of(&sum.reads, took), Latencies::of(&sum.writes, took));
     let operations = reads.count + writes.count;
     if let (0, Some(error)) = (operations, &sum.error) {
@@ -165,7 +165,7 @@ fn micros(time: Duration) -> f64 {
 }
 
 fn notes(results: &Results, operations: u64) -> String {
-    let (sum, took) = (&results.tally, results.took);
+    let (sum, took) = (&results.stats, results.took);
     let rate = (operations as f64 / took.as_secs_f64()) as u64;
     let mut text = format!(
         "\n{} in {:.1} s: {} per second",

@@ -140,32 +140,32 @@ mod tests {
     #[test]
     fn an_open_loop_has_its_requests_due_whatever_the_answers_do() {
         let start = Instant::now();
-        let mut pace = Schedule::open_loop(start, SECOND / 2, SECOND, 1_000);
-        assert_eq!(pace.next(start), Some((start, false)));
-        assert_eq!(pace.next(start), None, "the next is due a millisecond later");
-        assert_eq!(pace.next_wakeup(), Some(start + SECOND / 1_000));
+        let mut schedule = Schedule::open_loop(start, SECOND / 2, SECOND, 1_000);
+        assert_eq!(schedule.next(start), Some((start, false)));
+        assert_eq!(schedule.next(start), None, "the next is due a millisecond later");
+        assert_eq!(schedule.next_wakeup(), Some(start + SECOND / 1_000));
         // After a long stall all requests are due, each with its original due time.
         let late = start + SECOND * 9;
-        let due: Vec<_> = std::iter::from_fn(|| pace.next(late)).collect();
+        let due: Vec<_> = std::iter::from_fn(|| schedule.next(late)).collect();
         assert_eq!(due.len(), 1_499);
         assert_eq!(due.iter().filter(|(_, counts)| *counts).count(), 1_000);
         assert_eq!(due.last(), Some(&(start + SECOND * 1_499 / 1_000, true)));
-        assert!(pace.is_finished(late));
+        assert!(schedule.is_finished(late));
     }
 
     #[test]
-    fn a_closed_loop_waits_for_answers_and_rests_after_failures() {
+    fn a_closed_loop_waits_for_answers_and_backs_off_after_failures() {
         let start = Instant::now();
-        let mut pace = Schedule::closed_loop(start, Duration::ZERO, SECOND, 2);
-        assert!(pace.next(start).is_some() && pace.next(start).is_some());
-        assert_eq!(pace.next(start), None, "two are under way");
-        pace.ended(start, false);
-        assert!(pace.next(start).is_some());
-        pace.ended(start, true);
-        assert_eq!(pace.next(start), None);
-        assert_eq!(pace.next_wakeup(), Some(start + FAILURE_BACKOFF));
-        assert_eq!(pace.next(start + FAILURE_BACKOFF), Some((start + FAILURE_BACKOFF, true)));
-        pace.ended(start, false);
-        assert_eq!(pace.next(start + SECOND), None, "the time is over");
+        let mut schedule = Schedule::closed_loop(start, Duration::ZERO, SECOND, 2);
+        assert!(schedule.next(start).is_some() && schedule.next(start).is_some());
+        assert_eq!(schedule.next(start), None, "two are in flight");
+        schedule.ended(start, false);
+        assert!(schedule.next(start).is_some());
+        schedule.ended(start, true);
+        assert_eq!(schedule.next(start), None);
+        assert_eq!(schedule.next_wakeup(), Some(start + FAILURE_BACKOFF));
+        assert_eq!(schedule.next(start + FAILURE_BACKOFF), Some((start + FAILURE_BACKOFF, true)));
+        schedule.ended(start, false);
+        assert_eq!(schedule.next(start + SECOND), None, "the time is over");
     }
 }

@@ -114,44 +114,44 @@ mod tests {
     /// Sends `count` requests, one every 100 µs. Node 1 answers at the time that `slow` returns,
     /// the others after 2 ms. Returns how many requests each node got.
     fn send(
-        quickest: &mut NodeSelector,
+        selector: &mut NodeSelector,
         count: u32,
         slow: impl Fn(Duration) -> Duration,
     ) -> [usize; 3] {
         let (mut got, mut due) = ([0; 3], Vec::new());
         // The run starts after all answers of earlier runs.
-        let nodes = quickest.nodes.iter();
+        let nodes = selector.nodes.iter();
         let began = nodes.filter_map(|node| node.answered).max().unwrap_or_else(Instant::now);
         for turn in 0..count {
             let now = MS * turn / 10;
             due.retain(|(node, sent, end): &(usize, Duration, Duration)| {
                 let ended = *end <= now;
                 if ended {
-                    quickest.answered(*node, *end - *sent, began + *end);
+                    selector.answered(*node, *end - *sent, began + *end);
                 }
                 !ended
             });
-            let node = quickest.fastest(&NODES, turn as usize, Some).expect("all fit");
-            quickest.asked(node);
+            let node = selector.fastest(&NODES, turn as usize, Some).expect("all fit");
+            selector.asked(node);
             got[node] += 1;
             due.push((node, now, if node == 1 { slow(now) } else { now + MS * 2 }));
         }
         due.iter().for_each(|(node, sent, end)| {
-            quickest.answered(*node, *end - *sent, began + *end);
+            selector.answered(*node, *end - *sent, began + *end);
         });
         got
     }
 
     fn three() -> NodeSelector {
-        let mut quickest = NodeSelector::default();
-        NODES.iter().for_each(|_| quickest.add());
-        quickest
+        let mut selector = NodeSelector::default();
+        NODES.iter().for_each(|_| selector.add());
+        selector
     }
 
     #[test]
     fn a_node_that_pauses_gets_few_requests_and_its_part_again_later() {
-        let mut quickest = three();
-        let even = send(&mut quickest, 10_000, |now| now + MS * 2);
+        let mut selector = three();
+        let even = send(&mut selector, 10_000, |now| now + MS * 2);
         assert!(even.iter().all(|got| (3_000..3_700).contains(got)), "{even:?}");
         // Node 1 stalls for 50 ms of every 100 ms.
         let pauses = |now: Duration| {
@@ -159,21 +159,21 @@ mod tests {
             let (phase, part) = (end.as_millis() / 50, end.as_micros() % 50_000);
             if phase % 2 == 0 { end } else { end + MS * 50 - Duration::from_micros(part as u64) }
         };
-        let slow = send(&mut quickest, 10_000, pauses);
+        let slow = send(&mut selector, 10_000, pauses);
         assert!(slow[1] < 500, "{slow:?}");
-        send(&mut quickest, 20_000, |now| now + MS * 2);
-        let again = send(&mut quickest, 10_000, |now| now + MS * 2);
+        send(&mut selector, 20_000, |now| now + MS * 2);
+        let again = send(&mut selector, 10_000, |now| now + MS * 2);
         assert!(again[1] > 2_500, "{again:?}");
     }
 
     #[test]
     fn a_node_that_was_unreachable_gets_its_part_bit_by_bit_and_only_if_it_is_quick() {
         for (wait, least, most) in [(2, 2_500, 3_700), (6, 0, 500)] {
-            let mut quickest = three();
-            send(&mut quickest, 1_000, |now| now + MS * 2);
-            quickest.lost(1, quickest.nodes[0].answered.expect("it answered"));
+            let mut selector = three();
+            send(&mut selector, 1_000, |now| now + MS * 2);
+            selector.lost(1, selector.nodes[0].answered.expect("it answered"));
             let parts = [10_000, 30_000, 10_000].map(|count| {
-                let got = send(&mut quickest, count, |now| now + MS * wait);
+                let got = send(&mut selector, count, |now| now + MS * wait);
                 got[1]
             });
             assert!(parts[0] < 100 && (least..most).contains(&parts[2]), "{wait} ms: {parts:?}");
@@ -182,18 +182,18 @@ mod tests {
 
     #[test]
     fn a_node_that_refuses_at_once_does_not_attract_requests() {
-        let (mut quickest, mut refused) = (three(), 0);
-        send(&mut quickest, 1_000, |now| now + MS * 2);
-        let began = quickest.nodes[0].answered.expect("it answered");
+        let (mut selector, mut refused) = (three(), 0);
+        send(&mut selector, 1_000, |now| now + MS * 2);
+        let began = selector.nodes[0].answered.expect("it answered");
         for turn in 0..10_000 {
             let now = began + MS * turn as u32 / 10;
-            let node = quickest.fastest(&NODES, turn, Some).expect("all fit");
-            quickest.asked(node);
+            let node = selector.fastest(&NODES, turn, Some).expect("all fit");
+            selector.asked(node);
             if node == 1 {
                 refused += 1;
-                quickest.failed(node, now);
+                selector.failed(node, now);
             } else {
-                quickest.answered(node, MS * 2, now);
+                selector.answered(node, MS * 2, now);
             }
         }
         assert!(refused < 200, "{refused}");
@@ -201,11 +201,11 @@ mod tests {
 
     #[test]
     fn only_nodes_that_fit_are_chosen() {
-        let quickest = three();
+        let selector = three();
         for turn in 0..300 {
-            assert_eq!(quickest.fastest(&NODES, turn, |node| (node == 2).then_some(node)), Some(2));
+            assert_eq!(selector.fastest(&NODES, turn, |node| (node == 2).then_some(node)), Some(2));
         }
-        assert_eq!(quickest.fastest(&NODES, 1, |_| None::<usize>), None);
-        assert_eq!(quickest.fastest(&[], 1, Some), None);
+        assert_eq!(selector.fastest(&NODES, 1, |_| None::<usize>), None);
+        assert_eq!(selector.fastest(&[], 1, Some), None);
     }
 }

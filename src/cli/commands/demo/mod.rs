@@ -93,7 +93,7 @@ fn writer(common: &Common) -> String {
 impl Session {
     fn welcome(&mut self) {
         let names = list(&self.nodes.names());
-        let place = self.nodes.index_of().display().to_string();
+        let place = self.nodes.data_path().display().to_string();
         let is = if self.nodes.names().len() == 1 { "is" } else { "are" };
         self.output.print(format!("{names} {is} up, with data in {place}\n"));
     }

@@ -95,7 +95,7 @@ impl Drop for Directory {
 impl Drop for Nodes {
     fn drop(&mut self) {
         // The nodes are killed first; their data are thrown away, so nothing has to be saved.
-        self.instances.iter_mut().filter_map(|seat| seat.node.take()).for_each(Node::kill);
+        self.instances.iter_mut().filter_map(|instance| instance.node.take()).for_each(Node::kill);
     }
 }
 
@@ -121,12 +121,12 @@ impl Nodes {
     fn try_start(names: &[String]) -> Result<Nodes, StartFailure> {
         let directory = Directory::make()?;
         let addrs = free_addrs(names.len())?;
-        let seat =
+        let instance =
             |(name, addr): (&String, SocketAddr)| DemoNode { name: name.clone(), addr, node: None };
         let mut nodes = Nodes {
             directory,
             links: Links::new(),
-            instances: names.iter().zip(addrs).map(seat).collect(),
+            instances: names.iter().zip(addrs).map(instance).collect(),
             groups: vec![(0..names.len()).collect()],
         };
         for at in 0..names.len() {
@@ -139,24 +139,24 @@ impl Nodes {
         let seeds = if self.instances.len() == 1 {
             Vec::new()
         } else {
-            self.instances.iter().map(|seat| seat.addr.to_string()).collect()
+            self.instances.iter().map(|instance| instance.addr.to_string()).collect()
         };
-        let seat = &mut self.instances[at];
-        seat.node = Some(Node::start(NodeConfig {
-            listen: seat.addr,
+        let instance = &mut self.instances[at];
+        instance.node = Some(Node::start(NodeConfig {
+            listen: instance.addr,
             seeds,
-            name: Some(seat.name.clone()),
+            name: Some(instance.name.clone()),
             shards: Some(1),
             segment_bytes: SEGMENT_BYTES,
             pages: Some(self.directory.0.clone()),
             links: self.links.clone(),
-            ..NodeConfig::new(self.directory.0.join(&seat.name))
+            ..NodeConfig::new(self.directory.0.join(&instance.name))
         })?);
         Ok(())
     }
 
     pub(super) fn names(&self) -> Vec<String> {
-        self.instances.iter().map(|seat| seat.name.clone()).collect()
+        self.instances.iter().map(|instance| instance.name.clone()).collect()
     }
 
     pub(super) fn name(&self, at: usize) -> &str {
@@ -167,12 +167,12 @@ impl Nodes {
         self.instances[at].addr
     }
 
-    pub(super) fn index_of(&self) -> &Path {
+    pub(super) fn data_path(&self) -> &Path {
         &self.directory.0
     }
 
     pub(super) fn find(&self, name: &str) -> Result<usize, CliError> {
-        self.instances.iter().position(|seat| seat.name == name).ok_or_else(|| {
+        self.instances.iter().position(|instance| instance.name == name).ok_or_else(|| {
             let what = format!("there is no node {name:?}");
             CliError::usage(what, format!("the nodes are {}", list(&self.names())))
         })
@@ -184,8 +184,8 @@ impl Nodes {
         if self.instances[at].node.is_some() {
             return Ok(());
         }
-        let running = self.instances.iter().find(|seat| seat.node.is_some());
-        let other = running.map_or_else(String::new, |seat| format!("\nuse {}", seat.name));
+        let running = self.instances.iter().find(|instance| instance.node.is_some());
+        let other = running.map_or_else(String::new, |instance| format!("\nuse {}", instance.name));
         Err(CliError::new(
             Exit::Unreachable,
             format!("{name} is not running, and commands go to it"),
@@ -201,10 +201,10 @@ impl Nodes {
     /// The nodes' states, and which of them can reach each other.
     pub(super) fn shown(&self, current: usize) -> String {
         let mut text = String::new();
-        for (at, seat) in self.instances.iter().enumerate() {
-            let runs = if seat.node.is_some() { "running" } else { "killed" };
+        for (at, instance) in self.instances.iter().enumerate() {
+            let runs = if instance.node.is_some() { "running" } else { "killed" };
             let mark = if at == current { "  <- commands go here" } else { "" };
-            text.push_str(&format!("{}  {}  {runs}{mark}\n", seat.name, seat.addr));
+            text.push_str(&format!("{}  {}  {runs}{mark}\n", instance.name, instance.addr));
         }
         if self.groups.len() > 1 {
             let groups: Vec<String> = self.groups.iter().map(|group| self.named(group)).collect();
@@ -423,7 +423,7 @@ impl From<CliError> for StartFailure {
 impl From<StartFailure> for CliError {
     fn from(failed: StartFailure) -> Self {
         match failed {
-            StartFailure::Other(trouble) => trouble,
+            StartFailure::Other(failure) => failure,
             StartFailure::Start(error) => CliError::new(
                 Exit::Error,
                 format!("a node did not start: {error}"),

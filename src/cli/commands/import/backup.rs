@@ -49,9 +49,9 @@ pub(super) async fn import_backup(
     let exit = bulk::import(common, args, LineSource::Listed(Box::new(text)), output).await?;
     if exit != Exit::Interrupted {
         reader.await.map_err(|why| {
-            let mut trouble = failed(&why, BackupOperation::Import);
-            trouble.state = "only the keys that are counted above were imported".to_owned();
-            trouble
+            let mut failure = failed(&why, BackupOperation::Import);
+            failure.state = "only the keys that are counted above were imported".to_owned();
+            failure
         })?;
     }
     Ok(exit)

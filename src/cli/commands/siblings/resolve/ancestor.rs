@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_what_every_sibling_saw_and_nothing_that_was_replaced_before() {
+    fn the_ancestor_is_the_latest_value_that_every_sibling_saw() {
         let (s1, s2) = (value("s1", &["old", "older"]), value("s2", &["old", "older", "other"]));
         let both = vec![s1.clone(), s2.clone()];
         assert_eq!(found(&explained(vec![both.clone()])), "nowhere");

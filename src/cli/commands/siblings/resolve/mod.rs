@@ -394,9 +394,9 @@ async fn edited(
     let saved = match saved_text(&saved, shown) {
         Ok(saved) => with_line_ends_of(shown, saved),
         Err(why) => {
-            let mut trouble = not_text(Some(draft.path()), &why, "nothing was written");
-            trouble.lines.push(kept_in(&draft));
-            return Err(trouble);
+            let mut failure = not_text(Some(draft.path()), &why, "nothing was written");
+            failure.lines.push(kept_in(&draft));
+            return Err(failure);
         }
     };
     let made = blocks.edited(&saved);
@@ -405,7 +405,7 @@ async fn edited(
         (None, Edited::Value(value)) => {
             return match check_value(value.len()) {
                 Ok(()) => Ok((value.into(), draft)),
-                Err(trouble) => Err(not_edited(key, &trouble.what, Some(&draft), ttl_flags)),
+                Err(failure) => Err(not_edited(key, &failure.what, Some(&draft), ttl_flags)),
             };
         }
         (Some(why), _) => why,

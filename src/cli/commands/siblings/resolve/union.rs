@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_ancestor_whatever_anybody_has_is_kept() {
+    fn without_an_ancestor_whatever_any_sibling_has_is_kept() {
         let (ann, bob) = (r#"{"a":1,"x":{"p":1}}"#, r#"{"b":2,"x":{"q":[1]}}"#);
         assert_eq!(merged(None, &[ann, bob]), r#"{"a":1,"b":2,"x":{"p":1,"q":[1]}}"#);
         assert_eq!(merged(None, &["[3,1,3]", "[2,1]", "[2,4]"]), "[3,1,2,4]");
