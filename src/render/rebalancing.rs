@@ -83,7 +83,7 @@ fn partition_effects(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> Str
             }
         ),
         _ if pauses => format!(
-            "{} until `ringdove resume`. Steps under way finish first.",
+            "{} until `ringdove resume`. Steps in progress finish first.",
             some("partition waits", "partitions wait")
         ),
         _ if changed.paused => {

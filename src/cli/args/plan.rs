@@ -217,7 +217,7 @@ Examples:
   ringdove pause
   ringdove resume
 
-Steps under way finish first, so no partition is left without a quorum.";
+Steps in progress finish first, so no partition is left without a quorum.";
 
 /// The arguments of `pause`.
 #[derive(Debug, Clone, Args)]

@@ -31,7 +31,7 @@ pub(super) async fn watch_interrupts(
     let _ = interrupted.try_send(());
     to_do.close();
     if signals.next().await.is_ok() {
-        eprintln!("stopped at once: lines under way may have been written");
+        eprintln!("stopped at once: lines in flight may have been written");
         std::process::exit(Exit::Interrupted.number().into());
     }
 }

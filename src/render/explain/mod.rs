@@ -205,7 +205,7 @@ fn outlook(history: &History<'_>) -> Vec<String> {
         let verb = if names.len() == 1 { "lacks" } else { "lack" };
         let (names, lacked) = (list(&names), list(&history.labels(&lacked)));
         sentences.push(format!(
-            "{names} still {verb} {lacked}, and will get it by a hint, read repair or slot sync."
+            "{names} still {verb} {lacked}, and will get it by a hint, read repair or anti-entropy."
         ));
     }
     if !history.explanation.missing.is_empty() {
