@@ -63,7 +63,10 @@ pub(super) fn print_check(checked: &CheckReport, dir: &Path, output: &mut Output
 
 /// The error for a damaged directory. `data` is the target of a restore, and `None` for `verify`.
 pub(super) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&Path>) -> CliError {
-    let only_logs = checked.damage.iter().all(|damage| damage.file.ends_with(".seg"));
+    // A broken last batch looks like a log that ends early, which is reported for the shard's
+    // directory. The node needs a salvage for that as for any other damage to a log.
+    let is_log = |file: &str| file.ends_with(".seg") || dir.join(file).is_dir();
+    let only_logs = checked.damage.iter().all(|damage| is_log(&damage.file));
     let has_manifest = dir.join(MANIFEST).exists();
     let next = if !has_manifest && server::is_backup(dir) {
         COPY_AGAIN.to_owned()

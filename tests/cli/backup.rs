@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::process::{Ended, PATIENCE, Peer, directory, run};
+use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
 
 #[test]
 fn a_backup_of_a_running_node_is_checked_and_restored() {
@@ -100,6 +100,39 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
     let command = format!("ringdove start --data {next} --restored --salvage");
     assert!(told.contains(&format!("cp --recursive {backup}/. {next}\n")), "{told}");
     assert!(told.contains(&command), "{told}");
+}
+
+#[test]
+fn a_broken_last_batch_is_answered_with_salvage_and_counted_as_a_gap() {
+    // The body of the last batch, and its header after the magic bytes.
+    for (part, after) in [(&b"a value"[..], 0), (b"RDov", 8)] {
+        let home = directory();
+        let data = home.path().join("data").to_str().expect("UTF-8").to_owned();
+        let start = ["start", "--listen", "127.0.0.1:0", "--shards", "1", "--data", &data];
+        let peer = Peer::serving(&start);
+        peer.run(&["put", "first", "tea"]).with(0);
+        peer.run(&["put", "last", "a value of some length"]).with(0);
+        assert_eq!(peer.stop(), 0);
+        let segment = home.path().join("data/shard-0/00000001.seg");
+        let (mut front, file) =
+            (vec![0; 4096], fs::File::options().read(true).write(true).open(segment));
+        let file = file.expect("a segment");
+        file.read_exact_at(&mut front, 0).expect("read");
+        let at = front.windows(part.len()).rposition(|it| it == part).expect("it is there") + after;
+        file.write_all_at(&[front[at] ^ 0x40], at as u64).expect("written");
+
+        let told = run(&["verify", &data]).with(1).err;
+        assert!(told.contains("start it with --salvage"), "{told}");
+        run(&start).with(1);
+        let log = home.path().join("log");
+        let mut salvage = ringdove(&[&start[..], &["--salvage"]].concat());
+        salvage.stderr(fs::File::create(&log).expect("new"));
+        let peer = Peer::run_by(salvage);
+        peer.says("serving cluster ");
+        let log = fs::read_to_string(log).expect("a log");
+        assert!(log.contains(" with 1 gaps between or after them: 1 keys "), "{log}");
+        assert_eq!(peer.run(&["get", "first"]).with(0).out, "tea");
+    }
 }
 
 /// Tries until there is a result.

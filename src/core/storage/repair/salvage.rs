@@ -48,7 +48,8 @@ const ENTRIES_PER_BATCH: usize = 1024;
 pub struct SalvageReport {
     /// The number of intact batches.
     pub batches: u64,
-    /// The number of gaps, in each of which at least one batch is missing.
+    /// The number of gaps, in each of which at least one batch is missing. Unreadable bytes after
+    /// the last intact batch count as one.
     pub gaps: u64,
     /// The number of saved keys that have a value.
     pub keys: u64,
@@ -65,9 +66,9 @@ impl fmt::Display for SalvageReport {
         let SalvageReport { batches, gaps, keys, keys_lost, hints, hints_lost } = self;
         write!(
             f,
-            "{batches} whole batches with {gaps} gaps between them: {keys} keys and {hints} hints are \
-             saved; {keys_lost} keys and {hints_lost} hints have unreadable values; other replicas may \
-             have these, and the data in the gaps"
+            "{batches} whole batches with {gaps} gaps between or after them: {keys} keys and \
+             {hints} hints are saved; {keys_lost} keys and {hints_lost} hints have unreadable \
+             values; other replicas may have these, and the data in the gaps"
         )
     }
 }
@@ -91,6 +92,8 @@ struct SalvageState {
     later: Vec<Record>,
     last: Batch,
     link: u32,
+    /// Whether unreadable bytes follow the batch `last`.
+    broken_tail: bool,
     clocks: BTreeMap<Slot, DotSet>,
     keys: BTreeMap<KeyId, SalvagedKey>,
     /// Keys with a record since the last gap.
@@ -136,6 +139,8 @@ pub fn salvage<D: Disk>(
     pieces.reached(pieces.last);
     // Treat the end like a gap, so that the last keys get their clock, too.
     pieces.bind_to_clocks();
+    // No later batch reveals that the last ones are missing.
+    pieces.salvaged.gaps += u64::from(pieces.broken_tail);
     write(from, into, options, pieces)
 }
 
@@ -183,6 +188,7 @@ impl SalvageState {
         self.doubted.extend(self.fresh.iter().cloned());
         self.bind_to_clocks();
         (self.last, self.link) = (run.last.batch, run.last.link);
+        self.broken_tail = false;
     }
 
     /// Notes that the log was read up to `batch`, and applies the checkpoint's clocks once their
@@ -214,19 +220,25 @@ impl SalvageState {
                         self.reached(Batch(header.batch.0 - 1));
                         self.batch(body, segment, first)?;
                         (self.last, self.link) = (header.batch, header.link);
+                        self.broken_tail = false;
                     }
                     offset += header.stride();
                 }
                 // Skip the batch's body, because a client's value may look like a batch.
                 Err(BatchError::Body(header) | BatchError::Stray(header)) => {
-                    offset += header.stride()
+                    self.broken_tail |= header.segment == segment && header.batch > self.last;
+                    offset += header.stride();
                 }
                 Err(BatchError::Format(format)) => {
                     // A later release may be able to read this log, so do not salvage around it.
                     let what = format!("a batch of format {format}");
                     return Err(foreign(segment, offset, what));
                 }
-                Err(BatchError::Nothing | BatchError::Header) => offset += ALIGNMENT,
+                Err(BatchError::Header) => {
+                    self.broken_tail = true;
+                    offset += ALIGNMENT;
+                }
+                Err(BatchError::Nothing) => offset += ALIGNMENT,
             }
         }
         Ok(())
