@@ -202,6 +202,29 @@ fn a_backup_is_detached_or_imported_with_its_siblings_and_ttls() {
 }
 
 #[test]
+fn imports_of_a_directory_and_of_its_backup_report_failures_alike() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let (data, backup) = (path("data"), path("backup"));
+    let peer = Peer::start(data.as_ref());
+    for value in ["tea", "milk"] {
+        peer.run(&["put", "cart", value, "--blind"]).with(0);
+    }
+    assert_eq!(peer.stop(), 0);
+    run(&["backup", &backup, "--data", &data]).with(0);
+
+    let target = Peer::start(path("target").as_ref());
+    for source in [&data, &backup] {
+        // No write can have seven replicas.
+        let summary = target.run(&["import", source, "-w", "7", "-o", "json"]).with(1).json();
+        let counts = ["imported", "failed", "expired"].map(|count| summary[count].as_u64());
+        assert_eq!(counts, [0, 2, 0].map(Some), "{source}: {summary}");
+        let problem = summary["problems"][0].as_str();
+        assert!(problem.is_some_and(|it| it.starts_with("cart: ")), "{source}: {summary}");
+    }
+}
+
+#[test]
 fn a_backup_fills_an_empty_directory_that_it_cannot_replace() {
     let home = directory();
     let path = |name: &str| home.path().join(name);

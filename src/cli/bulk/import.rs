@@ -35,12 +35,16 @@ impl Worker {
         }
         let is_live = |index: &usize| !entry.expiry(*index).is_some_and(Expiry::has_passed);
         let live: Vec<usize> = (0..entry.values.len()).filter(is_live).collect();
+        self.values.expired.add(entry.values.len() - live.len());
         if live.is_empty() {
             return LineOutcome::Expired;
         }
         let got = match self.send(key, self.client.get(key).into_message(), done).await {
             LineOutcome::Read(read) => read.1,
-            other => return other,
+            failed => {
+                self.values.failed.add(live.len());
+                return failed;
+            }
         };
         let there: Vec<&Value> = got.values.iter().map(|(_, value)| value).collect();
         let (twins, others) = compared(
@@ -53,17 +57,22 @@ impl Worker {
             return LineOutcome::Skipped;
         }
         let (mut how, mut expired) = (LineOutcome::Unchanged, entry.values.len() - live.len());
+        // Values that are there already are counted first, so that a failed write hides none.
+        let mut missing = Vec::new();
         for (index, twin) in live.into_iter().zip(twins) {
-            let expiry = entry.expiry(index);
-            if let Some(twin) = twin {
-                let same = match (expiry.map(Expiry::deadline), there[twin].meta.expires_at()) {
-                    (Some(ours), Some(theirs)) => ours.abs_diff(theirs) < SAME_DEADLINE_MS,
-                    (ours, theirs) => ours == theirs,
-                };
-                self.ttls.differing.add(usize::from(!same));
-                self.imported.add(1);
+            let Some(twin) = twin else {
+                missing.push(index);
                 continue;
-            }
+            };
+            let ours = entry.expiry(index).map(Expiry::deadline);
+            let same = match (ours, there[twin].meta.expires_at()) {
+                (Some(ours), Some(theirs)) => ours.abs_diff(theirs) < SAME_DEADLINE_MS,
+                (ours, theirs) => ours == theirs,
+            };
+            self.ttls.differing.add(usize::from(!same));
+            self.values.imported.add(1);
+        }
+        for (sent, &index) in missing.iter().enumerate() {
             let mut put = self.client.put(key, entry.values[index].clone()).blind().level(level);
             if strict {
                 put = put.strict();
@@ -74,13 +83,19 @@ impl Worker {
             {
                 put.writer.clone_from(writer);
             }
-            match self.send_expiring(key, message, expiry, done).await {
+            match self.send_expiring(key, message, entry.expiry(index), done).await {
                 LineOutcome::Written => {
-                    self.imported.add(1);
+                    self.values.imported.add(1);
                     how = LineOutcome::Written;
                 }
-                LineOutcome::Expired => expired += 1,
-                failed => return failed,
+                LineOutcome::Expired => {
+                    self.values.expired.add(1);
+                    expired += 1;
+                }
+                failed => {
+                    self.values.failed.add(missing.len() - sent);
+                    return failed;
+                }
             }
         }
         if expired == entry.values.len() {

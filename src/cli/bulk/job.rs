@@ -17,9 +17,9 @@ use super::collect::{collect, progress, watch_interrupts};
 use super::key_locks::KeyLocks;
 use super::read_only::Refusals;
 use super::report::Summary;
-use super::request::{Line, Request, Worker};
+use super::request::{ImportCounts, Line, Request, Worker};
 use super::source::{InputFormat, Source, TextStream};
-use super::ttls::{Counter, Ttls};
+use super::ttls::Ttls;
 use super::{AS_SAID, LineSource, NOTHING_SENT};
 use crate::cli::args::{Common, LinesArgs};
 use crate::cli::connection::connect;
@@ -108,7 +108,7 @@ impl Job<'_> {
         let bucket = self.bucket.map(str::to_owned);
         let refusals = Refusals::new(self.common.timeout);
         let (stop, named) = (Arc::clone(&stop), summary.listed);
-        let (ttls, imported) = (Arc::new(Ttls::default()), Arc::new(Counter::default()));
+        let (ttls, values) = (Arc::new(Ttls::default()), Arc::new(ImportCounts::default()));
         let work = Worker {
             client,
             bucket,
@@ -117,7 +117,7 @@ impl Job<'_> {
             refusals,
             named,
             ttls: Arc::clone(&ttls),
-            imported: Arc::clone(&imported),
+            values: Arc::clone(&values),
         };
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();
@@ -128,7 +128,9 @@ impl Job<'_> {
         let started = Instant::now();
         let stopped = collect(&ended, output, summary, &progress).await;
         progress.finish_and_clear();
-        summary.imported = summary.imported.map(|_| imported.get());
+        summary.imported = summary.imported.map(|_| values.imported.get());
+        (summary.failed_values, summary.expired_values) =
+            (values.failed.get(), values.expired.get());
         summary.expired_siblings = ttls.expired_siblings.get();
         ttls.notes().iter().for_each(|note| output.note(note));
         // Lines end in any order, but problems are reported in the order of the file.

@@ -114,7 +114,7 @@ async fn change(
         return ended.map(|()| Exit::Ok);
     }
     output.print(match output.format {
-        Format::Json => render::json_line(&summary),
+        Format::Json => summary.writes_json(),
         Format::Table => summary.writes(),
     });
     ended?;

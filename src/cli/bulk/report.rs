@@ -38,6 +38,12 @@ pub(super) struct Summary {
     /// For an import, the number of values (not lines) that are now in the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub imported: Option<u64>,
+    /// For an import, the number of values that are not in the cluster, or may not be.
+    #[serde(skip)]
+    pub failed_values: u64,
+    /// For an import, the number of values that had expired.
+    #[serde(skip)]
+    pub expired_values: u64,
     /// Keys that have all values of their line already.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchanged: Option<u64>,
@@ -78,6 +84,24 @@ pub(super) struct Problem {
     pub line: Option<u64>,
     outcome: &'static str,
     message: String,
+}
+
+/// The summary of an import of a backup. A backup is a directory, so `imported`, `failed`,
+/// `expired` and `problems` mean what they mean for the import of a data directory: the counts are
+/// of values, and the problems are strings. The other counts are of keys.
+#[derive(Serialize)]
+struct BackupImportJson<'a> {
+    imported: u64,
+    failed: u64,
+    expired: u64,
+    problems: Vec<&'a str>,
+    keys: u64,
+    written: u64,
+    unchanged: u64,
+    skipped: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    interrupted: bool,
+    seconds: f64,
 }
 
 // serde passes a reference.
@@ -144,6 +168,27 @@ impl Summary {
         } else {
             Exit::Ok
         }
+    }
+
+    /// The counts of writes, as a line of JSON.
+    pub(super) fn writes_json(&self) -> String {
+        // The only import whose lines the command generates is that of a backup.
+        let Some(imported) = self.imported.filter(|_| self.listed) else {
+            return render::json_line(self);
+        };
+        let problems = self.problems.iter().take(REPORTED_MAX);
+        render::json_line(&BackupImportJson {
+            imported,
+            failed: self.failed_values,
+            expired: self.expired_values,
+            problems: problems.map(|problem| problem.message.as_str()).collect(),
+            keys: self.lines,
+            written: self.written.unwrap_or(0),
+            unchanged: self.unchanged.unwrap_or(0),
+            skipped: self.skipped,
+            interrupted: self.interrupted,
+            seconds: self.seconds,
+        })
     }
 
     /// The counts of writes, as a sentence.

@@ -88,8 +88,18 @@ pub(super) struct Worker {
     /// Whether problems name the key, because line numbers mean nothing to the user.
     pub named: bool,
     pub ttls: Arc<Ttls>,
-    /// Values of an import that are in the cluster.
-    pub imported: Arc<Counter>,
+    pub values: Arc<ImportCounts>,
+}
+
+/// The outcomes of an import, counted by values and not by lines.
+#[derive(Debug, Default)]
+pub(super) struct ImportCounts {
+    /// Values that are in the cluster.
+    pub imported: Counter,
+    /// Values that are not in the cluster because of an error, or may not be.
+    pub failed: Counter,
+    /// Values that were left out because they had expired.
+    pub expired: Counter,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -104,9 +114,7 @@ pub(super) enum Request {
 impl Worker {
     /// Handles one line after another, until there are no more or the command stops.
     pub(super) async fn run(self, lines: Receiver<Line>, done: Sender<WorkerEvent>) {
-        while let Ok(Line { number, position: place, entry, key_guard, mut permit }) =
-            lines.recv().await
-        {
+        while let Ok(Line { number, position, entry, key_guard, mut permit }) = lines.recv().await {
             let outcome = match entry {
                 _ if self.is_stopped() => LineOutcome::NotSent,
                 Ok(entry) => self.line(entry, &done).await,
@@ -126,7 +134,7 @@ impl Worker {
                 _ => {}
             }
             if done
-                .send(WorkerEvent::Ended(LineResult { number, position: place, outcome, permit }))
+                .send(WorkerEvent::Ended(LineResult { number, position, outcome, permit }))
                 .await
                 .is_err()
             {
