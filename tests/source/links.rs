@@ -1,6 +1,6 @@
 //! Keeps the links of the pages whole when files move. `cargo doc` checks only those into the crate's documentation.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::words::files;
 
@@ -28,4 +28,30 @@ fn every_link_leads_to_a_file() {
         }
     }
     assert!(links > 50 && broken.is_empty(), "of {links} links:\n{}", broken.join("\n"));
+}
+
+/// The paths of source files in a text: words in backticks that end in `.rs`.
+fn source_paths(text: &str) -> impl Iterator<Item = &str> {
+    let is_path = |word: &&str| word.ends_with(".rs") && !word.contains([' ', '*', '\n']);
+    text.split('`').filter(is_path)
+}
+
+#[test]
+fn every_source_file_that_a_page_or_comment_names_exists() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let all = ["README.md", ".github", "examples", "src", "tests", "tools"];
+    let all: Vec<_> = all.iter().flat_map(|path| files(&root.join(path))).collect();
+    let is_text = |file: &&PathBuf| file.extension().is_some_and(|end| end == "md" || end == "rs");
+    let (mut named, mut missing) = (0, Vec::new());
+    for file in all.iter().filter(is_text) {
+        let text = std::fs::read_to_string(file).expect("a text");
+        for path in source_paths(&text).filter(|path| *path != ".rs") {
+            named += 1;
+            // A path may leave out its leading folders.
+            if !all.iter().any(|other| other.ends_with(path)) {
+                missing.push(format!("{}: {path}", file.display()));
+            }
+        }
+    }
+    assert!(named > 50 && missing.is_empty(), "of {named} paths:\n{}", missing.join("\n"));
 }
