@@ -1,20 +1,23 @@
-//! Holds the tables of [`settings.md`](super::settings) against what can be typed.
+//! Checks the tables of the manual against the code.
 //!
-//! Invariant: every flag of `start` and every variable has its row, with its default, and no row speaks of one that is not there.
-//! Not here: keys of the configuration file, which `tests/docs` asks the binary for.
+//! Invariant: `settings.md` has a row for every flag of `start`, environment variable and exit
+//! code, with the right default, and `formats.md` has a row for every frame kind. Neither lists a
+//! variable, code or kind that does not exist. Not here: the keys of the configuration file, which
+//! `tests/docs` gets from the binary.
 
 use std::collections::BTreeSet;
 
 use clap::{Arg, Command, CommandFactory};
 
 use crate::cli::{Cli, Exit};
+use crate::wire::Kind;
 
-/// Variables that no flag has.
+/// Environment variables that have no corresponding flag.
 const WITHOUT_FLAG: [&str; 3] = ["RINGDOVE_LOG", "RINGDOVE_LOG_FORMAT", "RINGDOVE_TOKEN"];
 
-fn page() -> String {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/docs/settings.md");
-    std::fs::read_to_string(path).expect("the page about settings")
+fn page(name: &str) -> String {
+    let path = format!("{}/src/docs/{name}", env!("CARGO_MANIFEST_DIR"));
+    std::fs::read_to_string(path).expect("the page exists")
 }
 
 /// The cells of every row of every table.
@@ -28,7 +31,7 @@ fn walk(command: &Command, see: &mut impl FnMut(&Command, &Arg)) {
     command.get_subcommands().for_each(|sub| walk(sub, see));
 }
 
-/// What a flag is when nobody says it, as the page should give it.
+/// The default value of a flag, as the page should give it.
 fn default(arg: &Arg) -> Option<String> {
     let given = arg.get_default_values().first().map(|value| value.to_string_lossy().into_owned());
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
@@ -39,7 +42,7 @@ fn default(arg: &Arg) -> Option<String> {
 
 #[test]
 fn every_variable_and_every_flag_of_start_has_its_row() {
-    let page = page();
+    let page = page("settings.md");
     let rows = rows(&page);
     let mut known: BTreeSet<String> = WITHOUT_FLAG.map(str::to_owned).into();
     walk(&Cli::command(), &mut |command, arg| {
@@ -73,7 +76,7 @@ fn every_variable_and_every_flag_of_start_has_its_row() {
 
 #[test]
 fn every_exit_code_has_its_row() {
-    let page = page();
+    let page = page("settings.md");
     let codes = page.split_once("## Exit codes").expect("a section").1;
     let told: Vec<u8> = rows(codes).iter().filter_map(|row| row[0].parse().ok()).collect();
     let all = [
@@ -89,4 +92,17 @@ fn every_exit_code_has_its_row() {
         Exit::Interrupted,
     ];
     assert_eq!(told, all.map(Exit::number));
+}
+
+#[test]
+fn every_frame_kind_has_its_row() {
+    let page = page("formats.md");
+    let section = page.split_once("### Frame kinds").expect("a section").1;
+    let section = section.split_once("\n#").map_or(section, |(section, _)| section);
+    let listed: Vec<(u8, &str)> = rows(section)
+        .iter()
+        .filter_map(|row| Some((row[0].parse().ok()?, row[1].trim_matches('`'))))
+        .collect();
+    let all: Vec<(u8, &str)> = Kind::ALL.iter().map(|kind| (kind.number(), kind.name())).collect();
+    assert_eq!(listed, all, "the frame kinds in src/docs/formats.md");
 }
