@@ -59,23 +59,23 @@ pub enum ContextError {
     Ahead,
 }
 
-fn mac(secret: &Secret, key: &[u8], sealed: &[u8]) -> [u8; MAC_BYTES] {
+fn mac(secret: &Secret, key: &[u8], signed: &[u8]) -> [u8; MAC_BYTES] {
     let mut hasher = SipHasher24::new_with_key(&secret.0);
     // The length keeps bytes from being shifted between the key and the context.
     hasher.write(&(key.len() as u32).to_le_bytes());
     hasher.write(key);
-    hasher.write(sealed);
+    hasher.write(signed);
     hasher.finish128().as_bytes()
 }
 
 /// Seals a context, so that a client can hand it back with its next write to this key.
 pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
-    let mut token = Vec::with_capacity(64);
-    put_sealed_context(secret, key.as_bytes(), &mut token, |out| {
+    let mut sealed = Vec::with_capacity(64);
+    put_sealed_context(secret, key.as_bytes(), &mut sealed, |out| {
         context.encode(out);
         true
     });
-    token
+    sealed
 }
 
 /// Appends a sealed context like that of [`seal_context`], whose encoded dots `put_context`
@@ -95,21 +95,21 @@ pub fn put_sealed_context(
 }
 
 /// Verifies the MAC of a sealed context for this key, and returns the bytes before the MAC.
-fn unsealed<'a>(secret: &Secret, key: &[u8], token: &'a [u8]) -> Option<&'a [u8]> {
-    let (sealed, given) = token.split_last_chunk::<MAC_BYTES>()?;
+fn unsealed<'a>(secret: &Secret, key: &[u8], sealed: &'a [u8]) -> Option<&'a [u8]> {
+    let (signed, given) = sealed.split_last_chunk::<MAC_BYTES>()?;
     // Every byte is compared whatever the outcome, so that timing tells a forger nothing.
-    let expected = mac(secret, key, sealed);
+    let expected = mac(secret, key, signed);
     let difference = expected.iter().zip(given).fold(0, |sum, (a, b)| sum | (a ^ b));
-    (difference == 0).then_some(sealed)
+    (difference == 0).then_some(signed)
 }
 
 /// Opens a sealed context without allocation. Returns `None` if it is invalid or has gaps.
 pub fn open_borrowed<'a>(
     secret: &Secret,
     key: &[u8],
-    token: &'a [u8],
+    sealed: &'a [u8],
 ) -> Option<VersionVectorRef<'a>> {
-    let mut reader = Reader::new(unsealed(secret, key, token)?);
+    let mut reader = Reader::new(unsealed(secret, key, sealed)?);
     let known = reader.byte() == Ok(VERSION);
     VersionVectorRef::read(&mut reader).filter(|_| known && reader.rest().is_empty())
 }
@@ -118,12 +118,12 @@ pub fn open_borrowed<'a>(
 /// of retired actors.
 pub fn open_context(
     secret: &Secret,
-    dead: &RetiredActors,
+    retired: &RetiredActors,
     key: &Key,
-    token: &[u8],
+    sealed: &[u8],
 ) -> Result<DotSet, ContextError> {
-    let sealed = unsealed(secret, key.as_bytes(), token).ok_or(ContextError::NotOurs)?;
-    let mut reader = Reader::new(sealed);
+    let signed = unsealed(secret, key.as_bytes(), sealed).ok_or(ContextError::NotOurs)?;
+    let mut reader = Reader::new(signed);
     match reader.byte() {
         Ok(VERSION) => {}
         Ok(other) => return Err(ContextError::Version(other)),
@@ -131,7 +131,7 @@ pub fn open_context(
     }
     let mut context = DotSet::decode(&mut reader).map_err(|_| ContextError::NotOurs)?;
     reader.finish().map_err(|_| ContextError::NotOurs)?;
-    match context.resolve(dead) {
+    match context.resolve(retired) {
         Ok(()) => Ok(context),
         Err(Unresolved::Ahead(_)) => Err(ContextError::Ahead),
         Err(Unresolved::Twice(_)) => Err(ContextError::NotOurs),
@@ -155,50 +155,50 @@ mod tests {
 
     #[test]
     fn comes_back_for_its_own_key_only() {
-        let token = seal_context(&SECRET, &key("cart", "ann"), &context());
+        let sealed = seal_context(&SECRET, &key("cart", "ann"), &context());
         assert_eq!(
-            open_context(&SECRET, &RetiredActors::NONE, &key("cart", "ann"), &token),
+            open_context(&SECRET, &RetiredActors::NONE, &key("cart", "ann"), &sealed),
             Ok(context())
         );
         for other in [key("cart", "bob"), key("car", "tann"), key("cat", "ann")] {
             assert_eq!(
-                open_context(&SECRET, &RetiredActors::NONE, &other, &token),
+                open_context(&SECRET, &RetiredActors::NONE, &other, &sealed),
                 Err(ContextError::NotOurs)
             );
         }
         let other = Secret([8; 16]);
         assert_eq!(
-            open_context(&other, &RetiredActors::NONE, &key("cart", "ann"), &token),
+            open_context(&other, &RetiredActors::NONE, &key("cart", "ann"), &sealed),
             Err(ContextError::NotOurs)
         );
     }
 
     #[test]
-    fn waits_for_a_ring_that_lists_as_many_dead() {
-        let dead = RetiredActors::new(vec![Actor::new(3, 7)]).expect("one actor");
+    fn waits_for_a_ring_that_lists_as_many_retired_actors() {
+        let retired = RetiredActors::new(vec![Actor::new(3, 7)]).expect("one actor");
         let mut closed = context();
-        closed.union(&DotSet::of_retired(1, &dead));
+        closed.union(&DotSet::of_retired(1, &retired));
         let (key, open) = (key("cart", "ann"), open_context);
-        let token = seal_context(&SECRET, &key, &closed);
-        assert_eq!(open(&SECRET, &RetiredActors::NONE, &key, &token), Err(ContextError::Ahead));
-        let opened = open(&SECRET, &dead, &key, &token).expect("a token of this cluster");
+        let sealed = seal_context(&SECRET, &key, &closed);
+        assert_eq!(open(&SECRET, &RetiredActors::NONE, &key, &sealed), Err(ContextError::Ahead));
+        let opened = open(&SECRET, &retired, &key, &sealed).expect("a context of this cluster");
         assert!(opened == closed && opened.contains(Dot::new(Actor::new(3, 7), 1 << 40)));
     }
 
     #[test]
     fn every_changed_bit_and_every_cut_is_refused() {
         let key = key("cart", "ann");
-        let token = seal_context(&SECRET, &key, &context());
-        for bit in 0..token.len() * 8 {
-            let mut forged = token.clone();
+        let sealed = seal_context(&SECRET, &key, &context());
+        for bit in 0..sealed.len() * 8 {
+            let mut forged = sealed.clone();
             forged[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(
                 open_context(&SECRET, &RetiredActors::NONE, &key, &forged),
                 Err(ContextError::NotOurs)
             );
         }
-        for len in 0..token.len() {
-            assert!(open_context(&SECRET, &RetiredActors::NONE, &key, &token[..len]).is_err());
+        for len in 0..sealed.len() {
+            assert!(open_context(&SECRET, &RetiredActors::NONE, &key, &sealed[..len]).is_err());
         }
     }
 }

@@ -51,10 +51,10 @@ impl DotSet {
     ///
     /// # Panics
     /// If fewer than `closed` actors are retired.
-    pub fn of_retired(closed: u32, dead: &RetiredActors) -> Self {
-        assert!(closed <= dead.count(), "only listed actors are closed");
-        let dead = if closed == 0 { RetiredActors::NONE } else { dead.clone() };
-        DotSet { by_actor: Vec::new(), closed, retired: dead }
+    pub fn of_retired(closed: u32, retired: &RetiredActors) -> Self {
+        assert!(closed <= retired.count(), "only listed actors are closed");
+        let retired = if closed == 0 { RetiredActors::NONE } else { retired.clone() };
+        DotSet { by_actor: Vec::new(), closed, retired }
     }
 
     /// Whether the set is empty.
@@ -94,7 +94,7 @@ impl DotSet {
     }
 
     fn find(&self, actor: Actor) -> Result<usize, usize> {
-        self.by_actor.binary_search_by_key(&actor, |row| row.0)
+        self.by_actor.binary_search_by_key(&actor, |pair| pair.0)
     }
 
     fn runs(&self, actor: Actor) -> Option<&Runs> {
@@ -289,14 +289,14 @@ impl DotSet {
 }
 
 impl Resolve for DotSet {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
         if self.closed == 0 {
             return Ok(());
         }
-        if self.closed > dead.count() {
+        if self.closed > retired.count() {
             return Err(Unresolved::Ahead(self.closed));
         }
-        self.retired = dead.clone();
+        self.retired = retired.clone();
         match self.by_actor.iter().find(|(actor, _)| self.covers_all_of(*actor)) {
             Some((actor, _)) => Err(Unresolved::Twice(*actor)),
             None => Ok(()),

@@ -103,18 +103,18 @@ impl<V> Default for Entry<V> {
 }
 
 impl<V: Resolve> Resolve for Entry<V> {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        self.residual.resolve(dead)?;
-        self.renewals.resolve(dead)?;
-        self.values.iter_mut().try_for_each(|(_, value)| value.resolve(dead))
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
+        self.residual.resolve(retired)?;
+        self.renewals.resolve(retired)?;
+        self.values.iter_mut().try_for_each(|(_, value)| value.resolve(retired))
     }
 }
 
 impl<V: Resolve> Resolve for Delta<V> {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        self.context.resolve(dead)?;
-        self.renewals.resolve(dead)?;
-        self.values.iter_mut().try_for_each(|(_, value)| value.resolve(dead))
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
+        self.context.resolve(retired)?;
+        self.renewals.resolve(retired)?;
+        self.values.iter_mut().try_for_each(|(_, value)| value.resolve(retired))
     }
 }
 

@@ -224,8 +224,8 @@ impl FromIterator<(Dot, Renewal)> for Renewals {
 }
 
 impl Resolve for Renewals {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        self.0.iter_mut().try_for_each(|(_, renewal)| renewal.context.resolve(dead))
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
+        self.0.iter_mut().try_for_each(|(_, renewal)| renewal.context.resolve(retired))
     }
 }
 

@@ -33,14 +33,14 @@ struct List {
 
 /// An actor is listed as retired twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("actor {0} is listed as dead twice")]
+#[error("actor {0} is listed as retired twice")]
 pub struct ListedTwice(pub Actor);
 
 /// Why a decoded set of dots cannot be resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Unresolved {
     /// The set covers more retired actors than this node's ring lists.
-    #[error("it speaks of {0} dead actors, and this node's ring does not list so many yet")]
+    #[error("it speaks of {0} retired actors, and this node's ring does not list so many yet")]
     Ahead(u32),
     /// The set names dots of an actor that its `closed` covers already.
     #[error("it names dots of {0}, of which it covers all")]
@@ -51,7 +51,7 @@ pub enum Unresolved {
 pub trait Resolve {
     /// Gives each of its sets the list that `closed` refers to. The value must not be used after an
     /// error.
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved>;
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved>;
 }
 
 /// For entries that carry only the dots of their values.
@@ -62,8 +62,8 @@ impl Resolve for () {
 }
 
 impl<T: Resolve> Resolve for Option<T> {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        self.iter_mut().try_for_each(|one| one.resolve(dead))
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
+        self.iter_mut().try_for_each(|one| one.resolve(retired))
     }
 }
 
@@ -76,11 +76,11 @@ impl RetiredActors {
         if order.is_empty() {
             return Ok(RetiredActors::NONE);
         }
-        let mut places: Vec<(Actor, u32)> = order.iter().copied().zip(1..).collect();
-        places.sort_unstable();
-        match places.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        let mut positions: Vec<(Actor, u32)> = order.iter().copied().zip(1..).collect();
+        positions.sort_unstable();
+        match positions.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(pair) => Err(ListedTwice(pair[0].0)),
-            None => Ok(RetiredActors(Some(Arc::new(List { order, positions: places })))),
+            None => Ok(RetiredActors(Some(Arc::new(List { order, positions })))),
         }
     }
 
@@ -132,7 +132,7 @@ impl TryFrom<Vec<Actor>> for RetiredActors {
 }
 
 impl From<RetiredActors> for Vec<Actor> {
-    fn from(dead: RetiredActors) -> Self {
-        dead.actors().to_vec()
+    fn from(retired: RetiredActors) -> Self {
+        retired.actors().to_vec()
     }
 }

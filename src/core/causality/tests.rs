@@ -91,7 +91,7 @@ impl Copy {
 /// - `read AB x [as=r]`: joined answers; the context is kept as `r`
 /// - `pull A from=B` · `save A as=old` · `restart A from=old` · `show AB x`
 #[derive(Default)]
-struct Story {
+struct ScriptRunner {
     copies: BTreeMap<char, Copy>,
     contexts: BTreeMap<String, DotSet>,
     deltas: BTreeMap<String, (String, Delta<String>)>,
@@ -99,7 +99,7 @@ struct Story {
     drawn: u64,
 }
 
-impl Story {
+impl ScriptRunner {
     fn copy(&mut self, name: char) -> &mut Copy {
         let member = name as u16 - 'A' as u16 + 1;
         self.copies.entry(name).or_insert_with(|| Copy::new(member))
@@ -157,7 +157,7 @@ fn letters(list: &str) -> Vec<char> {
     list.chars().collect()
 }
 
-impl goldenscript::Runner for Story {
+impl goldenscript::Runner for ScriptRunner {
     type Command = goldenscript::Command;
 
     fn run(
@@ -227,9 +227,10 @@ fn script(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn ends_as_told(name: &str) -> bool {
-    let told = script(name);
-    goldenscript::generate(&mut Story::default(), &told).expect("the script runs") == told
+fn matches_golden(name: &str) -> bool {
+    let golden = script(name);
+    goldenscript::generate(&mut ScriptRunner::default(), &golden).expect("the script runs")
+        == golden
 }
 
 /// The script in this folder that guards each rule (the last two concern a node's start).
@@ -244,7 +245,7 @@ const GUARDED: [(Rule, &str); 7] = [
 ];
 
 #[test]
-fn every_script_ends_as_told() {
+fn every_script_matches_its_golden_output() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/causality");
     let mut count = 0;
     for file in std::fs::read_dir(&dir).expect("the folder is there") {
@@ -252,7 +253,7 @@ fn every_script_ends_as_told() {
         let text = std::fs::read_to_string(&path).expect("readable");
         assert!(text.starts_with("# "), "{}: begins with what it shows", path.display());
         // Set UPDATE_GOLDENFILES=1 to write the results into the script, then review the diff.
-        goldenscript::run(&mut Story::default(), &path).expect("the script runs");
+        goldenscript::run(&mut ScriptRunner::default(), &path).expect("the script runs");
         count += 1;
     }
     assert!(count >= GUARDED.len());
@@ -261,8 +262,8 @@ fn every_script_ends_as_told() {
 #[test]
 fn every_rule_is_needed_by_its_script() {
     for (rule, name) in GUARDED {
-        assert!(ends_as_told(name), "{name}");
-        assert!(!without(rule, || ends_as_told(name)), "{name} ends the same without {rule:?}");
+        assert!(matches_golden(name), "{name}");
+        assert!(!without(rule, || matches_golden(name)), "{name} ends the same without {rule:?}");
     }
 }
 
@@ -270,19 +271,19 @@ fn every_rule_is_needed_by_its_script() {
 
 #[derive(Debug, Clone)]
 enum Step {
-    Read { who: usize, key: usize },
-    Write { who: usize, key: usize, blind: bool },
-    Delete { who: usize, key: usize },
+    Read { client: usize, key: usize },
+    Write { client: usize, key: usize, blind: bool },
+    Delete { client: usize, key: usize },
     Deliver { pick: usize, to: usize },
     Pull { from: usize, to: usize },
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
-        2 => (0..3usize, 0..2usize).prop_map(|(who, key)| Step::Read { who, key }),
+        2 => (0..3usize, 0..2usize).prop_map(|(client, key)| Step::Read { client, key }),
         3 => (0..3usize, 0..2usize, prop::bool::weighted(0.2))
-            .prop_map(|(who, key, blind)| Step::Write { who, key, blind }),
-        1 => (0..3usize, 0..2usize).prop_map(|(who, key)| Step::Delete { who, key }),
+            .prop_map(|(client, key, blind)| Step::Write { client, key, blind }),
+        1 => (0..3usize, 0..2usize).prop_map(|(client, key)| Step::Delete { client, key }),
         4 => (0..1000usize, 0..3usize).prop_map(|(pick, to)| Step::Deliver { pick, to }),
         1 => (0..3usize, 0..3usize).prop_map(|(from, to)| Step::Pull { from, to }),
     ];
@@ -299,18 +300,20 @@ fn play(steps: &[Step]) -> (Vec<Copy>, Vec<(usize, Delta<String>)>) {
     let mut deltas: Vec<(usize, Delta<String>)> = Vec::new();
     for step in steps {
         match *step {
-            Step::Read { who, key } => known[who][key] = copies[who].seen(KEYS[key]).context,
-            Step::Write { who, key, blind } => {
-                let seen = if blind { DotSet::EMPTY } else { known[who][key].clone() };
-                let dot = copies[who].mint();
+            Step::Read { client, key } => {
+                known[client][key] = copies[client].seen(KEYS[key]).context
+            }
+            Step::Write { client, key, blind } => {
+                let seen = if blind { DotSet::EMPTY } else { known[client][key].clone() };
+                let dot = copies[client].mint();
                 let delta = Delta::put(dot, format!("v{}", deltas.len()), seen);
-                copies[who].apply(KEYS[key], delta.clone());
+                copies[client].apply(KEYS[key], delta.clone());
                 deltas.push((key, delta));
             }
-            Step::Delete { who, key } => {
-                let dot = copies[who].mint();
-                let delta = Delta::delete(dot, known[who][key].clone());
-                copies[who].apply(KEYS[key], delta.clone());
+            Step::Delete { client, key } => {
+                let dot = copies[client].mint();
+                let delta = Delta::delete(dot, known[client][key].clone());
+                copies[client].apply(KEYS[key], delta.clone());
                 deltas.push((key, delta));
             }
             Step::Deliver { pick, to } => {
@@ -332,12 +335,12 @@ fn state(copy: &Copy) -> (DotSet, BTreeMap<String, Entry<String>>) {
 }
 
 /// The member numbers of the retired actors among six, in the order of the list.
-const DEAD: [u16; 4] = [4, 1, 6, 2];
+const RETIRED: [u16; 4] = [4, 1, 6, 2];
 /// The highest counter that is minted. Only a set that closes an actor has higher ones.
 const MINTED: u64 = 8;
 
-fn dead() -> RetiredActors {
-    RetiredActors::new(DEAD.iter().map(|member| Actor::new(*member, 7)).collect())
+fn retired() -> RetiredActors {
+    RetiredActors::new(RETIRED.iter().map(|member| Actor::new(*member, 7)).collect())
         .expect("each once")
 }
 
@@ -357,7 +360,7 @@ fn changes() -> impl Strategy<Value = Vec<Change>> {
     let change = prop_oneof![
         6 => dots().prop_map(|(member, counter)| Change::Insert(member, counter)),
         2 => prop::collection::vec(dots(), 0..12).prop_map(Change::Union),
-        1 => (0..=DEAD.len()).prop_map(Change::Fold),
+        1 => (0..=RETIRED.len()).prop_map(Change::Fold),
     ];
     prop::collection::vec(change, 0..25)
 }
@@ -390,12 +393,12 @@ fn made(changes: &[Change], list: &RetiredActors) -> (DotSet, BTreeSet<Dot>) {
 }
 
 #[test]
-fn an_actor_dies_once() {
+fn an_actor_is_retired_once() {
     let actor = Actor::new(3, 5);
     assert_eq!(RetiredActors::new(vec![actor, Actor::new(3, 6), actor]), Err(ListedTwice(actor)));
-    assert_eq!(dead().and([Actor::new(1, 7)]), Err(ListedTwice(Actor::new(1, 7))));
-    let longer = dead().and([actor]).expect("a new one");
-    assert_eq!((longer.place(actor), longer.count(), dead().place(actor)), (Some(5), 5, None));
+    assert_eq!(retired().and([Actor::new(1, 7)]), Err(ListedTwice(Actor::new(1, 7))));
+    let longer = retired().and([actor]).expect("a new one");
+    assert_eq!((longer.place(actor), longer.count(), retired().place(actor)), (Some(5), 5, None));
     assert_eq!(RetiredActors::new(Vec::new()).expect("nobody twice"), RetiredActors::NONE);
 }
 
@@ -478,10 +481,10 @@ proptest! {
     }
 
     #[test]
-    fn sets_with_dead_actors_are_sets(a in changes(), b in changes(), short in 0..=DEAD.len()) {
-        let list = RetiredActors::new(dead().actors()[..short].to_vec()).expect("each once");
+    fn sets_with_retired_actors_are_sets(a in changes(), b in changes(), short in 0..=RETIRED.len()) {
+        let list = RetiredActors::new(retired().actors()[..short].to_vec()).expect("each once");
         // The second set belongs to a node whose ring lists fewer actors.
-        let ((x, in_x), (y, in_y)) = (made(&a, &dead()), made(&b, &list));
+        let ((x, in_x), (y, in_y)) = (made(&a, &retired()), made(&b, &list));
         let all = || universe().collect::<Vec<Dot>>();
         let dots = |set: &DotSet| all().into_iter().filter(|dot| set.contains(*dot)).collect::<BTreeSet<_>>();
         prop_assert_eq!(&dots(&x), &in_x);
@@ -510,24 +513,24 @@ proptest! {
             prop_assert_eq!((&read, reader.finish()), (set, Ok(())));
             let needed = set.closed() as usize;
             if needed > 0 {
-                let fewer = RetiredActors::new(dead().actors()[..needed - 1].to_vec()).expect("each once");
+                let fewer = RetiredActors::new(retired().actors()[..needed - 1].to_vec()).expect("each once");
                 prop_assert_eq!(read.resolve(&fewer), Err(Unresolved::Ahead(set.closed())));
             }
-            prop_assert_eq!(read.resolve(&dead()), Ok(()));
+            prop_assert_eq!(read.resolve(&retired()), Ok(()));
             prop_assert_eq!(dots(&read), dots(set));
         }
     }
 
     #[test]
-    fn a_dead_actor_is_covered_or_named_never_both(counter in 1..9u64, closed in 1..=DEAD.len() as u32) {
-        for place in 0..DEAD.len() {
-            let dot = Dot::new(dead().actors()[place], counter);
+    fn a_retired_actor_is_covered_or_named_never_both(counter in 1..9u64, closed in 1..=RETIRED.len() as u32) {
+        for place in 0..RETIRED.len() {
+            let dot = Dot::new(retired().actors()[place], counter);
             let mut bytes = Vec::new();
             DotSet::of(dot).encode(&mut bytes);
             bytes[0] = closed as u8;
             let mut read = DotSet::decode(&mut crate::fields::Reader::new(&bytes)).expect("well formed");
             let twice = place < closed as usize;
-            prop_assert_eq!(read.resolve(&dead()) == Err(Unresolved::Twice(dot.actor)), twice);
+            prop_assert_eq!(read.resolve(&retired()) == Err(Unresolved::Twice(dot.actor)), twice);
         }
     }
 

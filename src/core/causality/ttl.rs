@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lifetime_comes_back_whatever_the_name() {
+    fn a_ttl_comes_back_whatever_the_name() {
         for name in ["", "ann", "\0", "a\0b", "+5", "\0+", "ann\0+7", "ann\0+x", "ann\0"] {
             for ms in [0, 1, 90_000, u64::MAX] {
                 assert_eq!(split(&join(name, Some(ms))), (name, Some(ms)), "{name:?}");

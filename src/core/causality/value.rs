@@ -104,13 +104,13 @@ pub fn as_shown(mut values: Vec<(Dot, Value)>, renewals: &Renewals) -> Vec<(Dot,
 }
 
 impl Resolve for Value {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        self.meta.resolve(dead)
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
+        self.meta.resolve(retired)
     }
 }
 
 impl Resolve for Meta {
-    fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
-        self.context.resolve(dead)
+    fn resolve(&mut self, retired: &RetiredActors) -> Result<(), Unresolved> {
+        self.context.resolve(retired)
     }
 }

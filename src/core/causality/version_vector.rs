@@ -78,9 +78,9 @@ impl<'a> VersionVectorRef<'a> {
 
     /// Appends the encoding of this set with `dot` added. Returns `false`, and appends nothing, if
     /// the set cannot be resolved with `retired`.
-    pub fn put_with(&self, dot: Dot, dead: &RetiredActors, out: &mut Vec<u8>) -> bool {
+    pub fn put_with(&self, dot: Dot, retired: &RetiredActors, out: &mut Vec<u8>) -> bool {
         let Ok(mut set) = DotSet::decode(&mut Reader::new(self.bytes)) else { return false };
-        let resolved = set.resolve(dead).is_ok();
+        let resolved = set.resolve(retired).is_ok();
         if resolved {
             set.insert(dot);
             set.encode(out);
@@ -113,8 +113,8 @@ impl<'a> VersionVectorRef<'a> {
                 (Some(one), Some(other)) if one.0 == other.0 => (one.0, one.1.max(other.1)),
                 (Some(one), Some(other)) => *one.min(other),
             };
-            ours.next_if(|row| row.0 == next.0);
-            theirs.next_if(|row| row.0 == next.0);
+            ours.next_if(|pair| pair.0 == next.0);
+            theirs.next_if(|pair| pair.0 == next.0);
             put_actor(out, next);
             count += 1;
         }

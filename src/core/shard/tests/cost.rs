@@ -79,7 +79,7 @@ fn one_key_among_a_million_costs_little_and_none_costs_the_same_as_for_a_thousan
 }
 
 #[test]
-fn writes_under_way_cause_no_asks() {
+fn writes_in_flight_cause_no_pulls() {
     let mut cluster = cluster(0);
     for request in 0..200 {
         // Each write is in flight for nearly a whole round, so that the clocks nearly always
@@ -165,7 +165,7 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
         cluster.held_kind = Some("Stored".to_owned());
         write(cluster, 2, request, ("one more", "cake"), Level::All);
         cluster.wait(wait);
-        assert!(cluster.reply(request).is_none(), "it waits for the other owner");
+        assert!(cluster.reply(request).is_none(), "it waits for the other replica");
         cluster.held_kind = None;
         cluster.settle();
         assert!(cluster.reply(request).is_some());
@@ -190,7 +190,7 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
 }
 
 #[test]
-fn copies_are_pulled_slowly_while_clients_wait_longer_than_usual() {
+fn pulls_slow_down_while_client_latency_is_high() {
     let free = pulled_beside_writes_of(Duration::from_millis(1));
     let noticed = pulled_beside_writes_of(Duration::from_millis(50));
     println!("{free} keys beside quick writes, {noticed} beside slow ones");

@@ -44,7 +44,7 @@ fn get(request: u64) -> Frame<Request> {
 }
 
 #[test]
-fn what_is_acknowledged_when_it_is_written_may_be_lost_and_is_no_damage() {
+fn losing_writes_acknowledged_before_the_fsync_is_not_damage() {
     let mut cluster = Cluster::new(Plan { nodes: 1, replica_set: vec![1], ..Plan::default() });
     cluster.unsyncing.insert(1);
     let slot = Token::of(&key()).slot();

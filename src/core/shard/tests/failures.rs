@@ -150,7 +150,7 @@ impl Run {
 }
 
 /// Fails the n-th call of a node's disk during anti-entropy. Returns whether there was such a call.
-fn sync_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
+fn anti_entropy_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
     let mut run = Run::new();
     let fault = if crash == Crash::FailOnce { Fault::Once } else { Fault::ForEver };
     run.cluster.disk(node).fail_call(n, fault);
@@ -163,13 +163,13 @@ fn sync_with_a_failure(node: u16, n: u64, crash: Crash) -> bool {
 }
 
 #[test]
-fn whatever_disk_call_of_a_sync_fails_the_copies_become_equal() {
+fn replicas_converge_whichever_disk_call_of_anti_entropy_fails() {
     for (node, least) in [(BEHIND, 8), (AHEAD, 3)] {
         for crash in CRASHES.iter().copied() {
-            let calls = (1..).find(|n| !sync_with_a_failure(node, *n, crash));
-            let calls = calls.expect("a sync takes so many calls and no more") - 1;
+            let calls = (1..).find(|n| !anti_entropy_with_a_failure(node, *n, crash));
+            let calls = calls.expect("anti-entropy takes so many calls and no more") - 1;
             println!("{calls} calls at n{node}, {crash:?}");
-            assert!(calls >= least, "{calls} calls at n{node} were no sync");
+            assert!(calls >= least, "{calls} calls at n{node} were no anti-entropy");
         }
     }
 }
@@ -202,7 +202,7 @@ fn whatever_disk_call_of_a_restart_fails_nothing_is_lost() {
 fn a_clock_adopted_too_early_is_found_out() {
     let early = || {
         without(Rule::AdoptLast, || {
-            (1..).find(|n| !sync_with_a_failure(BEHIND, *n, Crash::Kill));
+            (1..).find(|n| !anti_entropy_with_a_failure(BEHIND, *n, Crash::Kill));
         })
     };
     assert!(std::panic::catch_unwind(early).is_err(), "the loop would not see what is lost");
@@ -273,12 +273,12 @@ fn writes_with_failures() {
 }
 
 #[test]
-fn whatever_disk_call_of_a_write_fails_its_outcome_is_told_right() {
+fn the_outcome_is_right_whichever_disk_call_of_a_write_fails() {
     writes_with_failures();
 }
 
 #[test]
-fn outcomes_that_are_told_wrong_are_found_out() {
+fn wrongly_reported_outcomes_are_detected() {
     let rules = [Rule::AckAfterSync, Rule::FailureIsSaid, Rule::UnknownIsSaid];
     for rule in rules {
         let broken = || without(rule, writes_with_failures);

@@ -119,25 +119,25 @@ fn history(seed: u64) -> (Vec<String>, u64) {
 
 /// Plays a history on both paths and compares them. Returns how many frames took the fast path.
 fn on_both_paths(seed: u64) -> u64 {
-    let short = history(seed);
+    let fast = history(seed);
     SLOW_PATH_ONLY.set(true);
-    let general = history(seed);
+    let slow = history(seed);
     SLOW_PATH_ONLY.set(false);
-    let different = short.0.iter().zip(&general.0).position(|(a, b)| a != b);
+    let different = fast.0.iter().zip(&slow.0).position(|(a, b)| a != b);
     if let Some(at) = different {
         let near = at.saturating_sub(6)..at + 1;
         panic!(
-            "seed {seed}:\n{:#?}\nbut generally\n{:#?}",
-            &short.0[near.clone()],
-            &general.0[near]
+            "seed {seed}:\n{:#?}\nbut on the slow path\n{:#?}",
+            &fast.0[near.clone()],
+            &slow.0[near]
         );
     }
-    assert_eq!((short.0.len(), general.1), (general.0.len(), 0), "seed {seed}");
-    short.1
+    assert_eq!((fast.0.len(), slow.1), (slow.0.len(), 0), "seed {seed}");
+    fast.1
 }
 
 #[test]
-fn the_short_path_and_the_general_one_do_the_same() {
+fn the_fast_path_and_the_slow_path_do_the_same() {
     // In one thread, this would still run long after all other tests have ended.
     const THREADS: usize = 4;
     let seeds = 0..if histories::all() { 60 } else { 4 };
@@ -146,5 +146,5 @@ fn the_short_path_and_the_general_one_do_the_same() {
         let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));
         threads.into_iter().map(|thread| thread.join().expect("both paths did the same")).sum()
     });
-    assert!(fast > 500, "{fast} frames were usual");
+    assert!(fast > 500, "{fast} frames took the fast path");
 }

@@ -118,7 +118,7 @@ fn a_member_of_an_earlier_release_is_as_good_as_silent() {
 }
 
 #[test]
-fn what_is_no_cursor_is_refused() {
+fn an_invalid_cursor_is_refused() {
     let mut cluster = Cluster::new(Plan::default());
     let question =
         Question::Keys { bucket: None, prefix: vec![], after: "k1".to_owned(), limit: 1 };
@@ -131,7 +131,7 @@ fn what_is_no_cursor_is_refused() {
 }
 
 #[test]
-fn a_write_that_only_hints_have_is_listed_and_so_is_what_it_replaces_no_more() {
+fn a_list_reflects_writes_and_deletes_that_only_hints_have() {
     let plan = Plan { nodes: 6, partitions: 8, ..Plan::default() };
     let mut cluster = Cluster::new(plan);
     for number in 0..40 {

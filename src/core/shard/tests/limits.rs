@@ -71,7 +71,7 @@ fn a_request_for_another_shard_is_refused() {
 }
 
 #[test]
-fn too_much_under_way_is_refused_before_any_effect() {
+fn too_much_in_flight_is_refused_before_any_effect() {
     let mut plan = Plan::default();
     (plan.config.requests_max, plan.config.request_bytes_max) = (2, 10_000);
     let mut cluster = Cluster::new(plan);
@@ -94,7 +94,7 @@ fn too_much_under_way_is_refused_before_any_effect() {
 }
 
 #[test]
-fn a_shard_without_time_refuses_what_it_could_not_answer_soon() {
+fn a_busy_shard_sheds_requests_that_it_could_not_answer_soon() {
     let mut cluster = Cluster::new(Plan::default());
     // The answers of other nodes are lost, so that all requests stay in flight.
     cluster.cut.extend((2..=5).map(|node| (node, 1)));
@@ -118,7 +118,7 @@ fn a_shard_without_time_refuses_what_it_could_not_answer_soon() {
     let shard = cluster.shard(1, Token::of(&put("k1", 1).key).slot());
     assert_eq!(shard.metrics().overloads, 1);
     cluster.wait(Duration::from_secs(2));
-    assert_eq!(send(&mut cluster), None, "nothing is under way any more");
+    assert_eq!(send(&mut cluster), None, "nothing is in flight any more");
 }
 
 #[test]
@@ -158,13 +158,13 @@ fn a_key_that_is_written_all_the_time_has_one_hint() {
         cluster.settle();
     }
     let slot = Token::of(&put("k", 1).key).slot();
-    let books = cluster.shard(4, slot).metrics();
-    assert_eq!((books.hints_created, books.hints_pending), (200, 1));
+    let metrics = cluster.shard(4, slot).metrics();
+    assert_eq!((metrics.hints_created, metrics.hints_pending), (200, 1));
 }
 
 /// Applying each hint from within the one before would overflow the stack.
 #[test]
-fn who_keeps_hints_for_a_seat_and_takes_it_takes_them_in_by_and_by() {
+fn a_fallback_that_becomes_a_replica_applies_its_hints_gradually() {
     const HINTS: u64 = 3_000;
     let words = |step: &str| step.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let mut cluster = Cluster::new(Plan { nodes: 4, ..Plan::default() });
@@ -178,7 +178,7 @@ fn who_keeps_hints_for_a_seat_and_takes_it_takes_them_in_by_and_by() {
     let pending = |cluster: &Cluster| cluster.shard(4, slot).metrics().hints_pending;
     assert_eq!(pending(&cluster), HINTS);
     for step in ["prepare n4 for n3", "switch"] {
-        cluster.step_ring(&words(step), &[]).expect("a step of the row");
+        cluster.step_ring(&words(step), &[]).expect("a valid step");
         cluster.settle();
     }
     cluster.wait(Duration::from_secs(5));

@@ -31,9 +31,10 @@ fn folder() -> PathBuf {
 
 fn matches_golden(name: &str) -> bool {
     let path = folder().join(name);
-    let told = std::fs::read_to_string(&path)
+    let golden = std::fs::read_to_string(&path)
         .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    goldenscript::generate(&mut ScriptRunner::default(), &told).expect("the script runs") == told
+    goldenscript::generate(&mut ScriptRunner::default(), &golden).expect("the script runs")
+        == golden
 }
 
 /// The script that guards each rule kept in this folder.

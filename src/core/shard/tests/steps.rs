@@ -57,7 +57,7 @@ pub(super) fn step(
             return Ok(());
         }
         (words, change) => {
-            return Err(format!("{words:?} is no step of a row with {change:?}").into());
+            return Err(format!("{words:?} is not a step of a replica set with {change:?}").into());
         }
     }
     partition.since = epoch;
@@ -65,8 +65,8 @@ pub(super) fn step(
 }
 
 fn hand_over(partition: &mut Partition, outgoing: MemberNumber, incoming: MemberNumber) {
-    let seats = partition.row.iter_mut();
-    seats.filter(|replica| **replica == outgoing).for_each(|replica| *replica = incoming);
+    let replicas = partition.row.iter_mut();
+    replicas.filter(|replica| **replica == outgoing).for_each(|replica| *replica = incoming);
     partition.former.retain(|member| *member != incoming);
     partition.former.push(outgoing);
 }

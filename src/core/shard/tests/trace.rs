@@ -244,7 +244,7 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         }
         Effect::Retired(old, new) => format!("n{node} => node gives up {old} for {new}"),
         Effect::Seen(actors) => format!("n{node} => node sees {}", list(actors.iter())),
-        Effect::Refused(said) => format!("n{node} => node {said:?}"),
+        Effect::Refused(verdicts) => format!("n{node} => node {verdicts:?}"),
         Effect::Gathered(_, gathered) => format!(
             "n{node} => node keys={} conflicts={} hints={} missing={}{}",
             gathered.keys,

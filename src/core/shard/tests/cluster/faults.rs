@@ -32,10 +32,10 @@ impl Cluster {
     /// The node stops. All others notice.
     pub(in crate::shard) fn stop(&mut self, node: u16) {
         self.note_shutdown(node, Shutdown::Stopped);
-        for ((at, _), place) in &mut self.hosts {
+        for ((at, _), host) in &mut self.hosts {
             if *at == node {
-                place.shard = None;
-                place.disk.kill();
+                host.shard = None;
+                host.disk.kill();
             }
         }
         for other in self.nodes() {
@@ -48,10 +48,10 @@ impl Cluster {
     /// once, before any other node notices.
     pub(in crate::shard) fn crash(&mut self, node: u16) {
         self.note_shutdown(node, Shutdown::Crashed);
-        for ((at, _), place) in &mut self.hosts {
+        for ((at, _), host) in &mut self.hosts {
             if *at == node {
-                place.shard = None;
-                place.disk.restore(&place.synced);
+                host.shard = None;
+                host.disk.restore(&host.synced);
             }
         }
         self.start(node);
@@ -60,20 +60,20 @@ impl Cluster {
     /// Makes the files that a node's logs are ready for: the next segments, and the key files of
     /// full ones.
     pub(in crate::shard) fn make_files(&mut self, node: u16) {
-        for ((at, _), place) in &mut self.hosts {
-            let Some(shard) = place.shard.as_mut().filter(|_| *at == node) else { continue };
+        for ((at, _), host) in &mut self.hosts {
+            let Some(shard) = host.shard.as_mut().filter(|_| *at == node) else { continue };
             while let Some(job) = shard.store_mut().segment_job() {
                 shard.store_mut().on_segment(job.run());
             }
-            place.synced = place.disk.durable_copy(0);
+            host.synced = host.disk.durable_copy(0);
         }
     }
 
     /// Makes a backup of a node's disks, as of the last fsync.
     pub(in crate::shard) fn save(&mut self, node: u16, name: &str) {
-        for ((at, _), place) in &mut self.hosts {
+        for ((at, _), host) in &mut self.hosts {
             if *at == node {
-                place.saved.insert(name.to_owned(), place.synced.copy(0));
+                host.saved.insert(name.to_owned(), host.synced.copy(0));
             }
         }
         if let Some(watch) = &mut self.watch {
@@ -85,17 +85,17 @@ impl Cluster {
     /// data is missing.
     pub(in crate::shard) fn restore(&mut self, node: u16, name: &str, noticed: bool) {
         self.note_shutdown(node, Shutdown::Restored);
-        for ((at, _), place) in &mut self.hosts {
+        for ((at, _), host) in &mut self.hosts {
             if *at == node {
-                place.shard = None;
-                let saved = place.saved.get(name).expect("a copy was put aside");
-                place.disk.restore(saved);
+                host.shard = None;
+                let saved = host.saved.get(name).expect("a copy was put aside");
+                host.disk.restore(saved);
                 if noticed {
                     let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
-                    let (mut store, _) = Store::open(place.disk.clone(), options).expect("sound");
+                    let (mut store, _) = Store::open(host.disk.clone(), options).expect("sound");
                     store.begin_recovering().expect("room");
                 }
-                place.synced = place.disk.copy(0);
+                host.synced = host.disk.copy(0);
             }
         }
         self.start(node);
@@ -109,14 +109,14 @@ impl Cluster {
     /// A node's process is killed, or its power fails; its disk works again, and it starts in a new
     /// process.
     pub(in crate::shard) fn kill_and_restart(&mut self, node: u16, power: bool) {
-        for ((at, _), place) in &mut self.hosts {
+        for ((at, _), host) in &mut self.hosts {
             if *at == node {
-                place.shard = None;
-                place.disk.heal();
+                host.shard = None;
+                host.disk.heal();
                 if power {
-                    place.disk.power_loss();
+                    host.disk.power_loss();
                 } else {
-                    place.disk.kill();
+                    host.disk.kill();
                 }
             }
         }
@@ -132,13 +132,13 @@ impl Cluster {
         fault: Fault,
         power: bool,
     ) -> bool {
-        let place = self.hosts.get_mut(&(node, 0)).expect("a node");
-        place.shard = None;
-        place.disk.kill();
-        place.disk.fail_call(n, fault);
+        let host = self.hosts.get_mut(&(node, 0)).expect("a node");
+        host.shard = None;
+        host.disk.kill();
+        host.disk.fail_call(n, fault);
         let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
-        drop(Store::open(place.disk.clone(), options));
-        let reached = place.disk.fault_reached();
+        drop(Store::open(host.disk.clone(), options));
+        let reached = host.disk.fault_reached();
         self.kill_and_restart(node, power);
         reached
     }
@@ -152,8 +152,8 @@ impl Cluster {
         let hint = || store.hints().find(|(_, head)| head.key == *key);
         let hinted = || hint().map(|(_, head)| head.delta.values[0]);
         let (_, at) = entry.or_else(hinted).expect("it has the key, or keeps a hint of it");
-        let place = &self.hosts[&(node, index)];
-        place.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
+        let host = &self.hosts[&(node, index)];
+        host.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
     }
 
     /// Corrupts the batch that stored a key's value, salvages the rest of the log, and restarts the
@@ -163,14 +163,14 @@ impl Cluster {
         let index = self.shard_of(node, slot);
         let entry = self.shard(node, slot).store().entry(slot, key).expect("it has the key");
         let (_, at) = entry.values()[0];
-        let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
-        place.shard = None;
-        place.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
+        let host = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
+        host.shard = None;
+        host.disk.flip(&format!("{:08}.seg", at.segment), u64::from(at.offset) * 8);
         let (spare, options) = (MemoryDisk::new(0), Options::default());
         let options = Options { segment_bytes: SEGMENT_BYTES, ..options };
-        salvage(&mut place.disk, spare.clone(), options).expect("memory has room");
-        place.disk.restore(&spare);
-        place.synced = place.disk.copy(0);
+        salvage(&mut host.disk, spare.clone(), options).expect("memory has room");
+        host.disk.restore(&spare);
+        host.synced = host.disk.copy(0);
         self.note_shutdown(node, Shutdown::Salvaged);
         self.start(node);
     }

@@ -154,14 +154,14 @@ impl Cluster {
             for index in 0..cluster.shards(node) {
                 let disk = MemoryDisk::new(u64::from(node));
                 let synced = disk.copy(0);
-                let place = ShardHost {
+                let host = ShardHost {
                     shard: None,
                     disk,
                     jobs: Vec::new(),
                     synced,
                     saved: BTreeMap::new(),
                 };
-                cluster.hosts.insert((node, index), place);
+                cluster.hosts.insert((node, index), host);
             }
             cluster.fill(node);
             cluster.start(node);
@@ -175,9 +175,9 @@ impl Cluster {
         if !self.plan.replica_set.contains(&node) {
             return;
         }
-        let place = self.hosts.get_mut(&(node, 0)).expect("made just now");
+        let host = self.hosts.get_mut(&(node, 0)).expect("made just now");
         let options = Options::default();
-        let (mut store, _) = Store::open(place.disk.clone(), options).expect("an empty disk");
+        let (mut store, _) = Store::open(host.disk.clone(), options).expect("an empty disk");
         let mut counters: BTreeMap<Slot, u64> = BTreeMap::new();
         for number in 0..self.plan.filled {
             let key = Key::new("default", format!("filled {number}").as_bytes()).expect("a key");
@@ -195,7 +195,7 @@ impl Cluster {
         if let Some(job) = store.flush().expect("room") {
             job.run().expect("no fault was asked for");
         }
-        place.synced = place.disk.copy(0);
+        host.synced = host.disk.copy(0);
     }
 
     pub(in crate::shard) fn nodes(&self) -> std::ops::RangeInclusive<u16> {
@@ -219,8 +219,8 @@ impl Cluster {
     }
 
     pub(in crate::shard) fn shard(&self, node: u16, slot: Slot) -> &Shard<MemoryDisk> {
-        let place = &self.hosts[&(node, self.shard_of(node, slot))];
-        place.shard.as_ref().expect("the node runs")
+        let host = &self.hosts[&(node, self.shard_of(node, slot))];
+        host.shard.as_ref().expect("the node runs")
     }
 
     pub(in crate::shard) fn runs(&self, node: u16) -> bool {
@@ -229,9 +229,9 @@ impl Cluster {
 
     /// Lets reads of a node's disks complete later than they are asked for.
     pub(in crate::shard) fn delay_reads(&mut self, node: u16) {
-        for ((at, _), place) in &mut self.hosts {
+        for ((at, _), host) in &mut self.hosts {
             if *at == node {
-                place.disk.delay_reads(1.0);
+                host.disk.delay_reads(1.0);
             }
         }
     }
@@ -263,17 +263,17 @@ impl Cluster {
             if self.full.contains(&node) {
                 config.key_memory_max = 0;
             }
-            let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
+            let host = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
             let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce };
-            let (store, _) = Store::open(place.disk.clone(), options).expect("a sound disk");
-            place.jobs.clear();
-            let shard = place.shard.insert(Shard::new(store, config));
+            let (store, _) = Store::open(host.disk.clone(), options).expect("a sound disk");
+            host.jobs.clear();
+            let shard = host.shard.insert(Shard::new(store, config));
             if let Some(watch) = &mut self.watch {
                 watch.started((node, index), actor_nonce, shard);
             }
         }
-        if let Some(seating) = &mut self.transition_model {
-            seating.started(node);
+        if let Some(transitions) = &mut self.transition_model {
+            transitions.started(node);
         }
         self.publish_views();
     }
@@ -303,17 +303,17 @@ impl Cluster {
 
     pub(in crate::shard) fn step(&mut self, node: u16, index: u16, event: Event) {
         let now = self.now(node);
-        let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
-        let Some(shard) = &mut place.shard else { return };
+        let host = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
+        let Some(shard) = &mut host.shard else { return };
         let mut effects = Vec::new();
         let followed = self.watch.is_some() || self.transition_model.is_some();
-        let heard = followed.then(|| Input::of(&event));
+        let input = followed.then(|| Input::of(&event));
         shard.step(now, event, &mut effects);
         let mut flushed = None;
         match shard.flush() {
             Ok(job) => {
                 flushed = job.as_ref().map(|job| job.upto);
-                place.jobs.extend(job);
+                host.jobs.extend(job);
             }
             Err(error) => {
                 shard.step(now, Event::SyncFailed(error.to_string()), &mut effects);
@@ -321,13 +321,13 @@ impl Cluster {
         }
         if let Some(job) = shard.store_mut().compaction_job() {
             shard.store_mut().on_segment(job.run());
-            place.synced = place.disk.durable_copy(0);
+            host.synced = host.disk.durable_copy(0);
         }
-        if let (Some(seating), Some(heard)) = (&mut self.transition_model, &heard) {
-            seating.stepped(node, heard, &effects, flushed, shard);
+        if let (Some(transitions), Some(input)) = (&mut self.transition_model, &input) {
+            transitions.stepped(node, input, &effects, flushed, shard);
         }
-        if let (Some(watch), Some(heard)) = (&mut self.watch, heard) {
-            watch.stepped((node, index), self.now, heard, &effects, flushed, shard);
+        if let (Some(watch), Some(input)) = (&mut self.watch, input) {
+            watch.stepped((node, index), self.now, input, &effects, flushed, shard);
         }
         for effect in effects {
             match effect {
@@ -339,10 +339,10 @@ impl Cluster {
                 Effect::Report(_) => self.trace.push(trace::effect(node, &effect)),
                 Effect::Seen(_) => {}
                 Effect::Retired(old, new) => self.tell_retired((node, index), (old, new)),
-                Effect::Refused(said) => {
-                    let said = said.into_iter();
+                Effect::Refused(verdicts) => {
+                    let verdicts = verdicts.into_iter();
                     self.verdicts
-                        .extend(said.map(|(actor, verdict)| ((node, index, actor), verdict)));
+                        .extend(verdicts.map(|(actor, verdict)| ((node, index, actor), verdict)));
                 }
             }
         }
@@ -351,7 +351,7 @@ impl Cluster {
     /// A shard retired its actor: tells the other shards of its node.
     fn tell_retired(&mut self, teller: (u16, u16), (old, new): (Actor, Actor)) {
         let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
-        let others = places.into_iter().filter(|place| place.0 == teller.0 && *place != teller);
+        let others = places.into_iter().filter(|host| host.0 == teller.0 && *host != teller);
         others.for_each(|(node, index)| self.step(node, index, Event::Retire(old, new)));
     }
 
@@ -436,10 +436,10 @@ impl Cluster {
     }
 
     fn sync(&mut self, node: u16, index: u16) -> bool {
-        let place = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
+        let host = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
         let mut upto: Option<Batch> = None;
         let mut failed = None;
-        for job in place.jobs.drain(..) {
+        for job in host.jobs.drain(..) {
             match job.run() {
                 Ok(()) => upto = upto.max(Some(job.upto)),
                 Err(error) => failed = Some(error.to_string()),
@@ -450,7 +450,7 @@ impl Cluster {
             return true;
         }
         let Some(upto) = upto else { return false };
-        place.synced = place.disk.copy(0);
+        host.synced = host.disk.copy(0);
         self.step(node, index, Event::Synced(upto));
         true
     }
@@ -480,7 +480,7 @@ impl Cluster {
     pub(in crate::shard) fn work(&mut self, node: u16, time: Duration) {
         let shards = self.hosts.iter_mut().filter(|((of, _), _)| *of == node);
         shards
-            .filter_map(|(_, place)| place.shard.as_mut())
+            .filter_map(|(_, host)| host.shard.as_mut())
             .for_each(|shard| shard.worked(time, true));
         self.now += time;
     }
@@ -489,7 +489,7 @@ impl Cluster {
     pub(in crate::shard) fn wait(&mut self, time: Duration) {
         let end = self.now + time;
         for _ in 0..100_000 {
-            let shards = self.hosts.values().filter_map(|place| place.shard.as_ref());
+            let shards = self.hosts.values().filter_map(|host| host.shard.as_ref());
             let next = shards.filter_map(Shard::next_deadline).min();
             let Some(next) = next.filter(|next| *next <= end) else {
                 self.now = end;
@@ -515,8 +515,8 @@ impl Cluster {
         let shards = self.nodes().map(|node| (node, self.shards(node))).collect();
         let (replica_set, config) = (self.plan.replica_set.clone(), self.plan.config.clone());
         let mut watch = ClusterModel::new(self.ring.clone(), config, replica_set, shards, keys);
-        for ((node, index), place) in &self.hosts {
-            let shard = place.shard.as_ref().expect("the node runs");
+        for ((node, index), host) in &self.hosts {
+            let shard = host.shard.as_ref().expect("the node runs");
             watch.started((*node, *index), self.start_counts[node], shard);
         }
         self.watch = Some(Box::new(watch));
@@ -532,13 +532,16 @@ impl Cluster {
 
     /// The reference model that follows replica set changes.
     pub(in crate::shard) fn watched_transitions(&self) -> &TransitionModel {
-        self.transition_model.as_ref().expect("its seats are followed")
+        self.transition_model.as_ref().expect("transitions are followed")
     }
 
     /// The first difference between the shards and a reference that follows them.
     pub(in crate::shard) fn difference(&self) -> Option<&str> {
         let copies = self.watch.as_ref().and_then(|watch| watch.difference.as_deref());
-        copies.or(self.transition_model.as_ref().and_then(|seating| seating.difference.as_deref()))
+        copies.or(self
+            .transition_model
+            .as_ref()
+            .and_then(|transitions| transitions.difference.as_deref()))
     }
 
     /// The reference model that follows every step.
@@ -550,8 +553,8 @@ impl Cluster {
         if let Some(watch) = &mut self.watch {
             watch.on_shutdown(node, how);
         }
-        if let (Some(seating), Shutdown::Crashed) = (&mut self.transition_model, how) {
-            seating.crashed(node);
+        if let (Some(transitions), Shutdown::Crashed) = (&mut self.transition_model, how) {
+            transitions.crashed(node);
         }
     }
 

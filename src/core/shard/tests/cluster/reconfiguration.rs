@@ -29,8 +29,8 @@ impl Cluster {
         self.refuse(actor);
         self.settle();
         let says = |&(node, index): &(u16, u16)| self.verdicts.get(&(node, index, actor));
-        let confirms = |place: &&(u16, u16)| says(place) == Some(&Verdict::MayList);
-        if let Some((node, _)) = self.hosts.keys().find(|place| !confirms(place)) {
+        let confirms = |host: &&(u16, u16)| says(host) == Some(&Verdict::MayList);
+        if let Some((node, _)) = self.hosts.keys().find(|host| !confirms(host)) {
             return Err(*node);
         }
         let Ok(dead) = self.ring.dead.and([actor]) else { return Ok(()) };
@@ -41,7 +41,7 @@ impl Cluster {
     /// The actors of ended processes that clocks still name.
     pub(in crate::shard) fn past_actors(&self) -> Vec<Actor> {
         let mut named = BTreeSet::new();
-        for shard in self.hosts.values().filter_map(|place| place.shard.as_ref()) {
+        for shard in self.hosts.values().filter_map(|host| host.shard.as_ref()) {
             for slot in shard.store().slots() {
                 named.extend(shard.store().clock(slot).by_actor().map(|(actor, _)| actor));
             }

@@ -30,29 +30,29 @@ pub(super) type Missed = BTreeMap<u16, (Dots, bool)>;
 impl ClusterModel {
     /// Applies a new ring, which may list more retired actors.
     pub(super) fn on_ring(&mut self, turn: &mut Turn<'_>, ring: &Ring) {
-        let seat = &mut turn.model;
-        seat.epoch = ring.epoch.0;
+        let model = &mut turn.model;
+        model.epoch = ring.epoch.0;
         let listed: BTreeSet<u64> = ring.dead.actors().iter().map(|actor| actor.bits()).collect();
-        let more: BTreeSet<u64> = listed.difference(&seat.now.retired).copied().collect();
+        let more: BTreeSet<u64> = listed.difference(&model.now.retired).copied().collect();
         let over = |change: &Change| change.dots().iter().any(|(actor, _)| listed.contains(actor));
-        seat.now.hints.retain(|hint| !over(&hint.change));
+        model.now.hints.retain(|hint| !over(&hint.change));
         if !more.is_empty() {
-            let never = more.difference(&seat.now.refused).copied().collect();
-            let old: Vec<u16> = (seat.now.slots.iter())
+            let never = more.difference(&model.now.refused).copied().collect();
+            let old: Vec<u16> = (model.now.slots.iter())
                 .filter(|(_, copy)| copy.clock.names(&never))
                 .map(|(slot, _)| *slot)
                 .collect();
             for slot in &old {
-                self.counts.started_over += 1;
-                seat.now.slots.remove(slot);
-                seat.peer_clocks.retain(|(of, _), _| of != slot);
+                self.counts.slot_resets += 1;
+                model.now.slots.remove(slot);
+                model.peer_clocks.retain(|(of, _), _| of != slot);
             }
-            seat.now.recovering |= !old.is_empty();
-            seat.now.refused.retain(|actor| !listed.contains(actor));
-            seat.now.retired = listed;
-            seat.exchanges.clear();
-            seat.reports.clear();
-            seat.fold_requests.clear();
+            model.now.recovering |= !old.is_empty();
+            model.now.refused.retain(|actor| !listed.contains(actor));
+            model.now.retired = listed;
+            model.exchanges.clear();
+            model.reports.clear();
+            model.fold_requests.clear();
             let empty = old.into_iter().map(|slot| (slot, Dots::default()));
             self.went_back(turn.at.0, &empty.collect());
         }
@@ -88,7 +88,7 @@ impl ClusterModel {
     /// Notes that a node was rolled back to these clocks. No other replica can catch up with the
     /// dots that it lost.
     pub(super) fn went_back(&mut self, node: u16, clocks: &BTreeMap<u16, Dots>) {
-        for (slot, missed) in self.models.values_mut().flat_map(|seat| &mut seat.missed) {
+        for (slot, missed) in self.models.values_mut().flat_map(|model| &mut model.missed) {
             if let (Some((then, _)), Some(clock)) = (missed.get_mut(&node), clocks.get(slot)) {
                 *then = then.meet(clock);
             }
@@ -97,27 +97,27 @@ impl ClusterModel {
 
     /// The clock that another replica has on its disk, and whether its copy counts.
     pub(super) fn durable(&self, replica: u16, slot: u16) -> (Dots, bool) {
-        let seat = &self.models[&(replica, slot % self.shards[&replica])];
-        let clock = seat.durable.slots.get(&slot).map(|copy| copy.clock.clone());
-        (clock.unwrap_or_default(), !seat.missed.contains_key(&slot))
+        let model = &self.models[&(replica, slot % self.shards[&replica])];
+        let clock = model.durable.slots.get(&slot).map(|copy| copy.clock.clone());
+        (clock.unwrap_or_default(), !model.missed.contains_key(&slot))
     }
 
     /// Checks that a copy that lost data counts again only when it has all that a quorum can have
     /// acknowledged.
     pub(super) fn check_caught_up(
         &mut self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         slot: u16,
         shard: &Shard<MemoryDisk>,
     ) -> Checked {
         let waits = shard.core.is_catching_up(crate::ring::Slot::new(slot).expect("a slot"));
-        let Some(missed) = seat.missed.get(&slot) else {
+        let Some(missed) = model.missed.get(&slot) else {
             return check(!waits, || format!("slot {slot} counts for nothing, and lost nothing"));
         };
         if waits {
             return Ok(());
         }
-        let clock = seat.now.slots.get(&slot).map(|copy| copy.clock.clone()).unwrap_or_default();
+        let clock = model.now.slots.get(&slot).map(|copy| copy.clock.clone()).unwrap_or_default();
         let heard = |(replica, (then, counted)): (&u16, &(Dots, bool))| {
             let (now, counts) = self.durable(*replica, slot);
             let has = then.within(&clock) || now.within(&clock);
@@ -128,7 +128,7 @@ impl ClusterModel {
         let right = whole >= enough(self.replica_set.len()) || heard.iter().all(Option::is_some);
         check(right, || format!("slot {slot} counts, and has not what others had: {missed:?}"))?;
         self.counts.caught_up += 1;
-        seat.missed.remove(&slot);
+        model.missed.remove(&slot);
         Ok(())
     }
 
@@ -136,11 +136,11 @@ impl ClusterModel {
     /// newer ring.
     pub(super) fn is_used(
         &mut self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         from: u16,
         frame: &Frame<Payload>,
     ) -> bool {
-        let newest = seat.epochs.entry(from).or_default();
+        let newest = model.epochs.entry(from).or_default();
         *newest = frame.epoch.0.max(*newest);
         let clock = match &frame.message {
             Payload::Peer(PeerMessage::Fetched(fetched)) => dots(&fetched.clock),
@@ -148,8 +148,8 @@ impl ClusterModel {
             _ => return true,
         };
         let went_back = frame.epoch.0 < *newest;
-        let older = frame.epoch.0 < seat.epoch;
-        let folded = &seat.slot(frame.slot.number()).clock.closed;
+        let older = frame.epoch.0 < model.epoch;
+        let folded = &model.slot(frame.slot.number()).clock.closed;
         let used = !went_back && (!older || !clock.names(folded));
         self.counts.outdated += u64::from(!used);
         used
@@ -158,16 +158,16 @@ impl ClusterModel {
     /// A peer's report of its dots of listed actors, used if it was asked for.
     pub(super) fn on_fold_report(
         &mut self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         from: u16,
         (class, id): (u16, u64),
-        told: &wire::RetiredDotsReport,
+        body: &wire::RetiredDotsReport,
     ) {
-        if seat.fold_requests.get(&(from, class)) == Some(&id)
-            && told.listed as usize >= seat.now.retired.len()
+        if model.fold_requests.get(&(from, class)) == Some(&id)
+            && body.listed as usize >= model.now.retired.len()
         {
-            for (slot, report) in &told.reports {
-                seat.reports.entry(slot.number()).or_default().insert(from, dots(report));
+            for (slot, report) in &body.reports {
+                model.reports.entry(slot.number()).or_default().insert(from, dots(report));
             }
         }
     }
@@ -175,19 +175,19 @@ impl ClusterModel {
     /// Checks that a report of listed actors was true when asked for, and is durable.
     pub(super) fn check_report(
         &self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         asked: (u16, u16, u64),
-        told: &wire::RetiredDotsReport,
+        body: &wire::RetiredDotsReport,
     ) -> Checked {
-        let known = seat.asked_of.get(&asked).ok_or("nobody asked how far it is")?;
-        for (slot, report) in &told.reports {
+        let known = model.asked_of.get(&asked).ok_or("nobody asked how far it is")?;
+        for (slot, report) in &body.reports {
             let (slot, report) = (slot.number(), dots(report));
             let expected = known.get(&slot).cloned().unwrap_or_default();
             check(report == expected, || {
-                format!("it had {expected:?} of the dead, not {report:?}")
+                format!("it had {expected:?} of retired actors, not {report:?}")
             })?;
             let durable =
-                seat.durable.slots.get(&slot).is_some_and(|copy| report.within(&copy.clock));
+                model.durable.slots.get(&slot).is_some_and(|copy| report.within(&copy.clock));
             check(durable || report.is_empty(), || format!("it is not durable: {report:?}"))?;
         }
         Ok(())
@@ -197,17 +197,17 @@ impl ClusterModel {
     /// nothing that is missing here.
     pub(super) fn follow_fold(
         &mut self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         slot: u16,
         folded: &BTreeSet<u64>,
     ) -> Checked {
-        let own = seat.slot(slot).clock.clone();
+        let own = model.slot(slot).clock.clone();
         let next: BTreeSet<u64> = folded.difference(&own.closed).copied().collect();
         if next.is_empty() {
             return Ok(());
         }
-        let reports = seat.reports.remove(&slot).unwrap_or_default();
-        for replica in self.replica_set.iter().filter(|replica| **replica != seat.member) {
+        let reports = model.reports.remove(&slot).unwrap_or_default();
+        for replica in self.replica_set.iter().filter(|replica| **replica != model.member) {
             let theirs = reports.get(replica);
             let theirs =
                 theirs.ok_or_else(|| format!("{next:?} folded, and n{replica} was not heard"))?;
@@ -216,7 +216,7 @@ impl ClusterModel {
             })?;
         }
         self.counts.folds += 1;
-        seat.slot(slot).fold(folded);
+        model.slot(slot).fold(folded);
         Ok(())
     }
 }

@@ -106,8 +106,8 @@ counts!(
     with_context,
     refused,
     full,
-    told_ok,
-    told_unknown,
+    answered_ok,
+    answered_unknown,
     by_fallback,
     forwarded,
     reads,
@@ -136,7 +136,7 @@ counts!(
     crashes,
     stops,
     restores,
-    started_over,
+    slot_resets,
     told_again,
     unjudged,
     caught_up,
@@ -207,9 +207,10 @@ impl ClusterModel {
         shards: BTreeMap<u16, u16>,
         keys: &[Key],
     ) -> Self {
-        let seats = shards.iter().flat_map(|(node, count)| (0..*count).map(|index| (*node, index)));
-        let seats =
-            seats.map(|at| (at, ShardModel { member: at.0, ..ShardModel::default() })).collect();
+        let models =
+            shards.iter().flat_map(|(node, count)| (0..*count).map(|index| (*node, index)));
+        let models =
+            models.map(|at| (at, ShardModel { member: at.0, ..ShardModel::default() })).collect();
         ClusterModel {
             difference: None,
             counts: Counts::default(),
@@ -217,7 +218,7 @@ impl ClusterModel {
             config,
             replica_set,
             shards,
-            models: seats,
+            models,
             keys: keys.iter().map(|key| Token::of(key).slot().number()).collect(),
             clocks: BTreeMap::new(),
             written: BTreeMap::new(),
@@ -227,14 +228,14 @@ impl ClusterModel {
 
     /// A node's process ended; it will start again.
     pub(in crate::shard) fn on_shutdown(&mut self, node: u16, how: Shutdown) {
-        for (_, seat) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
+        for (_, model) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
             match how {
                 Shutdown::Stopped => {}
-                Shutdown::Salvaged => seat.damaged = true,
-                Shutdown::Crashed => seat.now = seat.durable.clone(),
+                Shutdown::Salvaged => model.damaged = true,
+                Shutdown::Crashed => model.now = model.durable.clone(),
                 Shutdown::Restored => {
-                    seat.durable = seat.saved.clone().expect("a copy was put aside");
-                    seat.now = seat.durable.clone();
+                    model.durable = model.saved.clone().expect("a copy was put aside");
+                    model.now = model.durable.clone();
                 }
             }
         }
@@ -252,8 +253,8 @@ impl ClusterModel {
 
     /// A backup of a node's fsynced data was made.
     pub(in crate::shard) fn saved(&mut self, node: u16) {
-        for (_, seat) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
-            seat.saved = Some(seat.durable.clone());
+        for (_, model) in self.models.iter_mut().filter(|((at, _), _)| *at == node) {
+            model.saved = Some(model.durable.clone());
         }
     }
 
@@ -264,17 +265,17 @@ impl ClusterModel {
         actor_nonce: u64,
         shard: &Shard<MemoryDisk>,
     ) {
-        let mut seat = self.models.remove(&at).expect("one of the cluster's");
-        let saved = match std::mem::take(&mut seat.damaged) {
-            true => self.follow_salvage(&mut seat, shard),
+        let mut model = self.models.remove(&at).expect("one of the cluster's");
+        let saved = match std::mem::take(&mut model.damaged) {
+            true => self.follow_salvage(&mut model, shard),
             false => Ok(()),
         };
-        seat.start(actor_nonce);
-        let compared = saved.and_then(|()| self.compare(&mut seat, at, shard, false));
+        model.start(actor_nonce);
+        let compared = saved.and_then(|()| self.compare(&mut model, at, shard, false));
         if let (Err(why), None) = (compared, &self.difference) {
             self.difference = Some(format!("n{} as it starts: {why}", at.0));
         }
-        self.models.insert(at, seat);
+        self.models.insert(at, model);
     }
 
     /// A shard took a step.
@@ -282,7 +283,7 @@ impl ClusterModel {
         &mut self,
         at: (u16, u16),
         now: Duration,
-        heard: Input,
+        input: Input,
         effects: &[Effect],
         flushed: Option<Batch>,
         shard: &Shard<MemoryDisk>,
@@ -291,12 +292,12 @@ impl ClusterModel {
             return;
         }
         self.counts.steps += 1;
-        let seat = self.models.remove(&at).expect("one of the cluster's");
-        let batch = flushed.unwrap_or(seat.appended);
+        let model = self.models.remove(&at).expect("one of the cluster's");
+        let batch = flushed.unwrap_or(model.appended);
         let clocks =
-            seat.now.slots.iter().map(|(slot, copy)| (*slot, copy.clock.clone())).collect();
+            model.now.slots.iter().map(|(slot, copy)| (*slot, copy.clock.clone())).collect();
         let mut turn = Turn {
-            model: seat,
+            model: model,
             at,
             now,
             effects,
@@ -310,25 +311,25 @@ impl ClusterModel {
             batch,
             overtaken: Vec::new(),
         };
-        let ticks = matches!(heard, Input::Tick);
-        let followed = self.follow(&mut turn, &heard).and_then(|()| {
+        let ticks = matches!(input, Input::Tick);
+        let followed = self.follow(&mut turn, &input).and_then(|()| {
             turn.model.appended = batch;
             self.compare(&mut turn.model, at, shard, ticks)
         });
         if let Err(why) = followed {
-            let words: String = format!("{heard:?}").chars().take(600).collect();
+            let words: String = format!("{input:?}").chars().take(600).collect();
             self.difference =
-                Some(format!("step {}, n{}: {why}\nheard: {words}", self.counts.steps, at.0));
+                Some(format!("step {}, n{}: {why}\ninput: {words}", self.counts.steps, at.0));
         }
-        let mut seat = turn.model;
+        let mut model = turn.model;
         if let Some(batch) = flushed {
-            seat.images.insert(batch, seat.now.clone());
+            model.images.insert(batch, model.now.clone());
         }
-        self.models.insert(at, seat);
+        self.models.insert(at, model);
     }
 
-    fn follow(&mut self, turn: &mut Turn<'_>, heard: &Input) -> Checked {
-        match heard {
+    fn follow(&mut self, turn: &mut Turn<'_>, input: &Input) -> Checked {
+        match input {
             Input::View(up, ring) => {
                 self.ring = Arc::clone(ring);
                 self.on_ring(turn, ring);
@@ -373,14 +374,14 @@ impl ClusterModel {
     /// trimmed.
     fn compare(
         &mut self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         at: (u16, u16),
         shard: &Shard<MemoryDisk>,
         ticks: bool,
     ) -> Checked {
         let store = shard.store();
         let shards = self.shards[&at.0];
-        let lines: usize = seat.now.slots.values().map(|slot| slot.log.len()).sum();
+        let lines: usize = model.now.slots.values().map(|slot| slot.log.len()).sum();
         let overflows = lines as u64 > self.config.delete_log_max;
         for number in self.keys.clone().into_iter().filter(|slot| slot % shards == at.1) {
             let slot = crate::ring::Slot::new(number).expect("a slot");
@@ -388,7 +389,7 @@ impl ClusterModel {
                 .replica_set
                 .iter()
                 .filter(|replica| **replica != at.0)
-                .map(|replica| seat.peer_clocks.get(&(number, *replica)).cloned())
+                .map(|replica| model.peer_clocks.get(&(number, *replica)).cloned())
                 .collect();
             let held = Slot {
                 clock: dots(store.clock(slot)),
@@ -396,10 +397,10 @@ impl ClusterModel {
                 log: store.deletes(slot).map(|(at, key)| (dot(at), key)).collect(),
                 mark: dots(store.mark(slot)),
             };
-            self.check_caught_up(seat, number, shard)?;
+            self.check_caught_up(model, number, shard)?;
             let own_closed = held.clock.closed.clone();
-            self.follow_fold(seat, number, &own_closed)?;
-            let own = seat.slot(number);
+            self.follow_fold(model, number, &own_closed)?;
+            let own = model.slot(number);
             differs("clock", &held.clock, &own.clock)?;
             if ticks && held.log != own.log {
                 let mut trimmed = own.clone();
@@ -412,10 +413,10 @@ impl ClusterModel {
                 self.counts.trims += 1;
                 self.counts.marks += 1;
                 if own.log.is_empty() {
-                    seat.peer_clocks.retain(|(slot, _), _| *slot != number);
+                    model.peer_clocks.retain(|(slot, _), _| *slot != number);
                 }
             }
-            let own = seat.slot(number);
+            let own = model.slot(number);
             differs("delete log", &held.log, &own.log)?;
             differs("mark", &held.mark, &own.mark)?;
             let (mut places, mut held) = (BTreeSet::new(), Vec::new());
@@ -448,13 +449,13 @@ impl ClusterModel {
                     })?;
                 }
             }
-            seat.now.held.extend(held);
+            model.now.held.extend(held);
         }
         if !store.recovering() {
-            check(seat.missed.is_empty(), || "it lost data, and forgot that".to_owned())?;
-            seat.now.recovering = false;
+            check(model.missed.is_empty(), || "it lost data, and forgot that".to_owned())?;
+            model.now.recovering = false;
         }
-        differs("loss of data", &store.recovering(), &seat.now.recovering)?;
+        differs("loss of data", &store.recovering(), &model.now.recovering)?;
         let hints: Vec<(u16, Key, BTreeSet<Dot>, Dots)> = store
             .hints()
             .map(|(_, head)| {
@@ -462,7 +463,7 @@ impl ClusterModel {
                 (head.owed_to, head.key.clone(), brings, dots(&head.delta.context))
             })
             .collect();
-        let own = seat.now.hints.iter().map(|hint| {
+        let own = model.now.hints.iter().map(|hint| {
             let Hint { owed_to, key, change } = hint;
             (*owed_to, key.clone(), change.dots(), change.context.clone())
         });

@@ -110,7 +110,7 @@ impl History {
         let basis = match (context, self.rng.random_range(0..10)) {
             (_, 0..6) if self.blind => Basis::Blind,
             (_, 0 | 1) => Basis::Overwrite,
-            (Some((_, token)), 2..8) => Basis::Context(token.clone()),
+            (Some((_, sealed)), 2..8) => Basis::Context(sealed.clone()),
             _ => Basis::Blind,
         };
         let put = Put {
@@ -261,7 +261,7 @@ impl History {
         };
         let words: Vec<String> = step.split(' ').map(str::to_owned).collect();
         let late = self.cluster.nodes().filter(|_| self.rng.random_bool(0.15)).collect::<Vec<_>>();
-        self.cluster.step_ring(&words, &late).expect("a step that a row may take");
+        self.cluster.step_ring(&words, &late).expect("a step that the replica set may take");
     }
 
     fn release(&mut self) {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::cluster_model::{Checked, ClusterModel, Turn};
-use super::reference::{Change, Dots, Values, Written, place, said};
+use super::reference::{Change, Dots, Values, Written, answer_of, place};
 use super::shard_model::{
     self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seek, ShardModel, change, dot,
     dots, needed, written,
@@ -225,8 +225,8 @@ impl ClusterModel {
             Basis::Blind => Dots::default(),
             Basis::Overwrite if replica => copy.read(&at).context,
             Basis::Overwrite => hinted_context,
-            Basis::Context(token) => {
-                let context = open_context(&self.ring.secret, &self.ring.dead, &put.key, token);
+            Basis::Context(sealed) => {
+                let context = open_context(&self.ring.secret, &self.ring.dead, &put.key, sealed);
                 dots(&context.map_err(|_| FailureCode::BadContext)?)
             }
         };
@@ -358,7 +358,7 @@ impl ClusterModel {
             Payload::Peer(PeerMessage::Declined(_)) => turn.model.declined(from, request),
             Payload::Peer(PeerMessage::Fetch(fetch)) => turn.fetch = Some(fetch),
             Payload::Peer(PeerMessage::Fetched(fetched)) => {
-                let said = said(
+                let answer = answer_of(
                     &dots(&fetched.clock),
                     &dots(fetched.entry.residual()),
                     fetched.entry.dots().map(dot).collect(),
@@ -377,7 +377,7 @@ impl ClusterModel {
                 if let Some(get) = get
                     && get.asked.remove(&from)
                 {
-                    get.answers.insert(from, said);
+                    get.answers.insert(from, answer);
                     if fetched.recovering {
                         get.catching.insert(from);
                     } else {
@@ -396,12 +396,12 @@ impl ClusterModel {
                 let round = turn.model.rounds.get(&(from, slot));
                 if round == Some(&request) {
                     for (slot, clock) in &clocks.clocks {
-                        hear(&mut turn.model, from, slot.number(), dots(clock));
+                        note_peer_clock(&mut turn.model, from, slot.number(), dots(clock));
                     }
                 }
             }
             Payload::Peer(PeerMessage::Ask(ask)) => {
-                hear(&mut turn.model, from, slot, dots(&ask.clock));
+                note_peer_clock(&mut turn.model, from, slot, dots(&ask.clock));
                 turn.ask = Some((slot, ask));
             }
             Payload::Peer(PeerMessage::Page(page)) => {
@@ -413,48 +413,48 @@ impl ClusterModel {
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
             Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}
             Payload::Peer(PeerMessage::ClosingWanted(wanted)) => {
-                let dead = turn.model.now.retired.clone();
+                let retired = turn.model.now.retired.clone();
                 let of = |slot: &Slot| {
                     let copy = turn.model.now.slots.get(&slot.number())?;
-                    Some((slot.number(), copy.clock.about(&dead)))
+                    Some((slot.number(), copy.clock.about(&retired)))
                 };
                 let known = wanted.slots.iter().filter_map(of).collect();
                 turn.model.asked_of.insert((from, slot, request), known);
             }
-            Payload::Peer(PeerMessage::Closing(told)) => {
-                self.on_fold_report(&mut turn.model, from, (slot, request), &told);
+            Payload::Peer(PeerMessage::Closing(body)) => {
+                self.on_fold_report(&mut turn.model, from, (slot, request), &body);
             }
         }
         Ok(())
     }
 
     /// The clocks of a shard in a class of slots.
-    pub(super) fn clocks_of(seat: &ShardModel, class: u16, classes: u16) -> BTreeMap<u16, Dots> {
-        let told = seat
+    pub(super) fn clocks_of(model: &ShardModel, class: u16, classes: u16) -> BTreeMap<u16, Dots> {
+        let body = model
             .now
             .slots
             .iter()
             .filter(|(slot, copy)| **slot % classes == class && !copy.clock.is_empty());
-        told.map(|(slot, copy)| (*slot, copy.clock.clone())).collect()
+        body.map(|(slot, copy)| (*slot, copy.clock.clone())).collect()
     }
 
     pub(super) fn on_summary(
         &mut self,
         turn: &mut Turn<'_>,
         from: u16,
-        told: &wire::Summary,
+        body: &wire::Summary,
     ) -> Checked {
-        let own = Self::clocks_of(&turn.model, told.class, told.classes);
-        let [(_, fingerprint)] = told.partitions.as_slice() else {
+        let own = Self::clocks_of(&turn.model, body.class, body.classes);
+        let [(_, fingerprint)] = body.partitions.as_slice() else {
             return Err("there is one partition".to_owned());
         };
         let theirs = match fingerprint {
             0 => BTreeMap::new(),
-            known => self.summaries[&(told.class, told.classes, *known)].clone(),
+            known => self.summaries[&(body.class, body.classes, *known)].clone(),
         };
         if theirs == own {
             for (slot, clock) in own {
-                hear(&mut turn.model, from, slot, clock);
+                note_peer_clock(&mut turn.model, from, slot, clock);
             }
         }
         Ok(())
@@ -465,21 +465,21 @@ impl ClusterModel {
         turn: &mut Turn<'_>,
         from: u16,
         request: u64,
-        told: &wire::SlotHashes,
+        body: &wire::SlotHashes,
     ) -> Checked {
-        if turn.model.rounds.get(&(from, told.class)) != Some(&request)
-            || told.partitions.is_empty()
+        if turn.model.rounds.get(&(from, body.class)) != Some(&request)
+            || body.partitions.is_empty()
         {
             return Ok(());
         }
-        let theirs: BTreeMap<u16, Dots> = told
+        let theirs: BTreeMap<u16, Dots> = body
             .slots
             .iter()
             .map(|(slot, fingerprint)| (slot.number(), self.clocks[fingerprint].clone()))
             .collect();
-        for (slot, clock) in Self::clocks_of(&turn.model, told.class, told.classes) {
+        for (slot, clock) in Self::clocks_of(&turn.model, body.class, body.classes) {
             if theirs.get(&slot) == Some(&clock) {
-                hear(&mut turn.model, from, slot, clock);
+                note_peer_clock(&mut turn.model, from, slot, clock);
             }
         }
         Ok(())
@@ -491,13 +491,13 @@ impl ClusterModel {
         turn: &mut Turn<'_>,
         from: u16,
         (slot, id): (u16, u64),
-        told: &wire::AntiEntropyPage,
+        body: &wire::AntiEntropyPage,
     ) {
-        let page = shard_model::page(told);
+        let page = shard_model::page(body);
         let asked = turn.model.exchanges.get(&id).is_some_and(|exchange| {
             exchange.peer == from
                 && exchange.slot == slot
-                && exchange.nonce == told.nonce
+                && exchange.nonce == body.nonce
                 && exchange.after == page.after
                 && exchange.began.as_ref().is_none_or(|began| *began == page.began)
         });
@@ -522,8 +522,8 @@ impl ClusterModel {
 }
 
 /// Notes a peer's clock of a slot. It matters only while the slot's delete log is not empty.
-fn hear(seat: &mut ShardModel, from: u16, slot: u16, clock: Dots) {
-    if !seat.slot(slot).log.is_empty() {
-        seat.peer_clocks.insert((slot, from), clock);
+fn note_peer_clock(model: &mut ShardModel, from: u16, slot: u16, clock: Dots) {
+    if !model.slot(slot).log.is_empty() {
+        model.peer_clocks.insert((slot, from), clock);
     }
 }

@@ -75,16 +75,16 @@ impl ClusterModel {
                 };
                 turn.model.exchanges.insert(id, exchange);
             }
-            Payload::Peer(PeerMessage::Summary(told)) => {
-                turn.model.rounds.insert((to, told.class), id);
-                let clocks = Self::clocks_of(&turn.model, told.class, told.classes);
-                for (_, fingerprint) in told.partitions.iter().filter(|(_, print)| *print != 0) {
-                    let key = (told.class, told.classes, *fingerprint);
+            Payload::Peer(PeerMessage::Summary(body)) => {
+                turn.model.rounds.insert((to, body.class), id);
+                let clocks = Self::clocks_of(&turn.model, body.class, body.classes);
+                for (_, fingerprint) in body.partitions.iter().filter(|(_, print)| *print != 0) {
+                    let key = (body.class, body.classes, *fingerprint);
                     self.summaries.insert(key, clocks.clone());
                 }
             }
-            Payload::Peer(PeerMessage::SlotHashes(told)) => {
-                for (slot, fingerprint) in &told.slots {
+            Payload::Peer(PeerMessage::SlotHashes(body)) => {
+                for (slot, fingerprint) in &body.slots {
                     let clock = turn.model.slot(slot.number()).clock.clone();
                     self.clocks.insert(*fingerprint, clock);
                 }
@@ -103,7 +103,7 @@ impl ClusterModel {
             Effect::Refused(verdicts) => {
                 let mut verdicts = verdicts.iter();
                 return verdicts
-                    .try_for_each(|(of, said)| turn.model.check_verdict(of.bits(), *said));
+                    .try_for_each(|(of, verdict)| turn.model.check_verdict(of.bits(), *verdict));
             }
             Effect::Retired(old, new) => return Err(format!("{old} is given up for {new}")),
             Effect::Gathered(..) | Effect::Report(_) | Effect::Seen(_) => return Ok(()),
@@ -131,22 +131,22 @@ impl ClusterModel {
                 check(right, || format!("a hint of another write: {kept:?}"))
             }
             Payload::Peer(PeerMessage::Fetched(fetched)) => self.fetched(turn, slot, fetched),
-            Payload::Peer(PeerMessage::Clocks(told)) => {
-                for (slot, clock) in &told.clocks {
+            Payload::Peer(PeerMessage::Clocks(body)) => {
+                for (slot, clock) in &body.clocks {
                     let own = turn.model.slot(slot.number()).clock.clone();
                     check(dots(clock) == own, || format!("its clock is {own:?}, not {clock}"))?;
                 }
                 Ok(())
             }
             Payload::Peer(PeerMessage::Ask(ask)) => {
-                let told = dots(&ask.clock);
-                let right = told == turn.model.slot(slot).clock
-                    || turn.clocks.get(&slot).is_none_or(|before| *before == told);
+                let body = dots(&ask.clock);
+                let right = body == turn.model.slot(slot).clock
+                    || turn.clocks.get(&slot).is_none_or(|before| *before == body);
                 check(right, || format!("it asks with a clock that is not its own: {}", ask.clock))
             }
             Payload::Peer(PeerMessage::Page(page)) => self.paged(turn, slot, page),
-            Payload::Peer(PeerMessage::Closing(told)) => {
-                self.check_report(&mut turn.model, (to, slot, frame.request), told)
+            Payload::Peer(PeerMessage::Closing(body)) => {
+                self.check_report(&mut turn.model, (to, slot, frame.request), body)
             }
             _ => Ok(()),
         }
@@ -199,19 +199,19 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         slot: u16,
-        told: &wire::Fetched,
+        body: &wire::Fetched,
     ) -> Checked {
         let fetch = turn.fetch.take().ok_or("nobody asked for it")?;
         let have: BTreeSet<Dot> = fetch.have.into_iter().map(dot).collect();
         let recovering = turn.model.missed.contains_key(&slot);
         let copy = turn.model.slot(slot);
         let entry = copy.entry(&place(&fetch.key));
-        let right = dots(&told.clock) == copy.clock
-            && dots(told.entry.residual()) == entry.residual
-            && told.entry.dots().map(dot).eq(entry.values.keys().copied());
-        check(told.recovering == recovering, || "whether it lost data".to_owned())?;
-        check(right, || format!("it holds {entry:?} at {:?}, not {told:?}", copy.clock))?;
-        for (at, value) in told.entry.values() {
+        let right = dots(&body.clock) == copy.clock
+            && dots(body.entry.residual()) == entry.residual
+            && body.entry.dots().map(dot).eq(entry.values.keys().copied());
+        check(body.recovering == recovering, || "whether it lost data".to_owned())?;
+        check(right, || format!("it holds {entry:?} at {:?}, not {body:?}", copy.clock))?;
+        for (at, value) in body.entry.values() {
             let known = &entry.values[&dot(*at)];
             let right = match value {
                 Some(value) => !have.contains(&dot(*at)) && written(value) == *known,
@@ -230,10 +230,10 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         slot: u16,
-        told: &wire::AntiEntropyPage,
+        body: &wire::AntiEntropyPage,
     ) -> Checked {
         let (of, ask) = turn.ask.as_ref().ok_or("a page that nobody asked for")?;
-        let page = shard_model::page(told);
+        let page = shard_model::page(body);
         let theirs = dots(&ask.clock);
         let began = ask.began.as_ref().map(dots);
         let after = ask.after.as_ref().map(place);
@@ -241,7 +241,7 @@ impl ClusterModel {
         let range = (after.as_ref(), page.upto.as_ref());
         let expected = turn.model.slot(slot).answer(&theirs, began.as_ref(), range);
         self.counts.full_lists += u64::from(expected.mark.is_some() && !theirs.is_empty());
-        check(of == slot && nonce == told.nonce, || "a page of another ask".to_owned())?;
+        check(of == slot && nonce == body.nonce, || "a page of another ask".to_owned())?;
         check(page.upto.is_none() || page.upto > page.after, || "no progress".to_owned())?;
         differs("page", &page, &expected)
     }
@@ -290,7 +290,7 @@ impl ClusterModel {
                 let source =
                     if get.counted() >= get.needed { Source::Owners } else { Source::Recovering };
                 let enough = get.counted() >= get.needed || get.needed == 1;
-                check(enough, || "too few owners answered".to_owned())?;
+                check(enough, || "too few replicas answered".to_owned())?;
                 check(reply.source == source, || format!("it is from {source:?}"))?;
                 let counted = (usize::from(reply.answered), usize::from(reply.needed));
                 let expected = (get.counted(), get.needed);
@@ -312,24 +312,24 @@ impl ClusterModel {
         reply_to: ReplyTo,
         reply: &PutReply,
     ) -> Checked {
-        let told = reply.dot.map(dot);
-        let of_it = |put: &Put| put.reply_to == reply_to && Some(put.dot) == told;
+        let body = reply.dot.map(dot);
+        let of_it = |put: &Put| put.reply_to == reply_to && Some(put.dot) == body;
         // A duplicated frame makes two requests of one sender, but only one write.
         let puts = turn.model.puts.iter().enumerate().filter(|(_, put)| of_it(put));
-        let judged = puts.map(|(at, put)| (at, self.is_told(put, reply)));
+        let judged = puts.map(|(at, put)| (at, self.check_put_reply(put, reply)));
         let judged: Vec<(usize, Checked)> = judged.collect();
         let right = judged.iter().find(|(_, judged)| judged.is_ok()).or(judged.first());
         let (at, judged) = right.ok_or_else(|| format!("an answer to no write: {reply:?}"))?;
         turn.model.puts.remove(*at);
         match reply.outcome {
-            Outcome::Ok => self.counts.told_ok += 1,
-            Outcome::Unknown => self.counts.told_unknown += 1,
+            Outcome::Ok => self.counts.answered_ok += 1,
+            Outcome::Unknown => self.counts.answered_unknown += 1,
         }
         judged.clone()
     }
 
     /// Whether the reply matches the state of the write.
-    pub(super) fn is_told(&self, put: &Put, reply: &PutReply) -> Checked {
+    pub(super) fn check_put_reply(&self, put: &Put, reply: &PutReply) -> Checked {
         let expected = if put.met() { Outcome::Ok } else { Outcome::Unknown };
         check(reply.outcome == expected, || {
             format!("{:?}, not {expected:?}: {put:?}", reply.outcome)
@@ -357,7 +357,9 @@ impl ClusterModel {
             && forward.id == Some(*id)
             && !no_end(answer)
         {
-            return check(answer == message, || format!("not what the owner said: {message:?}"));
+            return check(answer == message, || {
+                format!("not the answer of the replica: {message:?}")
+            });
         }
         match message {
             Response::PutReply(reply) if forward.writes => {
@@ -367,7 +369,7 @@ impl ClusterModel {
             Response::GetReply(reply) if !forward.writes => {
                 let (values, context) = turn.model.hinted(&forward.key);
                 self.counts.from_hints += 1;
-                check(reply.source == Source::Hints, || "no owner said so".to_owned())?;
+                check(reply.source == Source::Hints, || "no replica answered".to_owned())?;
                 let live = values.keys().copied().collect();
                 self.shown(&forward.key, reply, &live, &values, &context)
             }
@@ -406,15 +408,15 @@ impl ClusterModel {
                 expected.push((*dot, Rc::clone(value)));
             }
         }
-        let told: Vec<_> =
+        let body: Vec<_> =
             reply.values.iter().map(|(at, value)| (dot(*at), written(value))).collect();
-        differs("values", &told, &expected)?;
+        differs("values", &body, &expected)?;
         self.counts.omitted += u64::from(reply.omitted > 0);
         self.opens(key, &reply.context, if reply.omitted == 0 { context } else { &covered })
     }
 
-    pub(super) fn opens(&self, key: &Key, token: &[u8], expected: &Dots) -> Checked {
-        let context = open_context(&self.ring.secret, &self.ring.dead, key, token)
+    pub(super) fn opens(&self, key: &Key, sealed: &[u8], expected: &Dots) -> Checked {
+        let context = open_context(&self.ring.secret, &self.ring.dead, key, sealed)
             .map_err(|e| e.to_string())?;
         differs("context", &dots(&context), expected)
     }
@@ -466,11 +468,11 @@ impl ClusterModel {
 }
 
 /// Learns a write's request ID from the first frame that carries the write.
-fn bind_put(seat: &mut ShardModel, id: u64, key: &Key, change: &Change) {
-    if seat.puts.iter().any(|put| put.id == Some(id)) {
+fn bind_put(model: &mut ShardModel, id: u64, key: &Key, change: &Change) {
+    if model.puts.iter().any(|put| put.id == Some(id)) {
         return;
     }
-    let mut puts = seat.puts.iter_mut().filter(|put| put.id.is_none());
+    let mut puts = model.puts.iter_mut().filter(|put| put.id.is_none());
     if let Some(put) = puts.find(|put| put.key == *key && put.change == *change) {
         put.id = Some(id);
     }
@@ -479,13 +481,13 @@ fn bind_put(seat: &mut ShardModel, id: u64, key: &Key, change: &Change) {
 /// Checks that only durable data are acknowledged, together with the values that an overwrite did
 /// not cover.
 fn acknowledged(turn: &mut Turn<'_>, to: u16, request: u64, uncovered: &Dots) -> Checked {
-    let seat = &mut turn.model;
-    let at = seat.owed.iter().position(|owed| (owed.to, owed.request) == (to, request));
-    let owed = seat.owed.remove(at.ok_or("an acknowledgement of nothing")?);
-    check(owed.batch <= seat.synced, || "it is acknowledged before it is synced".to_owned())?;
+    let model = &mut turn.model;
+    let at = model.owed.iter().position(|owed| (owed.to, owed.request) == (to, request));
+    let owed = model.owed.remove(at.ok_or("an acknowledgement of nothing")?);
+    check(owed.batch <= model.synced, || "it is acknowledged before it is synced".to_owned())?;
     differs("uncovered values", uncovered, &owed.uncovered)?;
     if let Some((slot, at, change)) = owed.copy {
-        let before = seat.durable.slots.get(&slot).cloned().unwrap_or_default();
+        let before = model.durable.slots.get(&slot).cloned().unwrap_or_default();
         let mut after = before.clone();
         after.apply(&at, &change);
         let lasting = after.clock == before.clock

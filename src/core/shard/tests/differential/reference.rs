@@ -163,7 +163,7 @@ pub(super) type Place = (u64, Key);
 
 /// A part of a slot, for a requester with some clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct SyncPage {
+pub(super) struct Page {
     pub(super) clock: Dots,
     pub(super) began: Dots,
     pub(super) after: Option<Place>,
@@ -192,7 +192,7 @@ impl Slot {
     /// context.
     pub(super) fn read(&self, at: &Place) -> ReplicaAnswer {
         let entry = self.entry(at);
-        said(&self.clock, &entry.residual, entry.values.keys().copied().collect())
+        answer_of(&self.clock, &entry.residual, entry.values.keys().copied().collect())
     }
 
     /// The live siblings of a write whose writers had not seen it, and everything that those
@@ -251,7 +251,7 @@ impl Slot {
         theirs: &Dots,
         began: Option<&Dots>,
         (after, upto): (Option<&Place>, Option<&Place>),
-    ) -> SyncPage {
+    ) -> Page {
         let everything = !self.mark.within(theirs);
         let within =
             |at: &Place| after.is_none_or(|after| at > after) && upto.is_none_or(|upto| at <= upto);
@@ -274,7 +274,7 @@ impl Slot {
                 entries.insert(at.clone(), (dots, lacking, entry.residual.clone()));
             }
         }
-        SyncPage {
+        Page {
             clock: self.clock.clone(),
             began: began.unwrap_or(&self.clock).clone(),
             after: after.cloned(),
@@ -287,7 +287,7 @@ impl Slot {
 
     /// Joins a page. With the last page it also joins the clock that the sender had when the
     /// exchange began.
-    pub(super) fn absorb(&mut self, page: &SyncPage) {
+    pub(super) fn absorb(&mut self, page: &Page) {
         let last = page.upto.is_none();
         // With a single page the sender's clock is adopted at once, and need not go into residual
         // contexts.
@@ -330,7 +330,7 @@ impl Slot {
     }
 
     /// Whether a page leaves out a value that this replica does not know of.
-    pub(super) fn lacks_for(&self, page: &SyncPage) -> bool {
+    pub(super) fn lacks_for(&self, page: &Page) -> bool {
         page.entries.iter().any(|(at, (dots, values, _))| {
             let own = self.entry(at);
             dots.iter().any(|dot| {
@@ -378,7 +378,7 @@ impl Slot {
     }
 }
 
-impl SyncPage {
+impl Page {
     fn covers(&self, at: &Place) -> bool {
         self.after.as_ref().is_none_or(|after| at > after)
             && self.upto.as_ref().is_none_or(|upto| at <= upto)
@@ -391,7 +391,7 @@ pub(super) fn place(key: &Key) -> Place {
 }
 
 /// The answer of a replica with these live dots, this clock and this residual context.
-pub(super) fn said(clock: &Dots, residual: &Dots, dots: BTreeSet<Dot>) -> ReplicaAnswer {
+pub(super) fn answer_of(clock: &Dots, residual: &Dots, dots: BTreeSet<Dot>) -> ReplicaAnswer {
     let mut covered = clock.clone();
     covered.join(residual);
     let mut context = clock.contiguous();

@@ -20,11 +20,11 @@ impl ClusterModel {
     /// A shard starts on the salvaged part of its log.
     pub(super) fn follow_salvage(
         &mut self,
-        seat: &mut ShardModel,
+        model: &mut ShardModel,
         shard: &Shard<MemoryDisk>,
     ) -> Checked {
         let store = shard.store();
-        let before = std::mem::take(&mut seat.now);
+        let before = std::mem::take(&mut model.now);
         let mut saved = Image { recovering: store.recovering(), ..Image::default() };
         check(saved.recovering, || "it lost data, and would count for reads".to_owned())?;
         for number in self.keys.clone() {
@@ -44,8 +44,8 @@ impl ClusterModel {
             let live = left.entries.values().flat_map(|entry| entry.values.keys().copied());
             let claims = left.clock == Dots::of(live);
             check(claims, || format!("its clock claims more than is left: {:?}", left.clock))?;
-            let told = store.deletes(slot).next().is_some() || !store.mark(slot).is_empty();
-            check(!told, || "it would tell of deletes that it may have lost".to_owned())?;
+            let body = store.deletes(slot).next().is_some() || !store.mark(slot).is_empty();
+            check(!body, || "it would tell of deletes that it may have lost".to_owned())?;
             if left != Slot::default() {
                 saved.slots.insert(number, left);
             }
@@ -62,8 +62,8 @@ impl ClusterModel {
         let clock = |slot: &u16| saved.slots.get(slot).map(|copy| copy.clock.clone());
         let clocks = self.keys.iter().map(|slot| (*slot, clock(slot).unwrap_or_default()));
         let clocks = clocks.collect();
-        self.went_back(seat.member, &clocks);
-        (seat.now, seat.durable) = (saved.clone(), saved);
+        self.went_back(model.member, &clocks);
+        (model.now, model.durable) = (saved.clone(), saved);
         self.counts.salvaged += 1;
         Ok(())
     }

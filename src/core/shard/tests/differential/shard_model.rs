@@ -469,14 +469,14 @@ pub(super) fn change(delta: &causality::Delta<Value>) -> Change {
     }
 }
 
-pub(super) fn page(page: &wire::AntiEntropyPage) -> super::reference::SyncPage {
+pub(super) fn page(page: &wire::AntiEntropyPage) -> super::reference::Page {
     let entry = |(key, entry): &(Key, causality::Entry<Option<Value>>)| {
         let live = entry.dots().map(dot).collect();
         let brought = entry.values().iter();
         let brought = brought.filter_map(|(at, value)| Some((dot(*at), written(value.as_ref()?))));
         (place(key), (live, brought.collect(), dots(entry.residual())))
     };
-    super::reference::SyncPage {
+    super::reference::Page {
         clock: dots(&page.clock),
         began: dots(&page.began),
         after: page.after.as_ref().map(place),

@@ -77,7 +77,12 @@ impl TransitionModel {
     }
 
     /// Whether a member reported this stage of the step that a partition is in.
-    pub(super) fn is_told(&self, partition: &Partition, by: MemberNumber, stage: Stage) -> bool {
+    pub(super) fn has_reported(
+        &self,
+        partition: &Partition,
+        by: MemberNumber,
+        stage: Stage,
+    ) -> bool {
         let (first, since) = (partition.first, partition.since);
         self.reports.contains(&Report { first, since, by, stage })
     }
@@ -105,7 +110,7 @@ impl TransitionModel {
     pub(in crate::shard) fn stepped(
         &mut self,
         at: u16,
-        heard: &Input,
+        input: &Input,
         effects: &[Effect],
         flushed: Option<Batch>,
         shard: &Shard<MemoryDisk>,
@@ -121,20 +126,20 @@ impl TransitionModel {
             node.appended.insert(batch, now);
         }
         let followed = self
-            .hear(at, heard, &before)
+            .on_input(at, input, &before)
             .and_then(|()| self.check_copies(at, &before, shard))
             .and_then(|()| {
-                effects.iter().try_for_each(|effect| self.check_said(at, effect, shard))
+                effects.iter().try_for_each(|effect| self.check_effect(at, effect, shard))
             });
         if let Err(why) = followed {
-            let words: String = format!("{heard:?}").chars().take(600).collect();
-            self.difference = Some(format!("n{at}: {why}\nheard: {words}"));
+            let words: String = format!("{input:?}").chars().take(600).collect();
+            self.difference = Some(format!("n{at}: {why}\ninput: {words}"));
         }
     }
 
-    fn hear(&mut self, at: u16, heard: &Input, before: &Clocks) -> Checked {
+    fn on_input(&mut self, at: u16, input: &Input, before: &Clocks) -> Checked {
         let node = self.nodes.get_mut(&at).expect("one of the cluster's");
-        match heard {
+        match input {
             Input::View(_, ring) => {
                 let since = |ring: &Arc<Ring>| ring.partitions[0].since.0;
                 let known = node.ring.replace(Arc::clone(ring)).map_or(0, |ring| since(&ring));
@@ -157,14 +162,14 @@ impl TransitionModel {
                 };
                 self.asked.insert(*request, (key, level, self.acknowledged.len()));
             }
-            Input::Peer(from, frame) => return self.hear_frame(at, *from, frame, before),
+            Input::Peer(from, frame) => return self.check_fence(at, *from, frame, before),
             _ => {}
         }
         Ok(())
     }
 
     /// Checks that a node refuses a write that names another replica set than it knows.
-    fn hear_frame(
+    fn check_fence(
         &mut self,
         at: u16,
         from: u16,
@@ -177,7 +182,7 @@ impl TransitionModel {
         if store.reason == StoreReason::Write && frame.epoch.0 != since {
             self.counts.fenced += 1;
             return check(node.now == *before, || {
-                format!("it takes a write by row {}, not {since}", frame.epoch.0)
+                format!("it takes a write under replica set epoch {}, not {since}", frame.epoch.0)
             });
         }
         let brought = change(&store.delta).dots();
@@ -193,7 +198,7 @@ impl TransitionModel {
         let (me, settling) = (MemberNumber(at), partition.settling());
         for (slot, clock) in &node.now {
             let unsettled = shard.core.is_unsettled(as_slot(*slot));
-            if settling.is_some_and(|(newcomer, _)| newcomer == me) {
+            if settling.is_some_and(|(incoming, _)| incoming == me) {
                 if unsettled {
                     self.counts.unsettled += 1;
                 } else {
@@ -201,7 +206,7 @@ impl TransitionModel {
                     self.check_settled(at, partition, *slot, clock)?;
                 }
             } else {
-                check(!unsettled, || "it has its seat, and does not count".to_owned())?;
+                check(!unsettled, || "it is a settled replica, and does not count".to_owned())?;
             }
             let had = before.get(slot).cloned().unwrap_or_default();
             if clock.is_empty() && !had.is_empty() {
@@ -239,7 +244,7 @@ impl TransitionModel {
         Ok(())
     }
 
-    fn check_said(&mut self, at: u16, effect: &Effect, shard: &Shard<MemoryDisk>) -> Checked {
+    fn check_effect(&mut self, at: u16, effect: &Effect, shard: &Shard<MemoryDisk>) -> Checked {
         match effect {
             Effect::Send(
                 to,
@@ -307,7 +312,7 @@ impl TransitionModel {
         let slot = Token::of(&key).slot().number();
         let having = self.nodes.values().filter(|node| node.durable[&slot].has(written)).count();
         check(usize::from(reply.owners) <= having, || {
-            format!("{} owners have {written:?}, and it is on {having} disks", reply.owners)
+            format!("{} replicas have {written:?}, and it is on {having} disks", reply.owners)
         })?;
         if level == Level::Quorum && reply.outcome == Outcome::Ok && reply.owners >= reply.needed {
             self.counts.quorum_writes += 1;
@@ -339,7 +344,7 @@ fn as_slot(number: u16) -> Slot {
 /// The next step that a partition may take, as its leader would decide, or none before the members
 /// are ready.
 pub(super) fn next_step(
-    seating: &TransitionModel,
+    model: &TransitionModel,
     partition: &Partition,
     (a, b): (u16, u16),
     dice: u32,
@@ -348,7 +353,7 @@ pub(super) fn next_step(
     match &partition.change {
         None => {
             let gone =
-                |former: &&MemberNumber| seating.is_told(partition, **former, Stage::Dropped);
+                |former: &&MemberNumber| model.has_reported(partition, **former, Stage::Dropped);
             if let Some(former) = partition.former.iter().find(gone) {
                 return Some(format!("forget n{}", former.0));
             }
@@ -358,16 +363,18 @@ pub(super) fn next_step(
                 _ => format!("prepare n{a} for n{b}"),
             })
         }
-        Some(Change::Prepare { .. }) => Some(if dice == 0 { "whole" } else { "switch" }.to_owned()),
+        Some(Change::Prepare { .. }) => {
+            Some(if dice == 0 { "whole" } else { "switch" }.to_owned())
+        }
         Some(Change::Settle { incoming, before }) => {
-            if seating.is_told(partition, *incoming, Stage::Settled) {
+            if model.has_reported(partition, *incoming, Stage::Settled) {
                 return Some("whole".to_owned());
             }
             (dice < 2 && before.len() < 3 && !is_replica(a)).then(|| format!("give n{a}"))
         }
         Some(Change::Cover { .. }) => {
             let covered =
-                |replica: &MemberNumber| seating.is_told(partition, *replica, Stage::Covered);
+                |replica: &MemberNumber| model.has_reported(partition, *replica, Stage::Covered);
             partition.row.iter().all(covered).then(|| "whole".to_owned())
         }
     }
