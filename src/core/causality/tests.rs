@@ -197,7 +197,7 @@ impl goldenscript::Runner for ScriptRunner {
                 let values: Vec<_> = joined.values.into_iter().map(|(_, value)| value).collect();
                 format!("{names}: {}\n", values.join(" "))
             }
-            ("sync", [_]) => {
+            ("pull", [_]) => {
                 let peer = args.names("from")[0];
                 let peer = self.copy(peer).clone();
                 self.copy(at).pull(&peer);

@@ -18,14 +18,14 @@ use crate::wire::{Action, Basis, Frame, Get, Level, Operation, Put, Renew, Reque
 const STEPS: [&str; 10] = [
     "prepare n4 for n3",
     "switch",
-    "whole",
+    "finish",
     "forget n3",
     "lose n4",
-    "whole",
+    "finish",
     "forget n4",
     "prepare n3",
     "switch",
-    "whole",
+    "finish",
 ];
 
 /// The messages and replies of a history, and how many of its frames took the fast path.

@@ -128,13 +128,13 @@ impl ScriptRunner {
         if let Some(shards) = args.named.get("shards") {
             plan.shards = shards.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
-        if let Some(replicas) = args.named.get("owners") {
+        if let Some(replicas) = args.named.get("replicas") {
             plan.replica_set = replicas.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
         if args.has("scrub") {
             plan.config.scrub_interval = Duration::from_secs(3);
         }
-        if args.has("sync") {
+        if args.has("anti-entropy") {
             plan.config.anti_entropy_interval = Duration::from_secs(1);
         }
         if let Some(most) = args.number("siblings")? {
@@ -303,7 +303,7 @@ impl ScriptRunner {
         match &reply.message {
             Response::Answer(Answer::Explain(explanation)) => {
                 for replica in &explanation.replicas {
-                    let role = if replica.owner { "owner" } else { "no owner" };
+                    let role = if replica.owner { "replica" } else { "not a replica" };
                     writeln!(out, "{} ({role})", replica.name)?;
                     for value in &replica.values {
                         let text = String::from_utf8_lossy(&value.head);
@@ -364,9 +364,9 @@ impl ScriptRunner {
                 cluster.held_kind = None;
             }
             "up" => cluster.all_up(),
-            "hold-sync" => drop(cluster.unsyncing.insert(args.node(0)?)),
-            "sync" => drop(cluster.unsyncing.remove(&args.node(0)?)),
-            "fail-sync" => cluster.disk(args.node(0)?).fail_next(DiskCall::Sync),
+            "hold-fsync" => drop(cluster.unsyncing.insert(args.node(0)?)),
+            "fsync" => drop(cluster.unsyncing.remove(&args.node(0)?)),
+            "fail-fsync" => cluster.disk(args.node(0)?).fail_next(DiskCall::Sync),
             "break" => cluster.break_lane(args.node(0)?, args.node(1)?),
             "suspect" => cluster.suspect(args.node(0)?, args.node(1)?),
             "stop" => cluster.stop(args.node(0)?),
@@ -385,7 +385,7 @@ impl ScriptRunner {
                 cluster.full.insert(args.node(0)?);
                 cluster.crash(args.node(0)?);
             }
-            "rot" => {
+            "corrupt" => {
                 let key = args.key(1)?;
                 cluster.corrupt(args.node(0)?, &key);
             }
@@ -395,7 +395,7 @@ impl ScriptRunner {
             }
             "heal" => cluster.heal(),
             "refuse" => {
-                let actor_nonce = args.number("life")?.ok_or("life=")?;
+                let actor_nonce = args.number("actor")?.ok_or("actor=")?;
                 cluster.refuse(Actor::new(args.node(0)?, actor_nonce));
             }
             "outdate" => cluster.forget_retired(args.node(0)?, 1),
@@ -462,7 +462,7 @@ impl goldenscript::Runner for ScriptRunner {
                 self.request(&args, Token::of(&get.key), Request::Get(get))?;
             }
             "list" => {
-                let actor_nonce = args.number("life")?.ok_or("life=")?;
+                let actor_nonce = args.number("actor")?.ok_or("actor=")?;
                 let (actor, late) = (Actor::new(args.node(0)?, actor_nonce), args.late()?);
                 if let Err(node) = self.cluster().list_retired(actor, &late) {
                     shown = format!("n{node} does not confirm\n");

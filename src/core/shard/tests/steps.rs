@@ -50,7 +50,7 @@ pub(super) fn step(
             partition.former.push(lost);
             partition.change = Some(Change::Cover { lost, before: replica_set });
         }
-        (["whole"], Some(_)) => {}
+        (["finish"], Some(_)) => {}
         (["forget", former], None) => {
             let former = member(former)?;
             partition.former.retain(|other| *other != former);

@@ -109,7 +109,7 @@ fn describe_peer_message(message: &PeerMessage) -> String {
                 StoreReason::Write => "write",
                 StoreReason::Repair => "repair",
                 StoreReason::Hint => "hint",
-                StoreReason::Sync => "sync",
+                StoreReason::Sync => "anti-entropy",
             };
             format!("Store ({reason}) {} {}", store.key, delta(&store.delta))
         }
@@ -206,7 +206,7 @@ fn put_reply(reply: &PutReply) -> String {
     };
     let named = reply.dot.map_or("?".to_owned(), dot);
     format!(
-        "{outcome} {named} owners={} fallbacks={} needed={} siblings={}",
+        "{outcome} {named} replicas={} fallbacks={} needed={} siblings={}",
         reply.owners, reply.fallbacks, reply.needed, reply.siblings
     )
 }
@@ -219,7 +219,7 @@ fn get_reply(reply: &GetReply) -> String {
     let source = match reply.source {
         Source::Owners => "",
         Source::Hints => " from hints",
-        Source::Recovering => " from who is catching up",
+        Source::Recovering => " from a replica that is catching up",
     };
     let omitted =
         if reply.omitted > 0 { format!(" and {} more", reply.omitted) } else { String::new() };

@@ -364,18 +364,18 @@ pub(super) fn next_step(
             })
         }
         Some(Change::Prepare { .. }) => {
-            Some(if dice == 0 { "whole" } else { "switch" }.to_owned())
+            Some(if dice == 0 { "finish" } else { "switch" }.to_owned())
         }
         Some(Change::Settle { incoming, before }) => {
             if model.has_reported(partition, *incoming, Stage::Settled) {
-                return Some("whole".to_owned());
+                return Some("finish".to_owned());
             }
             (dice < 2 && before.len() < 3 && !is_replica(a)).then(|| format!("give n{a}"))
         }
         Some(Change::Cover { .. }) => {
             let covered =
                 |replica: &MemberNumber| model.has_reported(partition, *replica, Stage::Covered);
-            partition.row.iter().all(covered).then(|| "whole".to_owned())
+            partition.row.iter().all(covered).then(|| "finish".to_owned())
         }
     }
 }
