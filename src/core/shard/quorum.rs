@@ -1,8 +1,13 @@
-//! Counts the nodes that have a write on disk.
+//! Quorum counting: which nodes have a write on disk, and whether they meet its level.
 //!
-//! Invariant: a node counts once, whatever it resends; a strict request counts replicas only; one fallback counts for a
-//! replica, and none beside it, because fallbacks drop their hints once the replica has the write.
-//! Not here: waiting, timers, which nodes to ask.
+//! Invariants:
+//!
+//! - A node counts once, however often it answers.
+//! - A strict write counts only replicas. A sloppy write also counts fallbacks that keep a hint.
+//! - A replica and the fallbacks that stand in for it count once together, because a fallback drops
+//!   its hint as soon as the replica has the write.
+//!
+//! Not here: waiting, timers, and the choice of nodes to ask (`put`).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +15,7 @@ use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
 use crate::wire::{Failure, FailureCode, Level};
 
-/// How many of a key's replicas a level needs, if there are that many.
+/// Returns how many of a key's replicas a level needs, or a failure if the key has too few.
 pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, Failure> {
     let needed = level.needed(replicas);
     if (1..=replicas).contains(&needed) {
@@ -22,7 +27,7 @@ pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, Fa
     Err(Failure::new(FailureCode::Refused, message))
 }
 
-/// The problem when a level needs more replicas than can be reached.
+/// Describes, for an error message, a level that needs more replicas than are reachable.
 pub(super) fn unreachable_message(level: Level, needed: usize, up: usize) -> String {
     let replicas = if needed == 1 { "replica" } else { "replicas" };
     let reachable = match up {
@@ -38,54 +43,59 @@ pub(super) fn unreachable_message(level: Level, needed: usize, up: usize) -> Str
 pub(super) struct Acks {
     needed: usize,
     strict: bool,
-    /// Replicas that have the write, each once.
+    /// The replicas that have acknowledged the write, without duplicates.
     replicas: Vec<MemberNumber>,
-    /// Fallbacks, and the replica that each stands for. A coordinator that keeps hints stands for all of them.
+    /// The fallbacks that keep a hint, each with the replica that it stands in for. `None` marks a
+    /// coordinator that keeps hints for all replicas.
     fallbacks: BTreeMap<MemberNumber, Option<MemberNumber>>,
 }
 
 impl Acks {
-    /// No node has the write yet; `needed` must.
+    /// Starts the count for a write that `needed` nodes must acknowledge.
     pub(super) fn new(needed: usize, strict: bool) -> Self {
         Acks { needed, strict, replicas: Vec::new(), fallbacks: BTreeMap::new() }
     }
 
-    /// Another write takes its place, which no node has yet.
+    /// Forgets all acknowledgements, for a write that is sent anew.
     pub(super) fn clear(&mut self) {
         self.replicas.clear();
         self.fallbacks.clear();
     }
 
-    /// A replica has the write on its synced disk.
+    /// Counts a replica that has the write durably.
     pub(super) fn add_replica(&mut self, member: MemberNumber) {
         if !self.replicas.contains(&member) || !holds(Rule::CountOnce) {
             self.replicas.push(member);
         }
+        // A hint for this replica will be dropped on delivery, so it is no additional copy.
         self.fallbacks.retain(|_, stands_for| *stands_for != Some(member));
     }
 
-    /// A fallback keeps a hint of the write on its synced disk.
+    /// Counts a fallback that has a hint of the write durably.
     pub(super) fn add_fallback(&mut self, member: MemberNumber, stands_for: Option<MemberNumber>) {
+        // All hints for one replica end up as the same copy, so only the first counts.
         if stands_for.is_none_or(|replica| !self.covers(replica)) {
             self.fallbacks.insert(member, stands_for);
         }
     }
 
-    /// Whether a replica has the write, or a fallback that stands for it.
+    /// Whether this replica is counted already, by itself or through a fallback.
     pub(super) fn covers(&self, replica: MemberNumber) -> bool {
         self.replicas.contains(&replica)
             || self.fallbacks.values().any(|other| *other == Some(replica))
     }
 
-    /// The replica set has changed, and perhaps how many must have the write. A hint on a current replica is no copy,
-    /// and a member that joined the set again counts only when it has settled.
+    /// Adapts the count to a new replica set, which may also change how many nodes are needed.
     pub(super) fn change_replica_set(
         &mut self,
         replica_set: &[MemberNumber],
         settling: Option<MemberNumber>,
         needed: usize,
     ) {
+        // A member that has joined the set again counts only after it has settled.
         self.replicas.retain(|replica| replica_set.contains(replica) && Some(*replica) != settling);
+        // A fallback that has become a replica holds the write only as a hint, which reads do not
+        // see. It must acknowledge as a replica.
         self.fallbacks.retain(|fallback, _| !replica_set.contains(fallback));
         self.needed = needed;
     }
@@ -95,17 +105,17 @@ impl Acks {
         saturating_u8(self.replicas.len())
     }
 
-    /// How many fallbacks keep a hint of it.
+    /// How many fallbacks keep a hint of the write.
     pub(super) fn fallbacks(&self) -> u8 {
         saturating_u8(self.fallbacks.len())
     }
 
-    /// How many nodes must have it.
+    /// How many nodes must have the write.
     pub(super) fn needed(&self) -> u8 {
         saturating_u8(self.needed)
     }
 
-    /// Whether as many nodes have it as the level needs.
+    /// Whether enough nodes have the write for its level.
     pub(super) fn is_met(&self) -> bool {
         let fallbacks_count = !self.strict || !holds(Rule::StrictOwners);
         let fallbacks = if fallbacks_count { self.fallbacks.len() } else { 0 };

@@ -1,8 +1,12 @@
-//! The index of one shard's hints: by member, by key, by slot and by actor.
+//! The in-memory index of a shard's hints: by recipient, by key, by slot and by actor.
 //!
-//! Invariant: a hint is listed under each member that still needs it: as idle, as on its way there, or as unreadable
-//! for now. Hints of one key go to a member one after the other, the oldest first, and do not wait for unreadable ones.
-//! Not here: heads and values, which are in the store.
+//! Invariants:
+//!
+//! - A hint is in the queue of each member that still needs it, as idle, in flight or unreadable.
+//! - The hints of one key go to a member one at a time, oldest first. An unreadable hint does not
+//!   hold up the later ones.
+//!
+//! Not here: the contents of the hints, which are in the store.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,14 +22,17 @@ use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::shard::core::waiting::Waiting;
 use crate::storage::{Disk, HintHead, HintId, Store as Log};
 
-/// How many bytes of hints may be on their way to a member before the next one is sent: more would block its lane.
+/// No further hint is sent to a member while this many bytes are in flight to it. More would hold
+/// up other traffic on the same connection.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
-/// How many idle hints are searched for one whose key has none on its way.
+/// How many idle hints are searched for one whose key has no hint in flight.
 const IDLE_SCAN_MAX: usize = 256;
-/// Bytes counted for a hint besides its key and values, and for each older write that it replaces.
+/// The bytes counted for a hint in addition to its key and values.
 pub(super) const HINT_OVERHEAD: u64 = 128;
+/// The bytes counted for each dot of an older hint that a hint carries along.
 const REPLACED_BYTES: u64 = 16;
 
+/// Returns a sort key that orders keys by their position on the ring.
 fn ring_order(key: &Key) -> (Token, Bytes) {
     (Token::of(key), key.to_bytes())
 }
@@ -34,40 +41,42 @@ fn ring_order(key: &Key) -> (Token, Bytes) {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Hints {
     by_member: BTreeMap<MemberNumber, HintQueue>,
-    /// By the bytes of their keys, in the order of the ring.
+    /// The hints of each key, with the keys in ring order.
     by_key: BTreeMap<(Token, Bytes), BTreeSet<HintId>>,
+    /// How many hints each slot has.
     by_slot: BTreeMap<Slot, u64>,
-    /// How many have a dot of each actor.
+    /// How many hints have a dot of each actor.
     by_actor: BTreeMap<Actor, u64>,
-    /// Replicas that need a hint because the member that it was owed to is no longer a replica. It is not known which
-    /// replica took over that member's copy, so each gets the hint.
+    /// The recipients of hints whose original target is no longer a replica. It is not known which
+    /// replica took over the target's data, so every replica gets the hint.
     redirected: BTreeMap<HintId, BTreeSet<MemberNumber>>,
-    /// Since when hints cannot be read, while this node is leaving.
+    /// When each hint first failed to be read while this node was leaving.
     pub(super) unreadable_since: BTreeMap<HintId, Duration>,
     bytes: u64,
     count: u64,
     pub(in crate::shard) created: u64,
     pub(in crate::shard) delivered: u64,
     pub(in crate::shard) superseded: u64,
-    /// Hints on their way to the members that they are owed to.
+    /// The deliveries in flight.
     pub(in crate::shard) deliveries: Waiting<Delivery>,
 }
 
-/// The hints that one member needs.
+/// The hints that one member still needs.
 #[derive(Debug, Default)]
 struct HintQueue {
-    /// Not on their way: the oldest first, then those that could not be read the last time.
+    /// The hints that wait to be sent, oldest first. The flag is set for hints that could not be
+    /// read at the last attempt, which sorts them last.
     idle: BTreeSet<(bool, HintId)>,
-    /// One of each key at most.
+    /// The hints in flight, at most one for each key.
     in_flight: BTreeMap<Key, HintId>,
-    /// Cannot be read now: later hints do not wait for them.
+    /// The hints that could not be read, and wait for their timeout before the next attempt.
     unreadable: BTreeSet<HintId>,
     /// No hint is sent to the member before this time.
     not_before: Duration,
 }
 
 impl HintQueue {
-    /// Ends a hint's delivery. Returns whether it was under way, or unreadable.
+    /// Ends the delivery of a hint. Returns whether the hint was in flight or unreadable.
     fn end_delivery(&mut self, id: HintId) -> bool {
         let before = self.in_flight.len();
         self.in_flight.retain(|_, on_its_way| *on_its_way != id);
@@ -76,7 +85,7 @@ impl HintQueue {
 }
 
 impl Hints {
-    /// The hints found in a store.
+    /// Builds the index of the hints in a store.
     pub(in crate::shard) fn of<D: Disk>(store: &Log<D>) -> Self {
         let mut hints = Hints::default();
         for (id, head) in store.hints() {
@@ -85,6 +94,7 @@ impl Hints {
         hints
     }
 
+    /// Indexes a hint, and queues it for the member that it is owed to.
     pub(super) fn add(&mut self, id: HintId, head: &HintHead) {
         self.by_member.entry(MemberNumber(head.owed_to)).or_default().idle.insert((false, id));
         self.by_key.entry(ring_order(&head.key)).or_default().insert(id);
@@ -103,14 +113,15 @@ impl Hints {
         heirs.unwrap_or_else(|| BTreeSet::from([MemberNumber(head.owed_to)]))
     }
 
-    /// The replicas that inherited a hint and still need it.
+    /// The replicas that still need a redirected hint, or `None` if the hint was never redirected.
     pub(super) fn redirected_to(&self, id: HintId) -> Option<&BTreeSet<MemberNumber>> {
         self.redirected.get(&id)
     }
 
-    /// Changes the members that need a hint.
+    /// Replaces the set of members that need a hint.
     pub(super) fn redirect(&mut self, id: HintId, head: &HintHead, heirs: BTreeSet<MemberNumber>) {
         let before = self.recipients(id, head);
+        // Members in both sets are left alone, so that a delivery in flight is not disturbed.
         for member in before.difference(&heirs) {
             self.dequeue(*member, id);
         }
@@ -120,6 +131,7 @@ impl Hints {
         self.redirected.insert(id, heirs);
     }
 
+    /// Takes a hint out of a member's queue, whatever its state.
     fn dequeue(&mut self, member: MemberNumber, id: HintId) {
         if let Some(owed) = self.by_member.get_mut(&member) {
             for late in [false, true] {
@@ -129,7 +141,7 @@ impl Hints {
         }
     }
 
-    /// A member has a hint on its disk. Returns whether no other member needs it.
+    /// Records that a member has stored a hint durably. Returns whether no other member needs it.
     pub(super) fn mark_delivered(&mut self, id: HintId, member: MemberNumber) -> bool {
         self.dequeue(member, id);
         self.redirected.get_mut(&id).is_none_or(|heirs| {
@@ -138,6 +150,7 @@ impl Hints {
         })
     }
 
+    /// Removes a hint from the index and from all queues.
     pub(super) fn remove(&mut self, id: HintId, head: &HintHead) {
         for member in self.recipients(id, head) {
             self.dequeue(member, id);
@@ -157,8 +170,8 @@ impl Hints {
         self.count -= 1;
     }
 
-    /// Takes the oldest idle hint for a member whose key has none on its way, unless `most` hints or too many bytes are
-    /// on their way already.
+    /// Picks the next hint to send to a member, and marks it as in flight. Returns `None` if no
+    /// hint can be sent now, for example because `most` hints or too many bytes are in flight.
     pub(super) fn next_for<D: Disk>(
         &mut self,
         member: MemberNumber,
@@ -167,6 +180,8 @@ impl Hints {
         store: &Log<D>,
     ) -> Option<HintId> {
         let owed = self.by_member.get_mut(&member)?;
+        // Unreadable hints count toward the limit, so that a bad disk is not asked for all of them
+        // at once.
         if owed.in_flight.len() + owed.unreadable.len() >= most || now < owed.not_before {
             return None;
         }
@@ -175,6 +190,8 @@ impl Hints {
         if under_way.sum::<u64>() >= IN_FLIGHT_BYTES_MAX {
             return None;
         }
+        // Hints of one key must arrive in order, so a key with a hint in flight is skipped. The
+        // search is bounded, because one hot key may fill the whole queue.
         let first = owed.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
             let key = &store.hint(idle.1)?.key;
             (!owed.in_flight.contains_key(key)).then(|| (key.clone(), *idle))
@@ -186,7 +203,7 @@ impl Hints {
         Some(id)
     }
 
-    /// A hint could not be read for sending: later ones of its key do not wait for it.
+    /// Records that a hint could not be read, so that later hints of its key do not wait for it.
     pub(super) fn mark_unreadable(&mut self, member: MemberNumber, id: HintId) {
         if let Some(owed) = self.by_member.get_mut(&member)
             && owed.end_delivery(id)
@@ -195,14 +212,15 @@ impl Hints {
         }
     }
 
-    /// Sends a member no hints before this time.
+    /// Pauses the delivery of hints to a member until `not_before`.
     pub(super) fn back_off(&mut self, member: MemberNumber, not_before: Duration) {
         if let Some(owed) = self.by_member.get_mut(&member) {
             owed.not_before = not_before;
         }
     }
 
-    /// A hint on its way to a member did not arrive. Returns whether it was never sent, because it could not be read.
+    /// Queues a hint again whose delivery failed. Returns whether it was never sent, because it
+    /// could not be read.
     pub(super) fn requeue(&mut self, member: MemberNumber, id: HintId) -> bool {
         let Some(owed) = self.by_member.get_mut(&member) else { return false };
         let unread = owed.unreadable.contains(&id);
@@ -212,24 +230,25 @@ impl Hints {
         unread
     }
 
-    /// The members that need hints.
+    /// The members that have a queue of hints, which may be empty by now.
     pub(super) fn members(&self) -> Vec<MemberNumber> {
         self.by_member.keys().copied().collect()
     }
 
     /// The hints kept for a key, oldest first.
     pub(super) fn of_key(&self, key: &Key) -> impl DoubleEndedIterator<Item = HintId> + '_ {
+        // There are normally no hints, and this saves hashing the key.
         let ids = if self.by_key.is_empty() { None } else { self.by_key.get(&ring_order(key)) };
         ids.into_iter().flatten().copied()
     }
 
-    /// The keys with hints among these tokens, in the order of the ring.
+    /// The keys that have hints within this range of the ring, in ring order.
     pub(in crate::shard) fn keys_of(
         &self,
         tokens: RangeInclusive<Token>,
     ) -> impl Iterator<Item = (Token, Key)> {
         let (first, last) = (*tokens.start(), *tokens.end());
-        // No key is as short as this one.
+        // Every key sorts after the empty one, so the range starts at the first key of this token.
         let from = self.by_key.range((first, Bytes::new())..);
         let keys = from.map(|((token, key), _)| (*token, key)).take_while(move |it| it.0 <= last);
         keys.map(|(token, key)| (token, Key::from_bytes(key.clone()).expect("it was a key")))
@@ -240,23 +259,23 @@ impl Hints {
         self.by_actor.contains_key(&actor)
     }
 
-    /// How many there are for slots of one class.
+    /// How many hints belong to the slots of one class.
     pub(in crate::shard) fn count_class(&self, class: u16, classes: u16) -> u64 {
         let of_class = self.by_slot.iter().filter(|(slot, _)| slot.shard(classes) == class);
         of_class.map(|(_, count)| count).sum()
     }
 
-    /// How many there are.
+    /// How many hints are kept.
     pub(in crate::shard) fn pending(&self) -> u64 {
         self.count
     }
 
-    /// How many bytes they are counted with.
+    /// How many bytes the hints count toward `hint_bytes_max`.
     pub(in crate::shard) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// When the next member that was put off may be tried again.
+    /// When the next pause ends for a member that is up and has hints waiting.
     pub(in crate::shard) fn next_retry(&self, view: &View, now: Duration) -> Option<Duration> {
         self.by_member
             .iter()
@@ -267,6 +286,7 @@ impl Hints {
     }
 }
 
+/// Decrements a count, and removes it when it reaches zero.
 fn count_down<K: Ord>(counts: &mut BTreeMap<K, u64>, of: &K) {
     if let Some(count) = counts.get_mut(of) {
         *count -= 1;
@@ -276,17 +296,18 @@ fn count_down<K: Ord>(counts: &mut BTreeMap<K, u64>, of: &K) {
     }
 }
 
-/// The actors of a hint's dots, each once.
+/// The distinct actors of a hint's dots.
 fn actors(head: &HintHead) -> BTreeSet<Actor> {
     head.delta.dots().map(|dot| dot.actor).collect()
 }
 
-/// How many bytes a hint would count for.
+/// How many bytes a new hint would count toward `hint_bytes_max`.
 pub(super) fn hint_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
     let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
     HINT_OVERHEAD + key.as_bytes().len() as u64 + values.sum::<u64>() + delta.renewals.bytes()
 }
 
+/// How many bytes a stored hint counts toward `hint_bytes_max`.
 fn stored_hint_bytes(head: &HintHead) -> u64 {
     let values = head.delta.values.iter().map(|(_, place)| u64::from(place.len));
     let others = REPLACED_BYTES * head.delta.replaced.len() as u64 + head.delta.renewals.bytes();

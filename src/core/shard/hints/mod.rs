@@ -1,9 +1,17 @@
-//! Deltas kept for unreachable replicas, and their delivery.
+//! Hinted handoff: a fallback keeps the deltas that an unreachable replica missed, and delivers
+//! them when the replica is back.
 //!
-//! Invariant: a hint is removed only when the member that it is owed to has it on its synced disk, or when a later hint
-//! for the same member had seen everything that it brings; `created = delivered + superseded + pending`. A fallback's
-//! own copy is not touched. When the space is full, new hints are declined, and none is dropped.
-//! Not here: which node is asked to keep a hint (`put`), and the index of hints (`books`).
+//! Invariants:
+//!
+//! - A hint is removed only when its recipient has stored it durably, or when a later hint for the
+//!   same member replaces everything that it brings. The exceptions are corrupt hints and hints of
+//!   retired actors, which are counted as superseded.
+//! - `created = delivered + superseded + pending`.
+//! - Keeping a hint does not change the fallback's own entries or clocks.
+//! - When the space for hints is full, new hints are declined. No kept hint is dropped to make
+//!   room.
+//!
+//! Not here: the choice of the node that keeps a hint (`put`), and the index of hints (`index`).
 
 mod index;
 
@@ -23,37 +31,40 @@ use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Sto
 
 use index::{HINT_OVERHEAD, hint_bytes};
 
-/// How long a leaving node tries to read a hint before it drops it, as a compaction would.
+/// How long a leaving node keeps trying to read a hint. After that it drops the hint, as compaction
+/// would.
 const UNREADABLE_HINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) use index::Hints;
 
-/// How many older hints of a key are checked for whether a new one has seen them.
+/// How many of a key's latest hints are checked for whether a new hint supersedes them.
 const SUPERSEDE_SCAN_MAX: usize = 16;
-/// How many older writes a hint may replace: each new one names them all again.
+/// How many dots of superseded hints one hint may carry. Each newer hint repeats them all, so the
+/// number must be bounded.
 const REPLACED_DOTS_MAX: usize = 64;
-/// Hints that this node keeps for itself are applied in small batches, so that no step takes long.
+/// The pause between batches of hints that this node delivers to itself, which lets requests run in
+/// between.
 const LOCAL_DELIVERY_PAUSE: Duration = Duration::from_millis(1);
 
-/// A hint on its way to the member that it is owed to.
+/// A hint in flight to one member.
 #[derive(Debug)]
 pub(super) struct Delivery {
     to: MemberNumber,
     hint: HintId,
 }
 
-/// All hints for a key, joined.
+/// The result of joining all hints of a key.
 #[derive(Debug, Default)]
 pub(super) struct JoinedHints {
-    /// Live values by dot.
+    /// The live values, by dot.
     pub(super) values: Vec<(Dot, ValuePointer)>,
-    /// The context for a client that is shown these values.
+    /// The causal context for a client that is shown these values.
     pub(super) context: DotSet,
     pub(super) renewals: Renewals,
 }
 
 impl Hints {
-    /// A coordinator asks this node to keep a delta for an unreachable replica.
+    /// Handles a coordinator's request to keep a delta for an unreachable replica.
     pub(super) fn on_keep_hint<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -65,15 +76,20 @@ impl Hints {
         if let Some(decline) = self.reason_to_decline(core, head.slot, owed_to, &key, &delta) {
             return core.send(from, head, PeerMessage::Declined(decline));
         }
+        // The delta stays out of this node's entries and clocks. It is no replica of the slot, so
+        // anti-entropy would never pass the write on.
         if holds(Rule::HintIsNoCopy) {
             self.keep(core, owed_to, head.slot, &key, delta);
         } else {
             core.apply(head.slot, &key, delta);
         }
+        // The coordinator counts the hint toward its quorum, so it must be durable first.
         core.when_synced(AfterFsync::HintKept(from, head));
+        // The replica may be reachable from here although the coordinator cannot reach it.
         self.deliver_to(core, owed_to);
     }
 
+    /// Returns why this node cannot keep a hint, or `None` if it can.
     fn reason_to_decline<D: Disk>(
         &self,
         core: &Core<D>,
@@ -82,6 +98,9 @@ impl Hints {
         key: &Key,
         delta: &Delta<Value>,
     ) -> Option<Decline> {
+        // The coordinator's ring may be older or newer than this one. A replica keeps no hints for
+        // its own slots, and a leaving node takes none, because it must deliver all of them before
+        // it can go.
         let mine = |view: &View| {
             !view.is_replica(slot)
                 && view.ring.replica_set(slot).contains(&owed_to)
@@ -90,6 +109,7 @@ impl Hints {
         if !core.view.as_ref().is_some_and(mine) {
             Some(Decline::NotMine)
         } else if core.has_retired_dot(delta) {
+            // This shard may have promised that it holds no hint of that actor (see `actor_gc`).
             Some(Decline::OtherRing)
         } else if self.bytes() + hint_bytes(key, delta) > core.config.hint_bytes_max
             || core.unsynced.len() >= core.config.unsynced_max
@@ -100,7 +120,7 @@ impl Hints {
         }
     }
 
-    /// Whether this node may keep a write as a hint for each of `owners`.
+    /// Checks that this node can keep one hint of a write for each of the key's `replicas`.
     pub(super) fn check_hint_room<D: Disk>(
         &self,
         core: &Core<D>,
@@ -127,7 +147,8 @@ impl Hints {
         ))
     }
 
-    /// Keeps a delta for an unreachable replica.
+    /// Stores a delta as a hint for the replica `owed_to`, and removes the hints that it
+    /// supersedes.
     pub(super) fn keep<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -141,6 +162,8 @@ impl Hints {
             return;
         }
         let (older, replaced) = self.superseded_by(core, owed_to, key, &delta);
+        // The superseded hints will never arrive. Without their dots, the replica's clock would
+        // keep a gap.
         if holds(Rule::TellReplaced) {
             delta.replaced.extend(replaced);
         }
@@ -148,12 +171,14 @@ impl Hints {
         core.staged();
         let head = core.store.hint(id).expect("it was staged just now");
         self.add(id, head);
-        // Not earlier: the two may come into different batches, and a crash between them must leave one.
+        // The older hints are deleted after the new one is staged. The records may fall into
+        // different batches, and a crash between them must leave at least one.
         self.superseded += older.len() as u64;
         older.into_iter().for_each(|id| self.delete(core, id));
     }
 
-    /// Whether this very delta is kept for the member already: its frame came twice, or the write was retried.
+    /// Whether this delta is already kept for the member, because its frame arrived twice or the
+    /// write was retried.
     fn is_duplicate<D: Disk>(
         &self,
         core: &Core<D>,
@@ -166,11 +191,12 @@ impl Hints {
         heads.any(|head| head.owed_to == owed_to.0 && head.delta.dots().eq(delta.dots()))
     }
 
-    /// Older hints for the same member and key whose dots the writer of a new one had seen. They need not be delivered:
-    /// a context is causally closed, so it also covers all that they replaced. The new hint must name the dots that
-    /// were written here, because no other node may have them, and the replicas' clocks would have a gap for ever. Dots
-    /// of other nodes are on other disks: a replica has its own writes, and any other node keeps them for every
-    /// replica.
+    /// Returns the older hints for the same member and key that a new hint supersedes, and the dots
+    /// that the new hint must carry in their place.
+    ///
+    /// A hint is superseded if the new writer had seen its dots. It need not be delivered: a
+    /// context is causally closed, so the new one also covers everything that the older hint
+    /// replaced.
     fn superseded_by<D: Disk>(
         &self,
         core: &Core<D>,
@@ -185,14 +211,20 @@ impl Hints {
             else {
                 continue;
             };
-            // The context of a put may cover a renewal of a value that the put does not replace.
+            // Only a newer renewal supersedes a renewal. The context of a put may cover the
+            // renewal's dot without replacing the renewed value.
             let all_seen = if delta.renewals.is_empty() || !holds(Rule::RenewalHintStays) {
                 delta.dots().all(|dot| new.context.contains(dot))
             } else {
                 delta.renewals.all().iter().all(|(dot, older)| new.renewals.replaces(*dot, older))
             };
+            // Dots that were minted here may be on no other node, so the new hint must carry them,
+            // or the replicas' clocks would have a gap for ever. Dots of other nodes are on other
+            // disks: a replica has its own writes, and any other coordinator keeps hints for every
+            // replica.
             let theirs = delta.dots().filter(|dot| core.is_me(MemberNumber(dot.actor.member())));
             let theirs = Vec::from_iter(theirs.chain(delta.replaced.iter().copied()));
+            // If its dots do not fit, the older hint stays and is delivered by itself.
             let fit = dots.len() + theirs.len() <= REPLACED_DOTS_MAX;
             if (all_seen || !holds(Rule::SupersedeSeen)) && fit {
                 dots.extend(theirs);
@@ -202,8 +234,10 @@ impl Hints {
         (older, dots)
     }
 
-    /// Drops hints with writes of listed (retired) actors. No member had any when the actors were listed, so these are
-    /// from an old copy of a disk, or were salvaged.
+    /// Drops the hints that have a dot of one of these retired actors.
+    ///
+    /// No member held such a hint when the actors were listed, so these come from a restored disk
+    /// or a salvaged log.
     pub(super) fn drop_retired<D: Disk>(&mut self, core: &mut Core<D>, dead: &[Actor]) {
         let of_theirs = |head: &HintHead| head.delta.dots().any(|dot| dead.contains(&dot.actor));
         let hints = core.store.hints().filter(|(_, head)| of_theirs(head));
@@ -213,23 +247,27 @@ impl Hints {
         }
     }
 
+    /// Removes a hint from the index and from the log.
     fn delete<D: Disk>(&mut self, core: &mut Core<D>, id: HintId) {
         if let Some(head) = core.store.hint(id).cloned() {
             self.remove(id, &head);
             self.unreadable_since.remove(&id);
             core.store.stage_hint_done(id);
             core.staged();
+            // A leaving node may be waiting for its last hint to go.
             core.ready.push_back(Ready::HintRemoved);
         }
     }
 
-    /// The disk let a hint rot, so it can never be delivered. Other nodes have the write, or it is lost.
+    /// Drops a hint that is corrupt on disk and can never be delivered. Its write is lost unless
+    /// another node has it.
     pub(super) fn give_up<D: Disk>(&mut self, core: &mut Core<D>, id: HintId) {
         self.delete(core, id);
+        // Counting it as superseded keeps `created = delivered + superseded + pending` true.
         self.superseded += 1;
     }
 
-    /// Whether anything is kept for a key.
+    /// Whether any hint is kept for a key.
     pub(super) fn has_any(&self, key: &Key) -> bool {
         self.of_key(key).next().is_some()
     }
@@ -239,7 +277,8 @@ impl Hints {
         self.of_key(key).filter_map(|id| core.store.hint(id)).cloned().collect()
     }
 
-    /// The same without values: the key's entry, and a clock of the writes in it.
+    /// Joins the hints of a key without their values. Returns the entry, and a clock of the writes
+    /// in it.
     pub(super) fn entry_of<D: Disk>(&self, core: &Core<D>, key: &Key) -> (Entry<()>, DotSet) {
         let (mut entry, mut clock) = (Entry::default(), DotSet::EMPTY);
         for id in self.of_key(key) {
@@ -249,10 +288,11 @@ impl Hints {
         (entry, clock)
     }
 
-    /// Joins all hints for a key: each is a delta, applied as a replica would.
+    /// Joins all hints of a key, by applying their deltas as a replica would.
     pub(super) fn joined<D: Disk>(&self, core: &Core<D>, key: &Key) -> JoinedHints {
         let (mut entry, mut clock, mut context) = (Entry::default(), DotSet::EMPTY, DotSet::EMPTY);
         for head in self.hints_for(core, key) {
+            // A fallback has no clock of the slot, so the context is built from the hints alone.
             context.union(&head.delta.context);
             head.delta.dots().for_each(|dot| context.insert(dot));
             entry.apply(&mut clock, head.delta);
@@ -260,13 +300,14 @@ impl Hints {
         JoinedHints { values: entry.values().to_vec(), context, renewals: entry.renewals().clone() }
     }
 
-    /// Sends hints to every member that is up, up to the limit for each.
+    /// Sends hints to every member that is up, as many as the limits on hints in flight allow.
     pub(super) fn deliver_all<D: Disk>(&mut self, core: &mut Core<D>) {
         for member in self.members() {
             self.deliver_to(core, member);
         }
     }
 
+    /// Starts as many deliveries to one member as the limits allow, if that member is up.
     fn deliver_to<D: Disk>(&mut self, core: &mut Core<D>, member: MemberNumber) {
         if !core.view.as_ref().is_some_and(|view| view.is_up(member)) {
             return;
@@ -277,18 +318,22 @@ impl Hints {
             let Some(id) = next else { return };
             let request = core.ids.draw();
             let delivery = Delivery { to: member, hint: id };
+            // The timer covers the disk read as well, so it also retries a hint that is unreadable.
             let wake = core.now.elapsed + core.config.hint_timeout;
             self.deliveries.insert(request, wake, 0, delivery);
             let head = core.store.hint(id).expect("the index lists hints of the store");
             let wanted = head.delta.values.clone();
             core.load(wanted, AfterRead::DeliverHint(request));
         }
+        // Local deliveries wait for no acknowledgement. Without a pause, a long queue would be
+        // applied back to back and hold up requests.
         if core.is_me(member) {
             self.back_off(member, core.now.elapsed + LOCAL_DELIVERY_PAUSE);
         }
     }
 
-    /// The ring has changed: hints for members that are no longer replicas go to the current replicas.
+    /// Adapts the hints to a new ring: hints for a member that is no longer a replica go to the
+    /// current replicas.
     pub(super) fn redirect_to_replicas<D: Disk>(&mut self, core: &Core<D>, view: &View) {
         if !holds(Rule::SeatHints) {
             return;
@@ -299,11 +344,15 @@ impl Hints {
             let seated = partition.is_sent(owed_to);
             let heirs = self.redirected_to(id);
             let is_replica = |heir: &MemberNumber| partition.row.contains(heir);
+            // Nothing changes if the target still gets the slot's writes, or if the hint was
+            // redirected before and all its recipients are still replicas.
             if seated && heirs.is_none() || heirs.is_some_and(|heirs| heirs.iter().all(is_replica))
             {
                 return None;
             }
             let replica_set = partition.row.iter().copied();
+            // If the original target is back, it alone needs the hint. Otherwise it is not known
+            // which replica took its place, so all of them get it.
             let heirs = if seated { BTreeSet::from([owed_to]) } else { replica_set.collect() };
             Some((id, head.clone(), heirs))
         });
@@ -312,14 +361,15 @@ impl Hints {
         }
     }
 
-    /// Notes that a hint could not be read. Returns whether this node is leaving, and has waited long enough for it.
+    /// Records that a hint could not be read. Returns whether this node is leaving and has tried
+    /// long enough.
     fn blocks_leaving<D: Disk>(&mut self, core: &Core<D>, id: HintId) -> bool {
         let now = core.now.elapsed;
         core.view.as_ref().is_some_and(View::leaves)
             && now >= *self.unreadable_since.entry(id).or_insert(now) + UNREADABLE_HINT_TIMEOUT
     }
 
-    /// The values of a hint are loaded: sends it.
+    /// Sends a hint whose values have been loaded. `whole` is false if some could not be read.
     pub(super) fn deliver<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -328,9 +378,11 @@ impl Hints {
         whole: bool,
     ) {
         let Some(delivery) = self.deliveries.take(request) else { return };
+        // The hint may have been superseded during the disk read.
         let Some(head) = core.store.hint(delivery.hint).cloned() else {
             return self.deliveries.remove(request);
         };
+        // A node cannot leave while it has hints, so an unreadable one would keep it for ever.
         if !whole && self.blocks_leaving(core, delivery.hint) {
             log::error!(
                 "shard {}: a write of key {} that was kept for another node cannot be read from this disk; it is \
@@ -342,7 +394,8 @@ impl Hints {
             return self.give_up(core, delivery.hint);
         }
         if !whole {
-            // It is retried after its timeout; later hints do not wait for that.
+            // The disk may return the value later, so the hint is retried when its timer fires.
+            // Later hints do not wait for that.
             let to = delivery.to;
             self.mark_unreadable(to, delivery.hint);
             self.deliveries.restore(request, delivery);
@@ -355,7 +408,7 @@ impl Hints {
         let token = Token::of(&key);
         assert_eq!(token.slot(), slot, "a hint's slot is its key's");
         if core.is_me(delivery.to) {
-            // This node has become a replica of the slot. What is staged first is durable first.
+            // This node has become a replica of the slot, and applies the hint itself.
             if core.disk_declines(&key, &delta).is_some() {
                 return self.retry_later(core, request, delivery);
             }
@@ -363,10 +416,13 @@ impl Hints {
             if !core.is_fenced(slot, &key, &delta, StoreReason::Hint) {
                 core.apply(slot, &key, delta);
             }
+            // No fsync is awaited. The log keeps its order, so the removal of the hint cannot
+            // become durable before the delta.
             return self.finish_delivery(core, &delivery);
         }
         let store = Store { key, delta, reason: StoreReason::Hint, overwrites: false };
         core.send(delivery.to, Head::key(token, request), PeerMessage::Store(store));
+        // The hint stays until the replica confirms it, because it may be the only copy.
         if holds(Rule::HintAfterAck) {
             self.deliveries.restore(request, delivery);
         } else {
@@ -375,7 +431,7 @@ impl Hints {
         }
     }
 
-    /// The member has it on its synced disk.
+    /// Handles a member's confirmation that it has stored a hint durably.
     pub(super) fn on_stored<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -383,19 +439,24 @@ impl Hints {
         delivery: Delivery,
         from: MemberNumber,
     ) {
+        // Only the recipient's confirmation may remove the hint.
         if from != delivery.to {
             return self.deliveries.restore(request, delivery);
         }
         self.deliveries.remove(request);
         self.finish_delivery(core, &delivery);
+        // Each confirmation makes room for the next hint, so the recipient sets the pace.
         self.deliver_to(core, delivery.to);
     }
 
+    /// Records that one recipient has a hint, and deletes the hint if no other needs it.
     fn finish_delivery<D: Disk>(&mut self, core: &mut Core<D>, delivery: &Delivery) {
+        // The hint may have been superseded while it was in flight.
         if core.store.hint(delivery.hint).is_none() {
             return;
         }
-        // A failed disk cannot remove the hint, but later hints must not wait for it.
+        // After a failed fsync the hint cannot be deleted from the log. It still leaves the queue,
+        // so that later hints do not wait for it.
         let done = self.mark_delivered(delivery.hint, delivery.to);
         if done && core.store.poisoned().is_none() {
             self.delete(core, delivery.hint);
@@ -403,7 +464,8 @@ impl Hints {
         }
     }
 
-    /// The member declined, is lost, or did not answer in time: the hint is retried later.
+    /// Queues a hint again, because its recipient declined it, became unreachable or did not answer
+    /// in time.
     pub(super) fn retry_later<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -412,13 +474,13 @@ impl Hints {
     ) {
         self.deliveries.remove(request);
         if self.requeue(delivery.to, delivery.hint) {
-            // It could not be read here, which says nothing about the member.
+            // The local read failed, which says nothing about the member, so there is no back-off.
             return self.deliver_to(core, delivery.to);
         }
         self.back_off(delivery.to, core.now.elapsed + core.config.hint_retry);
     }
 
-    /// The lane to the member broke.
+    /// Handles a member that declined a hint, or whose connection broke.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -426,6 +488,7 @@ impl Hints {
         delivery: Delivery,
         from: MemberNumber,
     ) {
+        // A broken connection is reported to all waiting requests, whichever member they wait for.
         if from == delivery.to {
             self.retry_later(core, request, delivery);
         } else {

@@ -1,13 +1,19 @@
-//! The second write of an overwrite: it covers what the first did not.
+//! The second round of an overwrite, which replaces the values that the first round missed.
 //!
-//! A client that sends no context wants to replace everything acknowledged before. The first write covers the values
-//! that its coordinator holds. When replicas that count name other values (`uncovered`), the same value is written once
-//! more, under a new dot. Its context holds all that the first write had seen, the first write itself, and the values
-//! named. Values named after that do not matter, so there is no third write.
+//! A client that sends no context wants to replace everything that was acknowledged before. The
+//! first write covers only the values that its coordinator holds. If the acknowledging replicas
+//! report other values (`uncovered`), the coordinator writes the same value again under a new dot.
+//! The context of this second write holds the first write's context, the first write itself, and
+//! the reported values. A quorum has then reported everything that was acknowledged before the
+//! overwrite began, so there is no third write.
 //!
-//! Invariant: the client is answered when enough replicas have the second write. None begins after the answer or after
-//! the client's timeout: it could replace the client's next write. A second write has its own dot in the context that
-//! is kept with the value: by that a retry recognizes it, and sends it unchanged.
+//! Invariants:
+//!
+//! - The client is answered only when enough replicas have the second write.
+//! - No second write begins after the reply or after the client's timeout, because it could replace
+//!   the client's next write.
+//! - The context stored with a second write contains that write's own dot. A retry recognizes it by
+//!   this mark, and resends it unchanged.
 
 use std::time::Duration;
 
@@ -21,27 +27,33 @@ use crate::shard::core::continuations::AfterFsync;
 use crate::storage::Disk;
 use crate::wire::Outcome;
 
-/// The second write, under this dot.
+/// Builds the delta of the second write, with `dot` as its dot.
 fn second_delta(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Value> {
     let mut context = first.context.clone();
+    // Unless the second write covers the first, both would stay live.
     if holds(Rule::SecondCovers) {
         first.dots().for_each(|dot| context.insert(dot));
     }
     context.union(uncovered);
+    // No other write has its own dot in its context, so this marks it for `is_second_write`.
     context.insert(dot);
     match first.values.first() {
+        // The value is written again. If the second write only removed the reported values, two
+        // concurrent overwrites would remove each other and leave nothing.
         Some((_, value)) if holds(Rule::SecondBrings) => {
             let mut value = value.clone();
             value.meta.context = context.clone();
             Delta::put(dot, value, context)
         }
         Some(_) => Delta::delete(dot, uncovered.clone()),
+        // The first write was a delete, so the second is one too.
         None => Delta::delete(dot, context),
     }
 }
 
 impl Puts {
-    /// Own values that a retried overwrite may not cover were read: these are not covered.
+    /// Records the local values that the overwrite does not cover. The local replica counts once it
+    /// is durable.
     pub(in crate::shard) fn on_local_uncovered<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -55,7 +67,8 @@ impl Puts {
         core.when_synced(AfterFsync::LocalAck(id));
     }
 
-    /// Enough replicas have the first write, and some named values that it did not cover.
+    /// Starts the second write. Enough replicas have the first, and some reported values that it
+    /// did not cover.
     pub(super) fn write_second<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -64,22 +77,31 @@ impl Puts {
     ) {
         let slot = put.slot();
         let view = core.view.clone().expect("admitted only with a ring");
+        // After its timeout the client may have made another write, which must not be replaced.
         let late = core.now.elapsed >= put.deadline && holds(Rule::TimeIsOver);
         if late || !view.is_replica(slot) || core.disk_declines(&put.key, &put.delta).is_some() {
+            // The first write has taken effect, so this is no failure. It is no success either,
+            // because older values remain.
             return self.finish(core, id, put, Outcome::Unknown);
         }
         let uncovered = std::mem::take(&mut put.uncovered);
+        // The second write needs a new dot: anti-entropy sends nothing for a dot that a replica
+        // already has.
         let dot = if holds(Rule::SecondHasDot) { core.mint(slot) } else { put.dot };
         let delta = second_delta(&put.delta, dot, &uncovered);
+        // From now on a retry must resend the second write instead of the first.
         self.dedup_cache.insert_second((put.operation, put.dot), &delta, core.store.retired());
         let live = core.apply(slot, &put.key, delta.clone());
+        // The client's next write must replace the second write, not only the first.
         if holds(Rule::LastContext) {
             put.context = context_after(core, &view, &put.key, put.token, &delta.context, dot);
         }
+        // With `overwrites` off, replicas report nothing more, so there is no third write.
         (put.dot, put.delta, put.overwrites) = (dot, delta, false);
         put.siblings = u16::try_from(live.values).unwrap_or(u16::MAX);
         core.metrics.second_writes += 1;
-        // Late answers to the first write match no request any more.
+        // Under a new request ID, late acknowledgements of the first write cannot count for the
+        // second.
         let id =
             if holds(Rule::CountSecond) { self.waiting.change_id(id, core.ids.draw()) } else { id };
         let timeout = put.deadline.saturating_sub(put.began);
@@ -93,7 +115,10 @@ impl Puts {
         core.when_synced(AfterFsync::LocalAck(id));
     }
 
-    /// Ends a request. (When a test breaks a rule it goes on for a while: replicas that answer late may name values.)
+    /// Removes a write that has been answered.
+    ///
+    /// Only if a test breaks a rule does the write stay for a while, so that late reports of
+    /// uncovered values can start a second write.
     pub(super) fn end<D: Disk>(
         &mut self,
         core: &Core<D>,
@@ -115,7 +140,8 @@ impl Puts {
     }
 }
 
-/// Resets a request as if no node had been asked yet. Replicas count as late after the usual share of `timeout`.
+/// Resets a write as if no node had been asked yet. Replicas count as late after `timeout` divided
+/// by `hedge_divisor`.
 pub(super) fn reset_acks<D: Disk>(
     core: &Core<D>,
     view: &View,

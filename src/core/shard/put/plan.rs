@@ -1,6 +1,7 @@
-//! Reasons to refuse a write, and the values that it replaces.
+//! The checks that can refuse a write, and the causal context that the write will carry.
 //!
-//! Invariant: nothing is changed here, so a refused write has no effect. Not here: the writing (the module above).
+//! Invariant: nothing here changes any state, so a refused write has no effect. Not here: the write
+//! itself (`put`).
 
 use super::value_bytes;
 use crate::causality::{Delta, Dot, DotSet, Value};
@@ -12,19 +13,19 @@ use crate::shard::quorum::{replicas_needed, unreachable_message};
 use crate::storage::Disk;
 use crate::wire::{Basis, Failure, FailureCode, Put};
 
-/// A write that will be carried out.
+/// A write that has passed all checks.
 pub(super) struct Plan {
-    /// The token of its key.
+    /// The ring position of the key.
     pub(super) token: Token,
-    /// How many nodes must have it.
+    /// How many nodes must acknowledge the write.
     pub(super) needed: usize,
-    /// The dots that it replaces.
+    /// The causal context: the dots that the write replaces.
     pub(super) seen: DotSet,
-    /// The delta, if it has its dots already: that of an earlier attempt, or renewals.
+    /// The delta, if its dots are minted already. That is so for a retry and for renewals.
     pub(super) earlier: Option<Delta<Value>>,
 }
 
-/// All checks that may refuse a write. Nothing is changed here.
+/// Runs every check that can refuse a write, without changing anything.
 pub(super) fn plan_put<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
@@ -40,19 +41,23 @@ pub(super) fn plan_put<D: Disk>(
             value_bytes(put)
         ));
     }
-    // Without a copy of its own this node keeps a hint for each replica.
+    // A node that is no replica stores the write once for each replica, as hints.
     let replica = view.is_replica(token.slot());
     let records = if replica { 1 } else { view.ring.replica_set(token.slot()).len() as u64 };
     let bytes = (put.key.as_bytes().len() + value_bytes(put)) as u64;
     core.check_disk(records * bytes, put.value.is_some())?;
+    // Deletes must pass when the key memory is full, because they are the way to free it.
     if replica && put.value.is_some() {
         core.check_key_memory(&put.key)?;
     }
     let needed = needed_for_put(view, token, put)?;
     let seen = match &earlier {
+        // A retry keeps the context of its first attempt. A fresh one could cover values that were
+        // written since.
         Some(delta) => delta.context.clone(),
         None => replaced_dots(core, hints, view, token, put)?,
     };
+    // An earlier attempt has passed this check, and may be on other replicas already.
     if earlier.is_none() {
         check_siblings(core, hints, view, token, put, &seen)?;
     }
@@ -62,7 +67,7 @@ pub(super) fn plan_put<D: Disk>(
     Ok(Plan { token, needed, seen, earlier })
 }
 
-/// How many nodes must have the write, if that many can be reached at all.
+/// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.
 fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure> {
     let replica_set = view.ring.replica_set(token.slot());
     let needed = replicas_needed(put.level, replica_set.len())?;
@@ -70,12 +75,14 @@ fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure
     if replicas >= needed {
         return Ok(needed);
     }
+    // Too few replicas are up. In a sloppy quorum, fallbacks that keep a hint make up for them.
     let fallbacks = view.ring.fallbacks(token);
     let fallbacks = fallbacks.iter().filter(|other| view.is_up(**other)).count();
     let enough = replicas + fallbacks >= needed;
     if enough && !put.strict {
         return Ok(needed);
     }
+    // Failing here, before a dot is minted, lets the client know that nothing was written.
     let mut message = unreachable_message(put.level, needed, replicas);
     if !put.strict && fallbacks > 0 {
         let plural = if fallbacks == 1 { "" } else { "s" };
@@ -89,7 +96,7 @@ fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure
     Err(Failure::new(FailureCode::LevelNotMet, message))
 }
 
-/// The dots that the write replaces.
+/// Returns the causal context of a new write: the dots that it replaces.
 fn replaced_dots<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
@@ -99,8 +106,11 @@ fn replaced_dots<D: Disk>(
 ) -> Result<DotSet, Failure> {
     let slot = token.slot();
     match &put.basis {
+        // A blind write has seen nothing, so it becomes a sibling of any existing value.
         Basis::Blind => Ok(DotSet::EMPTY),
         Basis::Context(sealed) => core.open_context(view, &put.key, sealed),
+        // An overwrite starts with what this node has. The other replicas report what that missed
+        // (see `overwrite_round2`).
         Basis::Overwrite if view.is_replica(slot) => {
             Ok(core.local_entry(slot, &put.key).context(core.store.clock(slot)))
         }
@@ -108,6 +118,7 @@ fn replaced_dots<D: Disk>(
     }
 }
 
+/// Refuses a write that would take a key beyond the sibling limit.
 fn check_siblings<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
@@ -123,6 +134,8 @@ fn check_siblings<D: Disk>(
     };
     let kept = dots.iter().filter(|dot| !seen.contains(**dot)).count();
     let after = kept + usize::from(put.value.is_some());
+    // Repair ignores the limit, so a key can be above it. A write that adds no sibling must still
+    // pass, or the conflict could not be resolved step by step.
     if after <= core.config.siblings_max || after <= dots.len() {
         return Ok(());
     }

@@ -1,8 +1,15 @@
-//! Writes during which the replica set changes, or that reach a replica that does not count yet.
+//! Writes during a replica set change: the set changes while the write is in flight, or the write
+//! reaches a new replica that does not count yet.
 //!
-//! Invariant: only replicas in the set that this node knows count, each once it has settled. A write waits for those as
-//! long as it has time. All answers that count for the first write of an overwrite were given under one epoch of the
-//! replica set. Not here: how a replica settles (`seats`), fallbacks for unreachable replicas (the module above).
+//! Invariants:
+//!
+//! - Only members of the replica set that this node knows count, and a new one only after it has
+//!   settled. A write waits for that until its deadline.
+//! - All acknowledgements that count for the first write of an overwrite were given under one epoch
+//!   of the replica set.
+//!
+//! Not here: how a replica settles (`replica_sets::transitions`), and fallbacks for unreachable
+//! replicas (`send`).
 
 use super::overwrite_round2::reset_acks;
 use super::send::{replicate, send_delta, send_hint, send_incoming};
@@ -13,21 +20,25 @@ use crate::shard::core::Core;
 use crate::shard::core::continuations::{AfterFsync, Coordinator};
 use crate::storage::Disk;
 
-/// Asks those members again that knew another replica set, or did not count yet.
+/// Resends the write to the replicas that had another epoch or did not count yet.
 pub(super) fn retry_replicas<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRequest) {
     for member in std::mem::take(&mut put.to_retry) {
         if core.is_me(member) {
+            // The local replica has the write. Only whether it counts may have changed.
             count_local_ack(core, put);
         } else if matches!(put.ack_states.get(&member), Some(AckState::Pending | AckState::Late)) {
+            // Applying a delta twice changes nothing, so the replica just answers again.
             send_delta(core, id, put, member);
         }
     }
 }
 
 impl Puts {
-    /// The replica set has changed during the write: the current replicas must get it. Acknowledgements of members that
-    /// are still replicas stay valid: they had applied the write before they refused the old set. A member that left
-    /// the set and settles in it again counts as a new one. Only the first write of an overwrite starts again.
+    /// Adapts a write to a new view. If its replica set has changed, the write is sent to the
+    /// current replicas.
+    ///
+    /// The first write of an overwrite starts again. Any other write keeps the acknowledgements of
+    /// members that are still replicas.
     pub(in crate::shard) fn on_view<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -36,21 +47,27 @@ impl Puts {
         mut put: PutRequest,
     ) {
         let partition = view.ring.partition(put.token.slot());
+        // A write that is kept here as hints needs nothing: hints follow a change of the replica
+        // set by themselves.
         if put.replica_set_epoch == partition.since || !put.as_replica {
             return self.waiting.restore(id, put);
         }
         put.replica_set_epoch = partition.since;
         let replica_set = partition.row.clone();
         let settling = partition.settling().map(|(member, _)| member);
+        // Acknowledgements of members that stay are still valid. Those members applied the write
+        // before they fenced the old epoch, so a new replica copies it from them.
         put.acks.change_replica_set(&replica_set, settling, put.level.needed(replica_set.len()));
         if put.overwrites && holds(Rule::AskAgain) {
             return self.restart_overwrite(core, view, id, put);
         }
         put.ack_states.retain(|member, _| replica_set.contains(member));
+        // A pending hint cannot count if its target has left the set, or its holder has joined it.
         put.pending_hints.retain(|fallback, owed_to| {
             replica_set.contains(owed_to) && !replica_set.contains(fallback)
         });
         for member in replica_set.into_iter().filter(|member| *member != view.me) {
+            // A member that left the set and is settling in it again counts as a new replica.
             if put.ack_states.get(&member) == Some(&AckState::Acked) && Some(member) != settling {
                 continue;
             }
@@ -58,23 +75,26 @@ impl Puts {
             put.ack_states
                 .insert(member, if up { AckState::Pending } else { AckState::Unavailable });
             if up {
+                // A replica that is still pending may have refused the write for its old epoch.
                 send_delta(core, id, &put, member);
             } else if !put.pending_hints.values().any(|owed_to| *owed_to == member) {
                 send_hint(core, id, &mut put, member);
             }
         }
         send_incoming(core, view, &put);
+        // This keeps the write from being given up before the local replica is counted again.
         put.local_pending = true;
         self.advance(core, id, put);
-        // Whether the own copy counts may have changed.
+        // Whether the local replica counts may have changed with the set.
         core.when_synced(AfterFsync::LocalAck(id));
     }
 
-    /// Sends the first write of an overwrite again, with the same dot, and counts only the new answers.
+    /// Resends the first write of an overwrite, with the same dot, and counts only the new answers.
     ///
-    /// An acknowledgement of an overwrite also says which other values the replica held. A quorum of such answers names
-    /// every acknowledged value only if all were given under one replica set: when the set changes, replicas copy
-    /// values that their earlier answers could not name. Values that were named already stay named.
+    /// An acknowledgement of an overwrite also reports which other values the replica held. A
+    /// quorum of such answers reports every acknowledged value only if all were given under one
+    /// replica set, because after a change replicas copy values that their earlier answers could
+    /// not report. Values that were reported already stay reported.
     fn restart_overwrite<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -95,15 +115,15 @@ impl Puts {
         self.rearm(core, id, &put);
         self.waiting.restore(id, put);
         if is_replica {
-            // The own copy is one of the answers, so it must name what it has copied since.
+            // The local replica is one of the answers, so it must report what it has copied since.
             check_uncovered(core, slot, key, dot, Coordinator::Own(id));
         } else {
             core.when_synced(AfterFsync::LocalAck(id));
         }
     }
 
-    /// A member knows another replica set than this node. It is asked again after a while, or when this node has a
-    /// newer ring.
+    /// Handles a member that declined the write because its ring differs from this node's. The
+    /// write is resent after a short delay, or when this node gets a newer ring.
     pub(in crate::shard) fn on_epoch_mismatch<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -113,17 +133,19 @@ impl Puts {
     ) {
         match put.ack_states.get(&from) {
             Some(AckState::Pending | AckState::Late) => {}
+            // Only a replica that is still awaited is retried. A fallback is replaced by the next.
             Some(AckState::Unavailable | AckState::Acked) | None => {
                 return self.on_peer_lost(core, id, put, from);
             }
         }
+        // One of the two nodes will soon learn the newer ring, so no fallback is needed yet.
         put.to_retry.insert(from);
         self.rearm(core, id, &put);
         self.waiting.restore(id, put);
     }
 
-    /// A replica has the delta but does not count yet. It is asked again, because it will count in a moment; until then
-    /// it counts as a fallback with a hint.
+    /// Handles a new replica that has stored the write but does not count yet. The write is resent
+    /// after a short delay, because the replica will settle soon.
     pub(in crate::shard) fn on_unsettled<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -134,6 +156,8 @@ impl Puts {
         if !matches!(put.ack_states.get(&from), Some(AckState::Pending | AckState::Late)) {
             return self.on_peer_lost(core, id, put, from);
         }
+        // The write is on that node's disk, which is as good as a hint. So it counts for a sloppy
+        // quorum, but not for a strict one.
         put.acks.add_fallback(from, Some(from));
         put.to_retry.insert(from);
         self.rearm(core, id, &put);

@@ -1,20 +1,21 @@
-//! Attempts at one operation: a retry writes the same as the earlier attempt, under the same dot.
+//! Retries of a write (the idempotent receiver): a retry resends the delta of the earlier attempt,
+//! with the same dot.
 //!
 //! ```text
-//! put ── its operation is remembered here ─────────▶ the same delta again
-//!   │ again, and not remembered
+//! put ── its operation ID is in the dedup cache ───▶ resend that delta
+//!   │ it is marked as a retry, and is not in the cache
 //!   ▼
-//! every replica that is up is asked for the key's values, and the own copy or hints
-//!   ├─ one of them is of this operation ───────────▶ that delta again
-//!   └─ none is, or too few answer in time ─────────▶ a write of its own
+//! fetch the key's values from all replicas that are up, and load the local values or hints
+//!   ├─ one of them has this operation ID ──────────▶ resend that delta
+//!   └─ none has, or too few answer in time ────────▶ write under a new dot
 //! ```
 //!
-//! Finding an earlier attempt only saves siblings: two attempts are two writes, of which readers see one
-//! (`Rule::Attempts`), so an attempt that was not found does no harm. A delete leaves no value by which it could be
-//! found, and deleting twice is harmless. An overwrite may have written twice (`put::second`): then the second write is
-//! found. (Idempotent Receiver.)
+//! Finding the earlier attempt only avoids a sibling. If it is not found, the two attempts become
+//! two values with one operation ID, of which readers are shown one (`Rule::Attempts`). A delete
+//! leaves no value that could be found, and deleting twice is harmless. If an overwrite needed a
+//! second write (`overwrite_round2`), the lookup finds the second one.
 //!
-//! Not here: the memory of operations (`remembered`), and the writing (`put`).
+//! Not here: the cache of recent writes (`dedup_cache`), and the write itself (`put`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,27 +33,30 @@ use crate::shard::hints::Hints;
 use crate::storage::Disk;
 use crate::wire::{FailureCode, Fetch, Fetched, PeerMessage, Put};
 
-/// A search for an earlier attempt.
+/// A search among the replicas for an earlier attempt at a write.
 #[derive(Debug)]
 pub(in crate::shard) struct RetryLookup {
     reply_to: ReplyTo,
     put: Put,
     /// When the client stops waiting.
     deadline: Duration,
-    /// Replicas whose answer may still come.
+    /// The replicas that were asked and have not answered yet.
     pending: BTreeSet<MemberNumber>,
-    /// Whether own values are on their way from the disk.
+    /// Whether local values are still being read from the disk.
     loading: bool,
     found: EarlierAttempt,
 }
 
 impl RetryLookup {
+    /// Looks among these values for one with the operation ID of the retried write.
     fn examine(&mut self, values: impl IntoIterator<Item = (Dot, Value)>) {
         for (dot, value) in values {
-            // If an overwrite wrote twice, the second write counts.
+            // If an overwrite wrote twice, the second write is the one to resend. A replica that
+            // still has the first must not displace it.
             let has_last =
                 matches!(&self.found, EarlierAttempt::Same(delta) if is_second_write(delta));
             if value.meta.operation == self.put.operation && !has_last {
+                // The bytes tell a true retry from a client that has reused an operation ID.
                 let same = Some(&value.bytes) == self.put.value.as_ref();
                 self.found = if same {
                     EarlierAttempt::Same(as_written(dot, value))
@@ -65,7 +69,8 @@ impl RetryLookup {
 }
 
 impl Puts {
-    /// Coordinates as a replica of the key, or, when none can be reached, as a fallback that keeps hints.
+    /// Coordinates a write, either as a replica of the key or, if no replica is reachable, as a
+    /// fallback that keeps hints.
     pub(in crate::shard) fn coordinate<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -73,12 +78,16 @@ impl Puts {
         reply_to: ReplyTo,
         put: Put,
     ) {
+        // Operation ID 0 means that the write has none, so no attempt can match it.
         let found = if put.operation == 0 {
             EarlierAttempt::Nothing
         } else {
             self.dedup_cache.find(&put, core.store.retired())
         };
         match found {
+            // The earlier attempt may have had another coordinator, or may have left the cache. The
+            // lookup costs a round trip, so only declared retries pay for it. A delete leaves no
+            // value to find.
             EarlierAttempt::Nothing if put.again && put.operation != 0 && put.value.is_some() => {
                 self.start_lookup(core, hints, reply_to, put);
             }
@@ -86,6 +95,7 @@ impl Puts {
         }
     }
 
+    /// Resends the earlier attempt if one was found, and otherwise makes a new write.
     fn write_or_repeat<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -99,6 +109,8 @@ impl Puts {
                 core.metrics.attempts_found += 1;
                 self.write(core, hints, reply_to, put, Some(delta));
             }
+            // The client calls this a retry, but it differs from the first attempt. Readers see one
+            // value per operation ID, so writing it could hide one of the two.
             EarlierAttempt::Different if put.again => {
                 let message = "another write of this key used the same operation ID; nothing was written; \
                                repeat the first write exactly, or use a new ID";
@@ -110,6 +122,7 @@ impl Puts {
         }
     }
 
+    /// Asks all reachable replicas, and this node's own disk, for the values of the key.
     fn start_lookup<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -123,6 +136,7 @@ impl Puts {
         let asked: BTreeSet<MemberNumber> =
             others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
         for replica in &asked {
+            // `have` is empty because the operation ID is stored with the bytes of a value.
             let fetch = Fetch { key: put.key.clone(), have: Vec::new(), synced: false };
             core.send(*replica, Head::key(token, id), PeerMessage::Fetch(fetch));
         }
@@ -142,12 +156,14 @@ impl Puts {
             loading: true,
             found: EarlierAttempt::Nothing,
         };
+        // A missed attempt does no harm, so the lookup may use only a part of the timeout. The rest
+        // is left for the write.
         let wake = core.now.elapsed + timeout / core.config.hedge_divisor;
         self.retry_lookups.insert(id, wake, bytes as u64, seek);
         core.load(here, AfterRead::RetryLookup(id));
     }
 
-    /// Own values came from the disk, as far as they are readable.
+    /// Continues a lookup with the local values, as far as they could be read.
     pub(in crate::shard) fn on_lookup_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -161,7 +177,7 @@ impl Puts {
         self.advance_lookup(core, hints, id, seek);
     }
 
-    /// A replica answered with its copy.
+    /// Continues a lookup with a replica's entry.
     pub(in crate::shard) fn on_lookup_fetched<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -179,7 +195,7 @@ impl Puts {
         self.advance_lookup(core, hints, id, seek);
     }
 
-    /// A replica will not answer.
+    /// Continues a lookup without a replica that will not answer.
     pub(in crate::shard) fn on_lookup_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -192,6 +208,7 @@ impl Puts {
         self.advance_lookup(core, hints, id, seek);
     }
 
+    /// Finishes a lookup if no answer is outstanding, and otherwise lets it wait.
     fn advance_lookup<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -206,7 +223,7 @@ impl Puts {
         }
     }
 
-    /// All replicas have answered, or took too long.
+    /// Ends a lookup, because all replicas have answered or its time is up, and starts the write.
     pub(in crate::shard) fn finish_lookup<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -216,6 +233,8 @@ impl Puts {
     ) {
         self.retry_lookups.remove(id);
         let RetryLookup { reply_to, put, deadline, found, .. } = seek;
+        // The lookup has used some of the client's time. The write gets at least 1 ms, because 0
+        // would select the default timeout.
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let put = Put { timeout_ms: u32::try_from(left).unwrap_or(u32::MAX).max(1), ..put };
         self.write_or_repeat(core, hints, reply_to, put, found);

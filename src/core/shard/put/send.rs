@@ -1,6 +1,7 @@
-//! Who is sent a write: the replicas, and fallbacks that keep a hint for those that cannot be reached.
+//! Sending a write to the replicas, and to fallbacks that keep a hint for unreachable replicas (a
+//! sloppy quorum).
 //!
-//! Invariant: a fallback stands for one replica per write.
+//! Invariant: for each write, a fallback stands in for at most one replica.
 
 use super::{AckState, PutRequest};
 use crate::ring::{MemberNumber, View};
@@ -9,7 +10,8 @@ use crate::shard::core::reply::Head;
 use crate::storage::Disk;
 use crate::wire::{KeepHint, PeerMessage, Store, StoreReason};
 
-/// Sends the delta to the other replicas that are up, and hints for those that are not.
+/// Sends the delta to the other replicas that are up, and asks fallbacks to keep hints for the
+/// rest. `replica` says whether this node coordinates as a replica.
 pub(super) fn replicate<D: Disk>(
     core: &mut Core<D>,
     view: &View,
@@ -20,6 +22,8 @@ pub(super) fn replicate<D: Disk>(
     let replica_set: Vec<MemberNumber> =
         view.ring.replica_set(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
     for member in &replica_set {
+        // A fallback coordinates only when no replica could take the write, so it treats all as
+        // unavailable. Its hints will bring them the write.
         let up = replica && view.is_up(*member);
         put.ack_states.insert(*member, if up { AckState::Pending } else { AckState::Unavailable });
         if up {
@@ -27,8 +31,8 @@ pub(super) fn replicate<D: Disk>(
         }
     }
     send_incoming(core, view, put);
-    // A fallback that coordinates keeps hints for all replicas itself; others are asked only for as many more disks
-    // as the level needs.
+    // A coordinating fallback already keeps a hint for every replica. It asks other fallbacks only
+    // for as many more disks as the level needs.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
     let away = replica_set
         .iter()
@@ -38,24 +42,28 @@ pub(super) fn replicate<D: Disk>(
     }
 }
 
+/// Sends the write's delta to one member, under the request ID `id`.
 pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest, to: MemberNumber) {
     let (key, delta) = (put.key.clone(), put.delta.clone());
     let store = Store { key, delta, reason: StoreReason::Write, overwrites: put.overwrites };
     core.send(to, Head::key(put.token, id), PeerMessage::Store(store));
 }
 
-/// Asks the next fallback to keep the delta for an unreachable replica.
+/// Asks the next fallback to keep the delta as a hint for the replica `owed_to`. Does nothing if no
+/// fallback is left.
 pub(super) fn send_hint<D: Disk>(
     core: &mut Core<D>,
     id: u64,
     put: &mut PutRequest,
     owed_to: MemberNumber,
 ) {
+    // Each replica counts once, by itself or through one hint, so another hint would add nothing.
     if put.acks.covers(owed_to) {
         return;
     }
+    // A fallback leaves the list when it is tried, so that it never stands in for two replicas.
     while let Some(fallback) = put.unused_fallbacks.pop_front() {
-        // It may be a replica of the slot by now.
+        // The list is from the start of the write. The member may have become a replica since.
         let fits = |view: &View| {
             view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
         };
@@ -68,13 +76,14 @@ pub(super) fn send_hint<D: Disk>(
     }
 }
 
-/// Replicas that have not answered yet are late: fallbacks are asked in their place.
+/// Marks all replicas that have not answered as late, and asks a fallback to stand in for each.
 pub(super) fn send_hints_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRequest) {
     let late: Vec<MemberNumber> = put
         .ack_states
         .iter_mut()
         .filter(|(_, seat)| **seat == AckState::Pending)
         .map(|(member, seat)| {
+            // A late replica's own answer still counts, but it gets no second fallback.
             *seat = AckState::Late;
             *member
         })
@@ -84,12 +93,14 @@ pub(super) fn send_hints_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mu
     }
 }
 
-/// A joining replica gets the write too, but does not count: no write waits for its answer. It may also be asked
-/// for a hint, under the write's own ID.
+/// Sends the write to the member that is about to join the replica set, if there is one. That
+/// member has no vote yet, so the write does not wait for its answer.
 pub(super) fn send_incoming<D: Disk>(core: &mut Core<D>, view: &View, put: &PutRequest) {
     let incoming = view.ring.partition(put.token.slot()).incoming();
     let incoming = incoming.filter(|member| *member != view.me && view.is_up(*member));
     if let Some(incoming) = incoming.filter(|_| put.as_replica) {
+        // The member may also be asked for a hint, under the write's own ID. With a separate ID,
+        // its answer to this frame cannot be mistaken for the answer about the hint.
         let unheard = core.ids.draw();
         send_delta(core, unheard, put, incoming);
     }
