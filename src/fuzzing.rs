@@ -1,4 +1,4 @@
-//! Entrances to parsers that are not public, for `tools/fuzz`.
+//! Entry points to private parsers, for `tools/fuzz`.
 
 use hyper::header::{ACCEPT, HeaderName};
 
@@ -7,7 +7,8 @@ use crate::http::query::Query;
 use crate::http::route::Route;
 use crate::security::{HostCertificate, Secrets, token_in};
 
-/// The refusals of a file as a certificate with its key, as secrets, and as a token.
+/// The error messages from parsing `file` as a certificate with its key, as secrets, and as a
+/// token.
 pub fn credential_refusals(file: &[u8]) -> Vec<String> {
     let mut refusals =
         Vec::from_iter(HostCertificate::parse(file, file).err().map(|why| why.to_string()));
@@ -18,7 +19,8 @@ pub fn credential_refusals(file: &[u8]) -> Vec<String> {
     refusals
 }
 
-/// The key that a path of HTTP names, as [`Key::as_bytes`](crate::key::Key::as_bytes). `None` if it names none.
+/// The key that an HTTP path names, as [`Key::as_bytes`](crate::key::Key::as_bytes). `None` if it
+/// names none.
 pub fn key_of_path(path: &str) -> Option<Vec<u8>> {
     match Route::of(path).ok()? {
         Route::Key(key) => Some(key.as_bytes().to_vec()),
@@ -26,12 +28,12 @@ pub fn key_of_path(path: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// Bytes as they stand in a path.
+/// Percent-encodes bytes for use in a path.
 pub fn percent_encoded(bytes: &[u8]) -> String {
     crate::http::percent::encode(bytes)
 }
 
-/// The parameters of a request, by name. `None` if they are refused.
+/// The query parameters of a request, by name. `None` if they are refused.
 pub fn parameters(query: &str) -> Option<Vec<(String, String)>> {
     Query::of(Some(query)).ok().map(Query::into_all)
 }
@@ -50,13 +52,14 @@ pub fn lines_of_text(text: &[u8], buffer_bytes: usize) -> Vec<Vec<u8>> {
     std::iter::from_fn(|| lines.read(&mut source, usize::MAX).ok().flatten()).collect()
 }
 
-/// The milliseconds since 1970 in an `expires_at`, and the text that an export has for them.
+/// Parses an `expires_at` into milliseconds since 1970, and formats them again as an export does.
 pub fn expiry_time(text: &str) -> Option<(u64, String)> {
     crate::render::words::parse_time(text).map(|time| (time, crate::render::words::time(time)))
 }
 
-/// Whether a PUT with these headers has a whole body without a coding, and the weight that they give to a media type.
-/// Pairs that are not valid headers are left out, because hyper does not pass them on.
+/// Whether a PUT with these headers has a whole body without a coding, and the weight that they
+/// give to a media type. Pairs that are not valid headers are left out, because hyper does not pass
+/// them on.
 pub fn read_headers(headers: &[(&str, &[u8])], media: &str) -> (bool, Option<f32>) {
     let (mut head, ()) = hyper::Request::new(()).into_parts();
     head.method = hyper::Method::PUT;

@@ -1,13 +1,14 @@
-//! The runtime seam: the only file that names async-std or smol.
+//! The interface to the async runtime: the only file that names async-std or smol.
 //!
-//! Everything that waits (accepting, handshakes, dialling, names, UDP, the control machine's driver, the client
-//! library, the demo) waits through here. Streams and sockets speak the `futures-io` traits, so callers use
-//! `futures_lite` and do not depend on the runtime. async-std is no longer developed;
-//! `--no-default-features --features rt-smol` builds the same on smol. Both are made of smol's crates. With both
-//! features on, async-std wins.
+//! All asynchronous waiting goes through here: accepting, handshakes, dialling, DNS, UDP, the
+//! control thread, the client library and the demo. Streams and sockets implement the `futures-io`
+//! traits, so callers use `futures_lite` and do not depend on the runtime. async-std is no longer
+//! developed, and `--no-default-features --features rt-smol` builds the same program on smol. Both
+//! runtimes are built from smol's crates. If both features are on, async-std is used.
 //!
-//! Invariant: the two runtimes behave alike. Where they differ (a dropped task handle detaches in one and cancels in
-//! the other) this file decides. Not here: the data plane, which waits only in its own poll.
+//! Invariant: the two runtimes behave alike. Where they differ, this file decides: for example,
+//! dropping a task handle detaches the task in one and cancels it in the other. Not here: the data
+//! plane, which has its own poll loop.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -91,12 +92,13 @@ pub use runtime::TcpListener;
 pub use runtime::TcpStream;
 /// A UDP socket; bind it with `UdpSocket::bind`.
 pub use runtime::UdpSocket;
-/// Runs a future to its end on the calling thread.
+/// Runs a future to completion on the calling thread.
 pub use runtime::block_on;
 
-/// A task that runs beside its spawner. Await it for its result.
+/// A handle to a spawned task.
 ///
-/// Await it, [`Task::detach`] it or [`Task::cancel`] it. A task that is merely dropped runs on, with either runtime.
+/// Await it for its result, [`Task::detach`] it or [`Task::cancel`] it. A task whose handle is
+/// merely dropped keeps running, with either runtime.
 #[must_use = "await the task, detach it or cancel it"]
 #[derive(Debug)]
 pub struct Task<T>(Option<runtime::Handle<T>>);
@@ -106,12 +108,13 @@ impl<T> Task<T> {
         self.0.take().expect("a task's handle is taken only by what ends it")
     }
 
-    /// Lets it run on by itself.
+    /// Lets the task run on in the background.
     pub fn detach(mut self) {
         runtime::detach(self.handle());
     }
 
-    /// Stops it at its next await point, and waits until it has stopped. Returns its result if it had ended.
+    /// Stops the task at its next await point, and waits until it has stopped. Returns its result
+    /// if it had already finished.
     pub async fn cancel(mut self) -> Option<T> {
         let handle = self.handle();
         handle.cancel().await
@@ -137,19 +140,20 @@ impl<T> Future for Task<T> {
 
 /// Starts a task on the runtime's threads. It must not block; see [`blocking`].
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> Task<T> {
-    // Boxed, so that the runtime's task code is compiled once for each result type and not for each caller.
+    // Boxed, so that the runtime's task code is compiled once for each result type and not for each
+    // caller.
     let future: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(future);
     Task(Some(runtime::spawn(future)))
 }
 
-/// Runs blocking work (files, names) on a thread for such work.
+/// Runs blocking work, such as file access or DNS, on a thread pool for that purpose.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // Boxed for the same reason as in `spawn`.
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     runtime::blocking(work).await
 }
 
-/// Waits.
+/// Waits for `duration`.
 pub async fn sleep(duration: Duration) {
     runtime::sleep(duration).await;
 }
@@ -165,7 +169,7 @@ impl From<TimedOut> for io::Error {
     }
 }
 
-/// Waits for a future, but no longer than `limit`. When both are due the future wins.
+/// Waits for a future, but no longer than `limit`. If both are ready at once, the future wins.
 pub async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Result<T, TimedOut> {
     let (mut future, mut over) = (pin!(future), pin!(sleep(limit)));
     poll_fn(|context| match future.as_mut().poll(context) {
@@ -175,21 +179,21 @@ pub async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Res
     .await
 }
 
-/// The addresses behind `host:port`; the host may be a name. Asks the system, on a blocking thread.
+/// Resolves `host:port` with the system's resolver, on a blocking thread.
 pub async fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     let endpoint = endpoint.to_owned();
     blocking(move || endpoint.to_socket_addrs().map(Iterator::collect)).await
 }
 
-/// Opens a TCP connection within `limit`, with `TCP_NODELAY`: frames are written whole, and none
-/// waits for the one after it.
+/// Opens a TCP connection within `limit`. It has `TCP_NODELAY`, because frames are written whole
+/// and none should wait for the next.
 pub async fn connect(addr: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
     let stream = timeout(limit, TcpStream::connect(addr)).await??;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
 
-/// How the system watches a connection: keepalive probes while it is idle, and a limit on unacknowledged data.
+/// The TCP keepalive settings of a connection, and its limit on unacknowledged data.
 struct Watched {
     /// The idle time before the first probe.
     idle: Duration,
@@ -200,13 +204,14 @@ struct Watched {
     unacknowledged_ms: u32,
 }
 
-/// Members answer each other's heartbeats within seconds, so their connections may break soon.
+/// Members answer each other's heartbeats within seconds, so their connections can time out early.
 const MEMBER: Watched = Watched {
     idle: Duration::from_secs(10),
     probes: Duration::from_secs(5),
     unacknowledged_ms: 10_000,
 };
-/// A client may stop reading for a moment, which counts as unacknowledged, too.
+/// A client may stop reading for a moment, and a full receive window also counts towards the
+/// timeout.
 const CLIENT: Watched = Watched {
     idle: Duration::from_secs(20),
     probes: Duration::from_secs(5),
@@ -214,8 +219,8 @@ const CLIENT: Watched = Watched {
 };
 
 impl Watched {
-    /// Has the system watch a connection. Only Linux can limit how long data stay unacknowledged; other systems use
-    /// their own limit, which may be a quarter of an hour.
+    /// Applies the settings to a connection. Only Linux can limit how long data stays
+    /// unacknowledged. Other systems use their own limit, which may be a quarter of an hour.
     fn watch(&self, stream: &TcpStream) -> io::Result<()> {
         use rustix::net::sockopt;
         sockopt::set_socket_keepalive(stream, true)?;
@@ -227,24 +232,26 @@ impl Watched {
     }
 }
 
-/// For connections between members: the system ends one within 10 to 20 seconds when nothing sent on it arrives. A
-/// firewall that has forgotten a connection silently drops its packets, while new connections and datagrams get
-/// through. It also ends when the other end does not read for so long.
+/// Sets the TCP timeouts for a connection between members: the system closes it within 10 to 20
+/// seconds if nothing sent on it arrives, or if the other end does not read for that long.
+///
+/// A firewall that has forgotten a connection silently drops its packets, while new connections and
+/// datagrams get through.
 pub fn end_when_unheard(stream: &TcpStream) -> io::Result<()> {
     MEMBER.watch(stream)
 }
 
-/// For both ends of a client's connection: the system ends it within about half a minute after the other machine
-/// vanished. Without this an idle connection would stay for ever. It also ends when the other end does not read for so
-/// long.
+/// Sets the TCP timeouts for either end of a client's connection: the system closes it within about
+/// half a minute after the other machine has vanished, or if the other end does not read for that
+/// long. Without them an idle connection would stay open for ever.
 pub fn end_when_gone(stream: &TcpStream) -> io::Result<()> {
     CLIENT.watch(stream)
 }
 
-/// Takes a connection away from the runtime, for a driver with a poll of its own. It stays open and
-/// non-blocking; bytes that were not read yet can still be read.
+/// Takes a connection out of the runtime, for a driver with its own poll loop. The connection stays
+/// open and non-blocking, and unread bytes can still be read.
 ///
-/// The stream given must be the last handle: other clones would go on competing for the bytes.
+/// `stream` must be the last handle, because other clones would go on competing for the bytes.
 pub fn into_std(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     // Both runtimes share the socket between clones of the stream, so it cannot be moved out: a
     // second descriptor of the same connection is made, and the first closes with `stream`.
@@ -254,7 +261,7 @@ pub fn into_std(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     Ok(socket)
 }
 
-/// The signals by which people and service managers ask a process to end.
+/// SIGINT and SIGTERM, by which people and service managers ask a process to stop.
 #[derive(Debug)]
 pub struct StopSignals(async_signal::Signals);
 
@@ -265,7 +272,7 @@ impl StopSignals {
         async_signal::Signals::new([Signal::Int, Signal::Term]).map(StopSignals)
     }
 
-    /// Waits for the next one and returns its name.
+    /// Waits for the next signal and returns its name.
     pub async fn next(&mut self) -> io::Result<&'static str> {
         match self.0.next().await {
             Some(Ok(async_signal::Signal::Int)) => Ok("SIGINT"),
@@ -276,7 +283,7 @@ impl StopSignals {
     }
 }
 
-/// SIGHUP, by which tools ask a service to read its files again.
+/// SIGHUP, by which tools ask a service to reload its files.
 #[derive(Debug)]
 pub struct Hangups(async_signal::Signals);
 
@@ -286,7 +293,7 @@ impl Hangups {
         async_signal::Signals::new([async_signal::Signal::Hup]).map(Hangups)
     }
 
-    /// Waits for the next one.
+    /// Waits for the next SIGHUP.
     pub async fn next(&mut self) -> io::Result<()> {
         let closed = || io::Error::other("the signal pipe was closed");
         self.0.next().await.ok_or_else(closed)?.map(drop)

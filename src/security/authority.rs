@@ -1,9 +1,11 @@
-//! The certificate authority of a cluster, which every holder of the secret can make, and the certificates that it signs.
+//! The cluster's certificate authority (CA), which every holder of the secret can derive, and the
+//! certificates that it signs.
 //!
-//! The authority's key comes from the secret alone, and Ed25519 has no randomness, so its certificate is the same bytes on
-//! every node. Each node makes a key and a certificate for itself when it starts; nothing is stored or handed round.
+//! The CA's key is derived from the secret alone, and Ed25519 signatures are deterministic, so the
+//! CA certificate has the same bytes on every node. Each node generates its own key and certificate
+//! when it starts. Nothing is stored or distributed.
 //!
-//! Not here: how connections use them (`tls`).
+//! Not here: how connections use the certificates (`tls`).
 
 use std::net::IpAddr;
 
@@ -21,10 +23,10 @@ use super::secret_file::SECRETS_MAX;
 /// The subject of every authority, as X.501 encodes it: the common name `Ringdove`.
 const SUBJECT: &[u8] = b"\x31\x11\x30\x0f\x06\x03\x55\x04\x03\x0c\x08Ringdove";
 const COMMON_NAME: &str = "Ringdove";
-/// What stands before the 32 bytes of an Ed25519 key in a certificate (RFC 8410).
+/// The DER bytes that precede the 32 bytes of an Ed25519 key in a certificate (RFC 8410).
 const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
-/// Trusts the authority with this public key, and no other.
+/// The trust anchor for the authority with this public key.
 pub(super) fn anchor(public_key: &[u8; 32]) -> TrustAnchor<'static> {
     TrustAnchor {
         subject: Der::from_slice(SUBJECT),
@@ -33,31 +35,31 @@ pub(super) fn anchor(public_key: &[u8; 32]) -> TrustAnchor<'static> {
     }
 }
 
-/// The name that the certificates of a secret's members have.
+/// The server name in the certificates of all members that have the secret `id`.
 pub(super) fn member_name(id: SecretId) -> ServerName<'static> {
     ServerName::try_from(member_host(id)).expect("hex digits and two words are a name")
 }
 
-/// The same as text.
+/// The name of [`member_name`] as a string.
 pub(super) fn member_host(id: SecretId) -> String {
     format!("{id}{MEMBER_SUFFIX}")
 }
 
-/// The secret that a caller means by the name that it asks for.
+/// The ID of the secret that a caller's TLS server name (SNI) refers to.
 pub(super) fn secret_named(host: &str) -> Option<SecretId> {
     let digits = host.strip_suffix(MEMBER_SUFFIX)?;
     let bytes = data_encoding::HEXLOWER.decode(digits.as_bytes()).ok()?;
     bytes.try_into().ok().map(SecretId)
 }
 
-/// How the names of members end. `internal` is reserved for names that no public DNS has.
+/// The suffix of members' server names. The domain `internal` is reserved, so no public DNS has it.
 pub(super) const MEMBER_SUFFIX: &str = ".ringdove.internal";
 
 /// A node's certificate and key.
 pub(super) struct NodeCertificate {
     /// The certificate.
     pub(super) certificate: CertificateDer<'static>,
-    /// Its key.
+    /// The certificate's private key.
     pub(super) key: PrivateKeyDer<'static>,
 }
 
@@ -65,7 +67,7 @@ fn params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    // A machine without a battery may begin in 1970.
+    // A machine without a battery-backed clock may boot in 1970.
     params.not_before = date_time_ymd(1970, 1, 1);
     params
 }
@@ -77,8 +79,8 @@ fn authority(secret: &ClusterSecret) -> Result<(CertificateParams, KeyPair), rcg
         &PKCS_ED25519,
     )?;
     let mut params = params(COMMON_NAME);
-    // Room for the cross certificates of all other secrets. Go counts them, although they have the
-    // authority's own name.
+    // The path length must allow for the cross certificates of all other secrets. Go's TLS library
+    // counts them, although they have the authority's own name.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(SECRETS_MAX as u8 - 1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     params.serial_number = Some(SerialNumber::from_slice(&[1]));
@@ -93,27 +95,29 @@ pub(super) fn authority_certificate(
     Ok(params.self_signed(&key)?.der().clone())
 }
 
-/// A certificate by which the authority of `signer` vouches for that of `subject`. With it, a
-/// client that trusts only the first accepts the certificates of the second.
+/// A certificate by which the authority of `signer` vouches for the authority of `subject`. With
+/// it, a client that trusts only `signer` also accepts certificates issued under `subject`.
 pub(super) fn cross_certificate(
     subject: &ClusterSecret,
     signer: &ClusterSecret,
 ) -> Result<CertificateDer<'static>, rcgen::Error> {
     let ((mut params, key), (issuer, issuer_key)) = (authority(subject)?, authority(signer)?);
-    // All authorities have one name, so clients tell them apart by this and by the serial number.
+    // All authorities have the same name, so clients tell them apart by the key identifier and the
+    // serial number.
     params.use_authority_key_identifier_extension = true;
     params.serial_number = None;
     Ok(params.signed_by(&key, &Issuer::new(issuer, issuer_key))?.der().clone())
 }
 
-/// DER as a section of a PEM file.
+/// Encodes DER bytes as one section of a PEM file.
 pub(super) fn pem_of(label: &str, der: &[u8]) -> String {
     let lines: Vec<String> =
         der.chunks(48).map(|line| data_encoding::BASE64.encode(line)).collect();
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
-/// A new certificate for this node, which clients may also call by these names and addresses.
+/// Issues a new certificate for this node. It is valid for the member name and for `hosts`, which
+/// are DNS names or IP addresses.
 pub(super) fn certify(
     secret: &ClusterSecret,
     id: SecretId,
@@ -124,7 +128,7 @@ pub(super) fn certify(
     let mut params = params(&member_host(id));
     let names = hosts.iter().filter_map(|host| match host.parse::<IpAddr>() {
         Ok(address) => Some(SanType::IpAddress(address)),
-        // A name that no certificate can have is not reached by TLS either.
+        // A name that is invalid in a certificate cannot be dialled over TLS, so it is left out.
         Err(_) => Some(SanType::DnsName(host.as_str().try_into().ok()?)),
     });
     params.subject_alt_names = vec![SanType::DnsName(member_host(id).try_into()?)];

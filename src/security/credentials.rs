@@ -1,4 +1,4 @@
-//! The credentials of a client, and its check of a node before it shows them.
+//! A client's credentials, and how the client authenticates a node before it sends them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::stream::Stream;
 use super::tls::{self, Connector, TlsConnectError};
 use super::token::{Buckets, Grant, Role, Token, TokenError};
 
-/// The right to use a cluster that has a secret.
+/// The credentials with which a client uses a cluster that has a secret.
 ///
 /// ```
 /// use ringdove::security::Credentials;
@@ -28,7 +28,7 @@ pub struct Credentials(Source);
 #[derive(Debug, Clone)]
 enum Source {
     Token(Token),
-    /// With the secret, any token can be made.
+    /// A holder of the secret can sign any token.
     Secrets(Secrets),
 }
 
@@ -38,7 +38,7 @@ impl From<Token> for Credentials {
     }
 }
 
-/// The secret gives every right.
+/// The secret grants the admin role for all buckets.
 impl From<Secrets> for Credentials {
     fn from(secrets: Secrets) -> Self {
         Credentials(Source::Secrets(secrets))
@@ -46,26 +46,26 @@ impl From<Secrets> for Credentials {
 }
 
 impl Credentials {
-    /// The right that a token gives.
+    /// Parses the text of a token.
     pub fn token(text: &str) -> Result<Self, TokenError> {
         Token::parse(text).map(|token| Credentials(Source::Token(token)))
     }
 
-    /// A token for each way to a node, the newest first.
+    /// The tokens to try: one for each secret, the newest first.
     fn tokens(&self) -> Vec<Token> {
         match &self.0 {
             Source::Token(token) => vec![token.clone()],
             Source::Secrets(secrets) => {
-                // It does not expire, because a connection keeps its token for as long as it is open.
-                // Only nodes that have proved to have the secret ever see it.
+                // The token has no expiry, because a connection keeps its token for as long as it
+                // is open. Only nodes that have proved that they have the secret ever see it.
                 let grant = Grant::new(Role::Admin, Buckets::all(), None);
                 secrets.all.iter().map(|secret| Token::new(secret, &grant)).collect()
             }
         }
     }
 
-    /// TLS for a socket of a driver that has just been connected, and the token that the node may be shown: nothing leaves
-    /// before the node has proved to have the secret.
+    /// Starts TLS for a newly connected non-blocking socket, and returns the token to present. TLS
+    /// sends no application data before the node has proved that it has the secret.
     #[cfg_attr(
         not(feature = "cli"),
         allow(dead_code, reason = "only the benchmark has sockets of its own")
@@ -76,8 +76,9 @@ impl Credentials {
         (Box::new(way.begin()), token)
     }
 
-    /// Of several secrets, keeps the newest that none of these nodes refuses. While the secret is
-    /// being changed, that may be an older one. It is for [`Credentials::begin`], which tries only one.
+    /// Narrows several secrets down to the newest one that none of `nodes` rejects. During a secret
+    /// rotation that may be an older one. [`Credentials::begin`] needs this, because it tries only
+    /// one secret.
     #[cfg(any(feature = "cli", test))]
     pub(crate) async fn accepted_by(self, nodes: &[SocketAddr], limit: Duration) -> Self {
         let tokens = self.tokens();
@@ -96,7 +97,8 @@ impl Credentials {
         self
     }
 
-    /// Connects to a node that proves to have the secret. Returns the token that it may be shown.
+    /// Connects to a node and verifies that it has the secret. Returns the connection and the token
+    /// to present on it.
     pub(crate) async fn connect(
         &self,
         addr: SocketAddr,
@@ -115,8 +117,8 @@ impl Credentials {
     }
 }
 
-/// The certificates of a cluster's authorities as PEM, one for each secret and the newest first.
-/// `curl --cacert` and the like need them.
+/// The CA certificates of a cluster as PEM, one for each secret, the newest first. Programs such as
+/// `curl --cacert` need them.
 pub fn authority_pem(secrets: &Secrets) -> String {
     let pem =
         |secret| pem_of("CERTIFICATE", &authority_certificate(secret).expect("a certificate"));

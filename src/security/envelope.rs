@@ -1,28 +1,33 @@
-//! The envelope around datagrams between members: encrypted, authenticated, and taken once.
+//! The envelope around datagrams between members: encryption, authentication and replay protection.
 //!
-//! | bytes | |
+//! | bytes | content |
 //! |---|---|
-//! | 4 + 1 + 3 | `RDOV`, version 3, the beginning of the secret's ID |
+//! | 4 + 1 + 3 | `RDOV`, version 3, the first bytes of the secret's ID |
 //! | 12 | random nonce |
-//! | … | sealed with AES-256-GCM-SIV: kind (1), the sender's life (8), its count (8), the receiver's life (8), the datagram |
+//! | … | ciphertext (AES-256-GCM-SIV) |
 //! | 16 | tag |
 //!
-//! A *life* is a random number of a process. A datagram counts if it names the life of the process that gets it, and if its
-//! count is new for the life that sent it. So one that was recorded counts neither a second time nor after a restart, without
-//! clocks or disks. A sender learns the life behind an address in this way:
+//! The plaintext is the kind (1 byte), the sender's run ID (8), the sender's counter (8), the
+//! receiver's run ID (8) and the datagram.
+//!
+//! A *run ID* is a random number that a process draws when it starts. A datagram is accepted if it
+//! names the run ID of the receiving process, and if its counter is new for the sender's run ID. So
+//! a recorded datagram cannot be replayed, even after a restart, and neither a clock nor a disk is
+//! needed. A sender learns the run ID behind an address in this way:
 //!
 //! ```text
-//! a ── datagram for an unknown life ──▶ b     it has no effect
-//! a ◀─ introduction: "I am L" ───────── b     repeats the count of that datagram
-//! a ── the same datagram, for L ──────▶ b     it counts
+//! a ── datagram for an unknown run ID ──▶ b     has no effect
+//! a ◀─ introduction: "I am R" ─────────── b     echoes the counter of that datagram
+//! a ── the same datagram, for R ────────▶ b     is accepted
 //! ```
 //!
 //! If `b` has restarted, the first datagram after that is lost, like any that the network drops.
 //!
-//! While there are two secrets, each datagram is sent under both; the copies have one count, so one of them is taken. That
-//! needs no knowledge of which secrets the other node has.
+//! During a secret rotation each datagram is sent once under every secret. The copies have the same
+//! counter, so only one is accepted. The sender need not know which secrets the receiver has.
 //!
-//! Invariant: no payload is returned twice, whatever arrives. One limit remains: the network can delay a datagram.
+//! Invariant: no payload is returned twice, whatever arrives. The network can still delay a
+//! datagram.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -38,9 +43,9 @@ const VERSION: u8 = 3;
 const HEAD_BYTES: usize = 8;
 const PAYLOAD: u8 = 0;
 const INTRODUCTION: u8 = 1;
-/// Counts that may arrive this much late.
+/// The number of counter values, up to the highest one seen, that may still arrive out of order.
 const REPLAY_WINDOW_SIZE: u64 = 128;
-/// Addresses that are remembered. One that is forgotten costs an introduction.
+/// The most peer addresses that are remembered. Forgetting one costs another introduction.
 const PEERS_MAX: usize = 4096;
 
 /// Seals and opens the datagrams of one process.
@@ -49,7 +54,7 @@ pub(crate) struct Envelope {
     plain: bool,
     run_id: u64,
     count: u64,
-    /// The counts of each life that was heard. Only members add one, by a restart.
+    /// The replay window of each sender's run ID. Only a member can add one, by restarting.
     replay_windows: HashMap<u64, ReplayWindow>,
     peers: HashMap<SocketAddr, Peer>,
 }
@@ -59,38 +64,39 @@ struct GossipKey {
     key: LessSafeKey,
 }
 
-/// The node behind an address.
+/// What is known about the node at an address.
 #[derive(Default)]
 struct Peer {
     run_id: Option<u64>,
-    /// The count of the last datagram for it.
+    /// The counter of the last datagram that was sent to the node.
     last: u64,
-    /// That datagram, if it named no life: so no process has taken it, and it will be sent again.
+    /// The last datagram, if it named no run ID. No process can have accepted it in that form, so
+    /// it is sent again after the introduction.
     unconfirmed: Option<Vec<u8>>,
 }
 
-/// The counts that came from one life.
+/// The counter values that have been received from one run ID.
 #[derive(Debug, Default, Clone, Copy)]
 struct ReplayWindow {
     highest: u64,
-    /// Bit `n` stands for the count `highest - n`.
+    /// Bit `n` stands for the counter value `highest - n`.
     seen: u128,
 }
 
-/// What came out of an envelope.
+/// The result of opening a packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Opened {
-    /// A datagram.
+    /// An accepted datagram.
     Datagram(Vec<u8>),
-    /// Nothing, but these will be sent.
+    /// No datagram. The caller must send these packets to this address.
     Send(SocketAddr, Vec<Vec<u8>>),
-    /// Nothing.
+    /// No datagram: the packet is invalid, a replay, or needs no answer.
     Nothing,
-    /// Nothing, because its sender has another secret, or none.
+    /// No datagram, because the sender has another secret or none.
     Foreign,
 }
 
-/// The sealed part of a datagram.
+/// The encrypted part of a packet, in the clear.
 struct Plaintext<'a> {
     kind: u8,
     run_id: u64,
@@ -100,7 +106,7 @@ struct Plaintext<'a> {
 }
 
 impl ReplayWindow {
-    /// Notes a count, and returns whether it is new.
+    /// Records a counter value, and returns whether it is new.
     fn check_and_record(&mut self, count: u64) -> bool {
         if count > self.highest {
             let ahead = count - self.highest;
@@ -108,6 +114,7 @@ impl ReplayWindow {
             self.highest = count;
         }
         let late = self.highest - count;
+        // A value below the window may have been seen before, so it is rejected.
         let bit = if late < REPLAY_WINDOW_SIZE { 1 << late } else { 0 };
         let is_new = bit != 0 && self.seen & bit == 0;
         self.seen |= bit;
@@ -156,7 +163,7 @@ impl GossipKey {
 }
 
 impl Envelope {
-    /// For a process that begins now.
+    /// The envelope of a process that is starting. It draws a new run ID.
     pub(crate) fn new(secrets: Option<&Secrets>) -> Self {
         let mut run_id = [0; 8];
         rand::fill(&mut run_id).expect("the system gives random bytes");
@@ -172,7 +179,7 @@ impl Envelope {
         envelope
     }
 
-    /// Uses other secrets from now on. Without any, datagrams travel as they are.
+    /// Uses these secrets from now on. Without any, datagrams travel unencrypted.
     pub(crate) fn set_secrets(&mut self, secrets: Option<&Secrets>) {
         let all = secrets.map_or(&[][..], |secrets| &secrets.all);
         self.keys = all.iter().map(GossipKey::new).collect();
@@ -193,6 +200,8 @@ impl Envelope {
         let run_id = peer.run_id;
         peer.unconfirmed = run_id.is_none().then(|| datagram.clone());
         let mut packets = self.packets(PAYLOAD, run_id.unwrap_or(0), &datagram);
+        // A node that has never introduced itself may have no secret yet, so it also gets a
+        // plaintext copy while those are allowed.
         packets.extend((self.plain && run_id.is_none()).then_some(datagram));
         packets
     }
@@ -221,6 +230,8 @@ impl Envelope {
         let Some(letter) = self.keys[at].open(head, nonce, &mut sealed) else {
             return Opened::Nothing;
         };
+        // The sender does not know this run ID, or the packet is a replay from before a restart.
+        // Only payloads are answered, so that two nodes cannot exchange introductions for ever.
         if letter.to != self.run_id {
             return if letter.kind == PAYLOAD {
                 self.introduce(at, from, &letter)
@@ -237,7 +248,8 @@ impl Envelope {
         }
     }
 
-    /// A datagram without an envelope counts only while that is allowed, and never from a node that can do better.
+    /// Accepts a datagram without an envelope only while plaintext is allowed, and never from a
+    /// node that is known to have a secret.
     fn open_plain(&self, from: SocketAddr, packet: &[u8]) -> Opened {
         let knows_better = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
         if self.plain && !knows_better {
@@ -249,13 +261,14 @@ impl Envelope {
         }
     }
 
-    /// A packet under no secret that is known here. A node that has a known one, too, sends each datagram under all of its own.
+    /// Classifies a packet under an unknown secret. From a known peer it is no sign of a wrong
+    /// secret, because a node sends each datagram under all of its secrets.
     fn foreign(&self, from: SocketAddr) -> Opened {
         let is_known = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
         if is_known { Opened::Nothing } else { Opened::Foreign }
     }
 
-    /// Tells the sender of a datagram which life this is.
+    /// Tells the sender of a datagram this process's run ID.
     fn introduce(&mut self, key: usize, from: SocketAddr, about: &Plaintext<'_>) -> Opened {
         self.count += 1;
         let body = about.count.to_be_bytes();
@@ -264,9 +277,10 @@ impl Envelope {
         Opened::Send(from, vec![self.keys[key].seal(&letter)])
     }
 
-    /// Another node answered the datagram with this count by an introduction.
+    /// Handles an introduction, which answers this process's datagram with the counter `count`.
     fn on_introduction(&mut self, run_id: u64, count: &[u8]) -> Opened {
         let Ok(count) = count.try_into().map(u64::from_be_bytes) else { return Opened::Nothing };
+        // The source address of a packet is not authenticated, but the echoed counter is.
         let Some((&to, peer)) = self.peers.iter_mut().find(|(_, peer)| peer.last == count) else {
             return Opened::Nothing;
         };

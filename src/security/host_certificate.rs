@@ -1,7 +1,7 @@
 //! The certificate that an operator gives a node, for callers that do not trust the cluster's own
 //! authority.
 //!
-//! Invariant: a refusal names the file that is wrong, and its real cause. Not here: file formats
+//! Invariant: an error names the file that is wrong, and the real cause. Not here: file formats
 //! (`pem`), and which callers see the certificate (`tls`).
 
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ pub(crate) struct Validity {
 pub(crate) struct CertificateTime {
     /// Seconds since 1970.
     pub(crate) seconds: i64,
-    /// The date and time for people.
+    /// The date and time as shown in messages.
     pub(crate) text: String,
 }
 
@@ -94,14 +94,15 @@ impl HostCertificate {
     }
 }
 
-/// A key fits only one public key, so the chain tells two of them apart.
+/// Compares only the chains: a private key matches just one public key, so equal chains have equal
+/// keys.
 impl PartialEq for HostCertificate {
     fn eq(&self, other: &Self) -> bool {
         self.certified.cert == other.certified.cert
     }
 }
 
-/// The certificates in a file: one at least.
+/// The certificates in a file. A file without any is an error.
 fn certificates_in(
     path: &Path,
     bytes: &[u8],
@@ -178,7 +179,7 @@ fn wrong_file(path: &Path, sections: &[Section], wanted: Kind) -> FileProblem {
     FileProblem::new(format!("{} has {holds}", path.display()), remedy)
 }
 
-/// A name for the converted copy of a file. The advised command must not overwrite anything.
+/// An unused file name for a converted copy, so that the advised command overwrites nothing.
 fn unused_name(path: &Path, is_key: bool) -> PathBuf {
     let (mut name, suffix) = (path.as_os_str().to_owned(), if is_key { ".key" } else { ".pem" });
     name.push(suffix);
@@ -224,7 +225,7 @@ mod tests {
     use super::super::authority::pem_of;
     use super::*;
 
-    /// A certificate from 2020 until the beginning of this year, and its key, as DER.
+    /// A certificate that is valid from 2020 until the start of `year`, and its key, as DER.
     fn certificate(year: i32) -> (Vec<u8>, Vec<u8>) {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(["db.example".to_owned()]).expect("a name");

@@ -1,4 +1,5 @@
-//! Security on networks of others: one secret makes a cluster safe, and tokens say what each client may do.
+//! Security on untrusted networks: one shared secret protects a cluster, and tokens define what
+//! each client may do.
 //!
 //! ```text
 //! secret ─┬─ authority ── certificates ── TLS between members, and to clients
@@ -6,10 +7,11 @@
 //!         └─ a key for tokens ── what a client may do
 //! ```
 //!
-//! Members trust each other. All cryptography is done by `aws-lc-rs` and `rustls`; own code only derives keys, lays bytes out,
-//! and keeps repeated datagrams out.
+//! Members trust each other. All cryptography is done by `aws-lc-rs` and `rustls`. This module only
+//! derives keys, defines byte layouts, and rejects replayed datagrams.
 //!
-//! Invariant: no text that this part makes has a secret or a token in it, but for the ones that return it.
+//! Invariant: no text that this module produces contains a secret or a token, except from the
+//! functions whose purpose is to return one.
 
 mod authority;
 mod credentials;

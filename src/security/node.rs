@@ -1,6 +1,7 @@
-//! How a node protects itself: the secrets in force, and everything that is made from them.
+//! A node's active secrets, and the certificates, TLS settings and token keys derived from them.
 //!
-//! It is made anew when the file of secrets changes, and replaced as a whole. Connections keep what they were opened with.
+//! [`NodeSecurity`] is rebuilt and replaced as a whole when the secret file changes. Open
+//! connections keep the settings that they were opened with.
 //!
 //! Not here: reading the file (`secret_file`), and which request needs which role (`server`).
 
@@ -20,13 +21,14 @@ use crate::rt::{self, TcpStream};
 
 /// The secrets of a node, ready for use.
 pub(crate) struct NodeSecurity {
-    /// Under which it is reached, the newest first.
+    /// The IDs of the secrets that the node accepts, the newest first.
     ids: Vec<SecretId>,
     connectors: Vec<Connector>,
     signers: Vec<Signer>,
     acceptor: Acceptor,
     secrets: Secrets,
-    /// Nodes that have spoken TLS: they are never again dialled without it.
+    /// The nodes that were reached over TLS. To prevent a downgrade, they are never again dialled
+    /// without it.
     reached: Mutex<BTreeSet<SocketAddr>>,
 }
 
@@ -40,7 +42,8 @@ impl std::fmt::Debug for NodeSecurity {
 }
 
 impl NodeSecurity {
-    /// Makes everything that follows from the secrets. Clients may also call the node by these names and addresses.
+    /// Derives everything from the secrets. The node's certificates are also valid for `hosts`,
+    /// which are DNS names or IP addresses.
     pub(crate) fn new(
         secrets: &Secrets,
         hosts: &[String],
@@ -58,7 +61,7 @@ impl NodeSecurity {
         })
     }
 
-    /// Remembers which nodes have spoken TLS with the secrets before.
+    /// Takes over the set of nodes that were reached over TLS under the previous secrets.
     pub(crate) fn inherit_tls_peers(&self, earlier: &NodeSecurity) {
         self.reached().extend(earlier.reached().iter().copied());
     }
@@ -73,18 +76,19 @@ impl NodeSecurity {
         self.secrets.plain
     }
 
-    /// The secrets themselves.
+    /// The active secrets.
     pub(crate) fn secrets(&self) -> &Secrets {
         &self.secrets
     }
 
-    /// Whether a connection that was let in before would be let in now: this is what its ends had proved.
+    /// Whether an open connection would still be accepted. `secrets` are those under which it was
+    /// authenticated, by TLS and by token.
     pub(crate) fn still_accepts(&self, is_under_tls: bool, secrets: [Option<SecretId>; 2]) -> bool {
         let known = |secret: SecretId| self.ids.contains(&secret);
         if is_under_tls { secrets.into_iter().flatten().all(known) } else { self.secrets.plain }
     }
 
-    /// Shakes hands with a caller that speaks TLS.
+    /// Performs the server side of a TLS handshake.
     pub(crate) async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
         self.acceptor.accept(socket).await
     }
@@ -96,6 +100,7 @@ impl NodeSecurity {
                 self.reached().insert(addr);
                 Ok(stream)
             }
+            // While a cluster turns its secret on, some members do not speak TLS yet.
             Err(TlsConnectError::Plain)
                 if self.secrets.plain && !self.reached().contains(&addr) =>
             {
@@ -106,7 +111,7 @@ impl NodeSecurity {
         }
     }
 
-    /// Whether a node there takes connections, and has none of these secrets.
+    /// Whether the node at `addr` accepts connections but shares no secret with this one.
     pub(crate) async fn is_locked_out(&self, addr: SocketAddr, limit: Duration) -> bool {
         match tls::connect(&self.connectors, addr, limit).await {
             Err(TlsConnectError::Foreign) => true,
@@ -119,7 +124,7 @@ impl NodeSecurity {
         self.reached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The rights that a token gives now.
+    /// Verifies a token's signature and expiry, and returns the rights that it grants.
     pub(crate) fn check(&self, token: &Token, now_ms: u64) -> Result<Grant, TokenError> {
         let mut why = TokenError::Foreign;
         for signer in &self.signers {
@@ -133,8 +138,10 @@ impl NodeSecurity {
     }
 }
 
-/// Whether a node there takes connections and has a secret, for a node that has none: no node has this one.
+/// Whether the node at `addr` accepts connections and has a secret. A node without a secret uses
+/// this probe.
 pub(crate) async fn has_secret(addr: SocketAddr, limit: Duration) -> bool {
+    // No node has this random secret, so any node that speaks TLS rejects it.
     let Ok(way) = Connector::of_client(ClusterSecret::random().authority()) else { return false };
     matches!(tls::connect(&[way], addr, limit).await, Err(TlsConnectError::Foreign))
 }

@@ -1,7 +1,7 @@
 //! The certificates and keys in a file, whether it is PEM or binary DER.
 //!
-//! The reader of rustls skips sections that it does not know, so it cannot say what a wrong file
-//! holds instead. Not here: whether a certificate and a key fit together (`host_certificate`).
+//! The PEM reader of rustls skips sections that it does not know, so it cannot say what a wrong
+//! file holds instead. Not here: whether a certificate and a key match (`host_certificate`).
 
 use std::path::Path;
 
@@ -30,9 +30,9 @@ pub(super) enum Kind {
 /// One section of a PEM file, or a whole DER file.
 pub(super) struct Section {
     pub(super) kind: Kind,
-    /// Empty unless it is a certificate or a private key.
+    /// The DER bytes. Empty unless the section is a certificate or a private key.
     pub(super) der: Zeroizing<Vec<u8>>,
-    /// Whether the file is DER. OpenSSL must be told so.
+    /// Whether the file is binary DER, in which case an advised `openssl` command needs `-inform`.
     pub(super) is_binary: bool,
 }
 
@@ -51,7 +51,7 @@ pub(super) fn sections(path: &Path, bytes: &[u8]) -> Result<Vec<Section>, FilePr
     })
 }
 
-/// The section at the front of a text, which begins with the label.
+/// Parses the section at the start of `text`, which begins with the section's label.
 fn section(text: &str) -> Result<Section, &'static str> {
     let is_label = |label: &str| {
         label.len() <= 40
@@ -80,7 +80,7 @@ fn section(text: &str) -> Result<Section, &'static str> {
     Ok(Section { kind, der, is_binary: false })
 }
 
-/// What binary DER holds, told by the tags of the elements in its outer sequence.
+/// Recognises the content of binary DER by the tags of the elements in its outer sequence.
 fn kind_of_der(bytes: &[u8]) -> Option<Kind> {
     // Some programs write PKCS #12 as BER, which includes DER.
     let tags = yasna::parse_ber(bytes, |reader| {

@@ -1,4 +1,5 @@
-//! Which users may read a file with a secret, and what helps when too many can, or this process cannot.
+//! Which users may read a file with a secret, and the remedy when too many can or this process
+//! cannot.
 //!
 //! | readable by | accepted |
 //! |---|---|
@@ -25,7 +26,7 @@ const OTHERS_READ: u32 = 0o004;
 /// The permission of the group, or of all other users, to write.
 const SHARED_WRITE: u32 = 0o022;
 
-/// Where a file lies, as far as that decides who can change its permissions.
+/// The kind of file system that a file is on, which decides how its permissions can be changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mount {
     /// `chmod` works here.
@@ -52,7 +53,7 @@ pub(super) struct Permissions {
 }
 
 impl Permissions {
-    /// The permissions of an open file, whatever its name stands for by now.
+    /// The permissions of an open file, even if its path has been replaced since it was opened.
     pub(super) fn of_open(path: &Path, file: &File) -> std::io::Result<Self> {
         let permissions = Permissions::new(path, &file.metadata()?);
         Ok(Permissions { is_acl_for_user: has_acl_for(file, permissions.user), ..permissions })
@@ -80,7 +81,7 @@ impl Permissions {
         } else {
             0
         };
-        // On a read-only file system, nobody can use a permission to write.
+        // On a read-only file system, a write permission has no effect.
         let writers = if self.mount == Mount::Writable { SHARED_WRITE } else { 0 };
         self.mode & (GROUP_READ | OTHERS_READ | writers) & !readers == 0
     }
@@ -94,7 +95,7 @@ impl Permissions {
         }
     }
 
-    /// What makes the file private and readable for this process.
+    /// Advice on how to make the file private and readable for this process.
     fn remedy(&self, path: &Path) -> String {
         let Permissions { owner, group, user, user_group, .. } = *self;
         let file = shell::path(path);
@@ -136,12 +137,13 @@ impl Permissions {
     }
 }
 
-/// The path for an advised command. `doctor` shows a node's advice in another working directory.
+/// The path to use in an advised command. It is absolute, because `doctor` shows a node's advice in
+/// another working directory.
 fn absolute_path(path: &Path) -> std::path::PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// What other users can do with a file that is not private, and what helps.
+/// What other users can do with a file that is not private, and the remedy.
 pub(super) fn explain_exposed(path: &Path) -> (&'static str, String) {
     match path.metadata().map(|metadata| Permissions::new(path, &metadata)) {
         Ok(permissions) => (permissions.exposure(), permissions.remedy(&absolute_path(path))),
@@ -149,7 +151,7 @@ pub(super) fn explain_exposed(path: &Path) -> (&'static str, String) {
     }
 }
 
-/// Why this process has no permission to open a file, and what helps.
+/// Why this process has no permission to open a file, and the remedy.
 pub(super) fn explain_denied(path: &Path) -> (String, String) {
     let user = geteuid().as_raw();
     if let Ok(metadata) = path.metadata() {
@@ -203,7 +205,7 @@ fn is_in_memory(_: &Path) -> bool {
     false
 }
 
-/// Whether a file has an ACL that gives nothing to any group, nor to any user but this one.
+/// Whether a file has an ACL that grants nothing to any group, nor to any named user but `user`.
 #[cfg(target_os = "linux")]
 fn has_acl_for(file: &File, user: u32) -> bool {
     const VERSION: [u8; 4] = 2_u32.to_le_bytes();

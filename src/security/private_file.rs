@@ -1,6 +1,6 @@
 //! Reading the files that hold secrets, tokens, keys and certificates.
 //!
-//! Invariant: an error names the file, the real cause and what helps, and never repeats the
+//! Invariant: an error names the file, the real cause and the remedy, and never quotes the file's
 //! content. Not here: which permissions are accepted (`permissions`), and encodings (`text`).
 
 use std::fmt;
@@ -20,16 +20,16 @@ const BYTES_MAX: u64 = 256 * 1024;
 /// Why a file with a secret, a token or a key cannot be used.
 #[derive(Debug)]
 pub enum PrivateFileError {
-    /// It cannot be read.
+    /// The file cannot be read.
     Io {
         /// The file.
         path: PathBuf,
         /// The reason.
         why: io::Error,
     },
-    /// Others may read or change it.
+    /// Other users may read or change the file.
     Open(PathBuf),
-    /// It is longer than any such file.
+    /// The file is too large to hold a secret, token, key or certificate.
     TooLong(PathBuf),
     /// A line is invalid.
     Line {
@@ -40,7 +40,7 @@ pub enum PrivateFileError {
         /// The reason.
         why: String,
     },
-    /// It has no secret.
+    /// The file contains no secret.
     Empty(PathBuf),
 }
 
@@ -49,7 +49,7 @@ pub enum PrivateFileError {
 pub(crate) struct FileProblem {
     /// What is wrong, with the name of the file.
     pub(crate) fact: String,
-    /// What helps. It is empty if the fact says so already. A command stands on a second line.
+    /// The remedy. It is empty if `fact` already implies it. A command goes on a second line.
     pub(crate) remedy: String,
 }
 
@@ -58,7 +58,7 @@ impl FileProblem {
         FileProblem { fact: fact.into(), remedy: remedy.into() }
     }
 
-    /// What helps, as a full sentence.
+    /// The remedy as a full sentence.
     pub(crate) fn remedy_sentence(&self) -> String {
         let mut sentence = match self.remedy.split_once('\n') {
             Some((words, command)) => format!("{words} `{command}`."),
@@ -80,8 +80,8 @@ impl fmt::Display for FileProblem {
 }
 
 impl PrivateFileError {
-    /// The error in words. It looks at the file again, because the remedy depends on its owner and
-    /// its file system.
+    /// Describes the error. This examines the file again, because the remedy depends on the file's
+    /// owner and its file system.
     fn explain(&self) -> FileProblem {
         match self {
             PrivateFileError::Io { path, why } => {
@@ -125,7 +125,7 @@ impl From<PrivateFileError> for FileProblem {
     }
 }
 
-/// The cause of an I/O error, and what helps.
+/// The cause of an I/O error, and the remedy.
 fn explain_unreadable(path: &Path, error: &io::Error) -> (String, String) {
     if let Some(not_text) = NotText::of(error) {
         let advice = not_text.advice(Some(path));
@@ -167,17 +167,17 @@ fn name_a_file_in(directory: &Path) -> String {
     }
 }
 
-/// Reads a short text file that other users cannot read. All its lines end in LF.
+/// Reads a short text file, and refuses it if other users can read it. Line ends become LF.
 pub fn read_private(path: &Path) -> Result<Zeroizing<String>, PrivateFileError> {
     decode(path, &read_private_bytes(path)?)
 }
 
-/// The text in the bytes of a file, however it was saved.
+/// Decodes the bytes of a text file, in any supported encoding.
 pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, PrivateFileError> {
     text::decode(bytes).map(Zeroizing::new).map_err(|why| io_error(path)(why.into()))
 }
 
-/// Reads a short file that other users cannot read.
+/// Reads a short file, and refuses it if other users can read it.
 pub(super) fn read_private_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, PrivateFileError> {
     let file = File::open(path).map_err(io_error(path))?;
     if is_exposed(path, &file).map_err(io_error(path))? {
@@ -192,7 +192,8 @@ pub(super) fn read_public_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Priva
 }
 
 fn read_short(path: &Path, file: File) -> Result<Zeroizing<Vec<u8>>, PrivateFileError> {
-    // A buffer that grew would leave copies behind. A pipe tells no length.
+    // The buffer is allocated once, because growing it would leave copies of the secret in freed
+    // memory. A pipe has no length, so it gets the largest buffer.
     let metadata = file.metadata().map_err(io_error(path))?;
     let expected = if metadata.is_file() { metadata.len().min(BYTES_MAX) } else { BYTES_MAX };
     let mut bytes = Zeroizing::new(Vec::with_capacity(expected as usize + 1));

@@ -1,9 +1,11 @@
-//! The secret of a cluster, and the keys that are made from it.
+//! The secret of a cluster, and the keys that are derived from it.
 //!
-//! The 32 random bytes make a member, so they are written nowhere but in their file, and `Debug` shows only the
-//! [`SecretId`]. HKDF-SHA256 makes a key for each purpose, so no two purposes share one.
+//! Any process that has the 32 random bytes can act as a member. So they are written only to the
+//! secret file, and `Debug` shows only the [`SecretId`]. HKDF-SHA256 derives a separate key for
+//! each purpose.
 //!
-//! Invariant: a text with a wrong character is no secret; a checksum sees to that. Not here: the file (`secret_file`).
+//! Invariant: a mistyped secret is rejected, because its text includes a checksum. Not here: the
+//! file (`secret_file`).
 
 use std::fmt;
 
@@ -14,28 +16,30 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use thiserror::Error;
 use zeroize::{Zeroize, Zeroizing};
 
-/// How the text of a secret begins, so that leaked ones can be found.
+/// The prefix of a secret's text, which lets scanners find leaked secrets.
 pub const SECRET_PREFIX: &str = "rds1_";
 const BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
-/// Separates these keys from those that another program might make of the same bytes.
+/// The HKDF salt. It separates these keys from any that another program derives from the same
+/// bytes.
 const SALT: &[u8] = b"ringdove 1";
 
 /// The secret of a cluster.
 #[derive(Clone)]
 pub struct ClusterSecret(Zeroizing<[u8; BYTES]>);
 
-/// Names a secret, and may be shown anywhere: the first bytes of the SHA-256 of its authority's public key.
+/// The public identifier of a secret: the first bytes of the SHA-256 of its authority's public key.
+/// It is safe to show.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SecretId(pub [u8; 8]);
 
-/// Why a text is no secret. It never repeats the text.
+/// Why a text is not a valid secret. The error never quotes the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SecretError {
-    /// It begins otherwise.
+    /// The text does not begin with [`SECRET_PREFIX`].
     #[error("a secret begins with {SECRET_PREFIX}; `ringdove secret new` makes one")]
     Prefix,
-    /// Characters are missing, or others than they were.
+    /// The text is truncated or mistyped.
     #[error("the secret is cut or mistyped; copy the whole line again")]
     Altered,
 }
@@ -61,7 +65,7 @@ impl Purpose {
     }
 }
 
-/// Every key has 32 bytes.
+/// The output length for HKDF: every key has 32 bytes.
 struct KeyBytes;
 
 impl KeyType for KeyBytes {
@@ -71,14 +75,14 @@ impl KeyType for KeyBytes {
 }
 
 impl ClusterSecret {
-    /// A new one.
+    /// Generates a new secret.
     pub fn random() -> Self {
         let mut bytes = Zeroizing::new([0; BYTES]);
         rand::fill(&mut *bytes).expect("the system gives random bytes");
         ClusterSecret(bytes)
     }
 
-    /// The secret in a line of text.
+    /// Parses a secret from a line of text.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         let text = text.trim().strip_prefix(SECRET_PREFIX).ok_or(SecretError::Prefix)?;
         let decoded = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| SecretError::Altered)?;
@@ -88,7 +92,7 @@ impl ClusterSecret {
         if sum == secret.checksum() { Ok(secret) } else { Err(SecretError::Altered) }
     }
 
-    /// Its text, which [`ClusterSecret::parse`] reads.
+    /// The secret as text, which [`ClusterSecret::parse`] reads.
     pub fn to_text(&self) -> Zeroizing<String> {
         let mut bytes = Zeroizing::new(self.0.to_vec());
         bytes.extend_from_slice(&self.checksum());
@@ -109,12 +113,12 @@ impl ClusterSecret {
         Ed25519KeyPair::from_seed_unchecked(&*seed).expect("any 32 bytes are a seed")
     }
 
-    /// The public part of that key.
+    /// The public key of the authority that signs the members' certificates.
     pub(super) fn authority(&self) -> [u8; 32] {
         self.authority_key().public_key().as_ref().try_into().expect("an Ed25519 key has 32 bytes")
     }
 
-    /// The key for a purpose.
+    /// Derives the key for a purpose.
     pub(super) fn key(&self, purpose: Purpose) -> Zeroizing<[u8; BYTES]> {
         let mut key = Zeroizing::new([0; BYTES]);
         let pseudorandom = Salt::new(HKDF_SHA256, SALT).extract(&*self.0);
@@ -131,7 +135,7 @@ impl SecretId {
         SecretId::of_key(&secret.authority())
     }
 
-    /// The same as a number, which is never 0.
+    /// The ID as a number, which is never 0.
     pub(crate) fn number(self) -> u64 {
         u64::from_be_bytes(self.0).max(1)
     }
@@ -188,7 +192,7 @@ mod tests {
         let secret = ClusterSecret(Zeroizing::new([7; BYTES]));
         let keys = [Purpose::Certificates, Purpose::Gossip, Purpose::Tokens];
         let keys = keys.map(|purpose| HEXLOWER.encode(&secret.key(purpose)[..8]));
-        // Other keys would cut running clusters and clients off.
+        // A change of these keys would lock running clusters and their clients out.
         assert_eq!(keys, ["25b99fa96eba58f9", "4d9512f1987dc98f", "ce6ceb60f1cdb7dc"]);
     }
 }

@@ -1,10 +1,11 @@
 //! The file with a cluster's secrets, one per line and the newest first, and the file with a token.
 //!
-//! Two lines let a cluster change its secret without an outage: nodes accept both. The word `plain` as the last line
-//! means that connections and datagrams without a secret are accepted, too, while a cluster begins to use one.
+//! With two lines a cluster can rotate its secret without an outage, because nodes accept both. The
+//! word `plain` as the last line also allows connections and datagrams without a secret, for the
+//! time in which a running cluster turns its secret on.
 //!
-//! Invariant: no error repeats a line. Not here: permissions and encodings (`private_file`), and reading the file again
-//! when it changes (`server`).
+//! Invariant: no error quotes a line. Not here: permissions and encodings (`private_file`), and
+//! reloading the file when it changes (`server`).
 
 use std::path::Path;
 
@@ -16,15 +17,15 @@ use super::token::TOKEN_PREFIX;
 #[cfg(any(feature = "cli", feature = "fuzzing", test))]
 use super::token::Token;
 
-/// The last line of a file while nodes without a secret are still let in.
+/// The last line of a file that also allows nodes and clients without a secret.
 const PLAIN: &str = "plain";
-/// The most secrets in a file: each costs every datagram once more.
+/// The most secrets in a file. Every datagram is sent once under each of them.
 pub(super) const SECRETS_MAX: usize = 4;
 
-/// The secrets that are in force.
+/// The active secrets of a cluster.
 #[derive(Debug, Clone)]
 pub struct Secrets {
-    /// The newest first. There is one at least.
+    /// The secrets, the newest first. Never empty.
     pub(super) all: Vec<ClusterSecret>,
     /// Whether nodes and clients without a secret are accepted, too.
     pub(super) plain: bool,
@@ -37,12 +38,12 @@ impl From<ClusterSecret> for Secrets {
 }
 
 impl Secrets {
-    /// Reads a file that other users cannot read.
+    /// Reads a secret file, and refuses it if other users can read it.
     pub fn read(path: &Path) -> Result<Self, PrivateFileError> {
         Secrets::parse(path, &read_private(path)?)
     }
 
-    /// The newest one, under which tokens are made.
+    /// The newest secret, which signs new tokens.
     pub fn newest(&self) -> &ClusterSecret {
         &self.all[0]
     }
@@ -71,7 +72,7 @@ impl Secrets {
             }
             let secret = ClusterSecret::parse(line)
                 .map_err(|why| wrong(mistake(line, SECRET_PREFIX).unwrap_or(why.to_string())))?;
-            // A repeated line would look like a change of the secret that never ends.
+            // A repeated line would look like a secret rotation that never ends.
             if secrets.all.iter().any(|known| SecretId::of(known) == SecretId::of(&secret)) {
                 continue;
             }
@@ -88,7 +89,8 @@ impl Secrets {
     }
 }
 
-/// The only token in the text of a file or variable, or why there is none and what helps.
+/// Parses the single token in the text of a file or variable. The error gives the cause and the
+/// remedy.
 #[cfg(any(feature = "cli", feature = "fuzzing", test))]
 pub(crate) fn token_in(text: &str) -> Result<Token, String> {
     let mut lines = content_lines(text).map(|(_, line)| line);
@@ -109,14 +111,15 @@ pub(crate) fn token_in(text: &str) -> Result<Token, String> {
 
 /// The lines that are neither empty nor comments, with their numbers.
 fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    // Joined files have a byte order mark at each joint, copying from a web page may add zero-width
-    // spaces, and `copy` on Windows appends Ctrl-Z.
+    // Concatenated files have a byte order mark at each joint, copying from a web page may add
+    // zero-width spaces, and `copy` on Windows appends Ctrl-Z.
     let invisible = |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}' | '\u{1a}');
     let lines = (1..).zip(text.lines().map(move |line| line.trim_matches(invisible)));
     lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// What a line holds instead of a secret or token with this prefix, if that can be told.
+/// Describes what a line holds instead of a secret or token with this prefix, if it is a
+/// recognisable mistake.
 fn mistake(line: &str, prefix: &str) -> Option<String> {
     let wanted = if prefix == SECRET_PREFIX { "secret" } else { "token" };
     // Three bytes are four characters of base64, whatever follows them.

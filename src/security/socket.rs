@@ -1,9 +1,10 @@
-//! TLS on a socket of a driver, which waits in a poll of its own.
+//! TLS on the non-blocking socket of a driver, which has its own poll loop.
 //!
-//! Records are read from the socket many at a time, and whatever waits to be written shares as few as it fits into.
+//! Many TLS records are read from the socket at a time, and pending output is packed into as few
+//! records as possible.
 //!
-//! Invariant: bytes that the socket will not announce again are never left behind: either they are returned, or
-//! [`Received::more`] says so. Not here: handshakes (`tls`).
+//! Invariant: the poll is edge-triggered, so bytes that it will not announce again are never left
+//! behind. Either they are returned, or [`Received::more`] is set. Not here: handshakes (`tls`).
 
 use std::cell::RefCell;
 use std::fmt;
@@ -15,11 +16,12 @@ use rustls::Connection;
 const READ_CHUNK_BYTES: usize = 64 * 1024;
 
 thread_local! {
-    /// Where records lie until they are decrypted. One for each driver, because there are many connections.
+    /// Holds records until they are decrypted. There is one buffer per driver thread, because one
+    /// per connection would take too much memory.
     static CIPHERTEXT_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_CHUNK_BYTES]);
 }
 
-/// The TLS of one connection.
+/// The TLS state of one connection.
 pub(crate) struct Tls(Connection);
 
 /// Reads from a non-blocking socket, through its TLS if it has any.
@@ -34,7 +36,8 @@ pub(crate) fn receive(
     }
 }
 
-/// Writes to a non-blocking socket in the same way. Returns how many bytes were taken, which is none only if there were none.
+/// Writes to a non-blocking socket, through its TLS if it has any. Returns the number of bytes
+/// accepted, which is 0 only if `bytes` is empty.
 pub(crate) fn send(
     socket: &mut impl Write,
     tls: &mut Option<Box<Tls>>,
@@ -47,12 +50,12 @@ pub(crate) fn send(
     if taken == 0 && !bytes.is_empty() { Err(ErrorKind::WriteZero.into()) } else { Ok(taken) }
 }
 
-/// The result of a read that brought something.
+/// The result of a successful read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Received {
-    /// So many bytes. None: the other end has closed.
+    /// The number of bytes read. 0 means that the other end has closed the connection.
     pub(crate) len: usize,
-    /// Whether another read may bring more, although the socket reports nothing new.
+    /// Whether another read may return more, although the poll will report no new event.
     pub(crate) more: bool,
 }
 
@@ -67,7 +70,7 @@ impl Tls {
         Tls(connection)
     }
 
-    /// Reads from a non-blocking socket. `WouldBlock` means that nothing is there.
+    /// Reads from a non-blocking socket. `WouldBlock` means that no data is available.
     pub(crate) fn read(
         &mut self,
         socket: &mut (impl Read + Write),
@@ -84,7 +87,8 @@ impl Tls {
     ) -> io::Result<Received> {
         let (mut len, mut ended) = self.decrypted(into)?;
         while len < into.len() && !ended {
-            // No more than `into` can take: rustls keeps the rest of one record, and nothing beyond.
+            // Read no more than fits into `into`, so that rustls buffers at most the rest of one
+            // record.
             let room = (into.len() - len).min(sealed.len());
             let read = match socket.read(&mut sealed[..room]) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
@@ -97,13 +101,14 @@ impl Tls {
             }
             let mut records = &sealed[..read];
             while !records.is_empty() && !ended {
-                // It reads nothing any more once the other end has said goodbye.
+                // rustls consumes no more bytes once it has received `close_notify`.
                 ended = self.0.read_tls(&mut records)? == 0;
                 self.process(socket)?;
                 let (more, closed) = self.decrypted(&mut into[len..])?;
                 len += more;
                 ended |= closed;
             }
+            // A short read means that the socket is drained, so another system call is not needed.
             if read < room && len > 0 {
                 break;
             }
@@ -113,14 +118,15 @@ impl Tls {
 
     fn process(&mut self, socket: &mut impl Write) -> io::Result<()> {
         let processed = self.0.process_new_packets();
-        // What TLS itself has to say, such as why it ends. If there is no room, it leaves with the next write.
+        // Send what TLS itself has queued, such as an alert. If the socket is full, it leaves with
+        // the next write.
         match self.flush(socket) {
             Err(error) if error.kind() != ErrorKind::WouldBlock && processed.is_ok() => Err(error),
             _ => processed.map(drop).map_err(|error| io::Error::new(ErrorKind::InvalidData, error)),
         }
     }
 
-    /// Takes what is decrypted. Also returns whether nothing will follow.
+    /// Copies decrypted bytes into `into`. Returns their number, and whether the stream has ended.
     fn decrypted(&mut self, into: &mut [u8]) -> io::Result<(usize, bool)> {
         let mut len = 0;
         while len < into.len() {
@@ -134,8 +140,9 @@ impl Tls {
         Ok((len, false))
     }
 
-    /// Writes to a non-blocking socket. Returns how many bytes it has taken: they leave with this call or the next ones.
-    /// `WouldBlock` means that it took none, because earlier ones still wait.
+    /// Writes to a non-blocking socket. Returns the number of bytes accepted, which leave with this
+    /// call or later ones. `WouldBlock` means that none were accepted, because earlier bytes are
+    /// still waiting.
     pub(crate) fn write(&mut self, socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
         let taken = self.0.writer().write(bytes)?;
@@ -156,15 +163,16 @@ impl Tls {
         Ok(())
     }
 
-    /// Whether bytes that it has taken still wait for the socket.
+    /// Whether accepted bytes are still waiting to be written to the socket.
     pub(crate) fn is_writing(&self) -> bool {
         self.0.wants_write()
     }
 
-    /// Tells the other end that nothing follows, so that it can tell this from a cut connection.
+    /// Sends `close_notify`, so that the other end can tell an orderly close from a broken
+    /// connection.
     pub(crate) fn send_close_notify(&mut self, socket: &mut impl Write) {
         self.0.send_close_notify();
-        // If there is no room, the end comes without it.
+        // If the socket is full, the connection closes without the alert.
         let _ = self.flush(socket);
     }
 }

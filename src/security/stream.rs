@@ -1,6 +1,7 @@
-//! A connection, under TLS or not, for everything that waits; and what a driver needs to go on with it.
+//! An asynchronous connection, with or without TLS, and its handover to a driver.
 //!
-//! Invariant: no byte is lost on the way from a [`Stream`] to a driver: those that were read ahead go with it.
+//! Invariant: no byte is lost when a [`Stream`] is handed to a driver, because the bytes that were
+//! read ahead go with it.
 
 use std::io;
 use std::pin::Pin;
@@ -13,13 +14,13 @@ use super::secret::SecretId;
 use super::socket::Tls;
 use crate::rt::{self, TcpStream};
 
-/// A connection.
+/// An asynchronous TCP connection, with or without TLS.
 #[derive(Debug)]
 pub(crate) struct Stream {
     transport: Transport,
-    /// The secret that its ends have proved to each other, if the caller named one.
+    /// The secret under which the TLS handshake was made, if the caller named one.
     secret: Option<SecretId>,
-    /// Bytes that were read and nobody has taken yet.
+    /// Bytes that were read from the socket and are not consumed yet.
     read_ahead: Vec<u8>,
 }
 
@@ -29,16 +30,16 @@ enum Transport {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// A connection that was taken from the runtime.
+/// A connection that was taken out of the async runtime, for a driver.
 #[derive(Debug)]
 pub(crate) struct DetachedStream {
     /// The socket, non-blocking.
     pub(crate) socket: std::net::TcpStream,
-    /// Its TLS, if it has any.
+    /// The TLS state, if the connection uses TLS.
     pub(crate) tls: Option<Box<Tls>>,
-    /// The secret that its ends have proved to each other, if the caller named one.
+    /// The secret under which the TLS handshake was made, if the caller named one.
     pub(crate) secret: Option<SecretId>,
-    /// Bytes that came already.
+    /// Bytes that were read from the socket and are not consumed yet.
     pub(crate) read_ahead: Vec<u8>,
 }
 
@@ -61,7 +62,7 @@ impl Stream {
         }
     }
 
-    /// The secret that its ends have proved to each other, if the caller named one.
+    /// The secret under which the TLS handshake was made, if the caller named one.
     pub(crate) fn secret(&self) -> Option<SecretId> {
         self.secret
     }
@@ -74,8 +75,8 @@ impl Stream {
         }
     }
 
-    /// Waits until `tell` makes something of the first bytes, which stay unread. It must do so
-    /// after a limited number of them.
+    /// Reads ahead until `classify` returns a value for the first bytes, which stay unconsumed.
+    /// `classify` must do so after a bounded number of bytes.
     pub(crate) async fn peek_until<T>(
         &mut self,
         tell: impl Fn(&[u8]) -> Option<T>,
@@ -96,7 +97,7 @@ impl Stream {
         }
     }
 
-    /// Takes it away from the runtime, for a driver with a poll of its own.
+    /// Takes the connection out of the async runtime, for a driver with its own poll loop.
     pub(crate) fn detach(self) -> io::Result<DetachedStream> {
         let (socket, tls) = match self.transport {
             Transport::Plain(socket) => (socket, None),
@@ -118,7 +119,8 @@ impl Stream {
         Ok(DetachedStream { socket: rt::into_std(socket)?, tls, secret, read_ahead })
     }
 
-    /// Two halves, for tasks that read and write at the same time. Without TLS they do not wait for each other.
+    /// Splits the connection for tasks that read and write concurrently. Without TLS the halves
+    /// share no lock.
     pub(crate) fn split(self) -> (ReadingHalf, WritingHalf) {
         match self.transport {
             Transport::Plain(socket) => {
@@ -137,7 +139,7 @@ impl Stream {
 /// The half of a connection that reads.
 pub(crate) type ReadingHalf = Box<dyn AsyncRead + Send + Unpin>;
 
-/// The half that writes.
+/// The half of a connection that writes.
 pub(crate) type WritingHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 impl AsyncRead for Stream {
@@ -155,7 +157,8 @@ impl AsyncRead for Stream {
         match &mut self.transport {
             Transport::Plain(socket) => Pin::new(socket).poll_read(context, into),
             Transport::Tls(stream) => match ready!(Pin::new(stream).poll_read(context, into)) {
-                // A connection that is cut ends like any other: what it carries has lengths of its own.
+                // A missing `close_notify` counts as an ordinary end. The protocols above carry
+                // lengths, so they notice truncation themselves.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(0)),
                 read => Poll::Ready(read),
             },

@@ -1,4 +1,4 @@
-//! Two ends of a connection on loopback, with right and wrong secrets.
+//! Tests of both ends of a loopback connection, with right and wrong secrets.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -22,7 +22,8 @@ fn credentials(secret: &ClusterSecret) -> Credentials {
     Credentials::token(&token.to_text()).expect("a token")
 }
 
-/// Lets callers in, repeats their first byte, and tells of each whether it is a member, or why it was refused.
+/// Accepts callers and echoes their first byte. Reports for each whether it is a member, or why it
+/// was refused.
 async fn listen(host: NodeSecurity) -> (SocketAddr, async_channel::Receiver<Result<bool, String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");
@@ -198,13 +199,14 @@ fn malformed_handshakes_end_and_keep_nobody_else_out() {
         let (mut tls, _) = credentials(&secret).begin();
         let mut hello = Vec::new();
         let nothing: &[u8] = &[];
-        // It says hello first, whatever it is asked to write.
+        // The ClientHello is sent first, whatever is written.
         tls.write(&mut hello, nothing).expect("a hello");
         assert!(hello.len() > 200 && hello[0] == 22);
         for _ in 0..200 {
             let mut altered = hello.clone();
             for _ in 0..rand::random_range(1..4) {
-                // The first five bytes are the record's; a longer one would be waited for.
+                // The first five bytes are the record header. With a larger length there, the
+                // server would wait for more.
                 let at = rand::random_range(5..altered.len());
                 altered[at] = rand::random();
             }

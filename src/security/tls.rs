@@ -1,19 +1,21 @@
 //! Connections under TLS 1.3, between members and from clients.
 //!
-//! | dialler | outcome |
-//! |---|---|
-//! | a member another member | both show a certificate of the secret's authority |
-//! | a client a member | the client checks the member, and shows a token afterwards |
-//! | with a secret that the node lacks | the alert `access_denied`: the dialler tries its next secret |
-//! | with another secret's certificate | refused, either way round |
+//! - Between two members, both present a certificate from the secret's authority.
+//! - A client verifies the member's certificate, and presents a token afterwards.
+//! - A dialler that names a secret which the node lacks gets the alert `access_denied`, and tries
+//!   its next secret.
+//! - A certificate from another secret's authority is refused, in either direction.
 //!
-//! A dialler asks for `ID.ringdove.internal`, whatever address it dials, so the name says which secret is meant. Sessions are
-//! never resumed: a changed secret holds from the next connection on.
+//! A dialler sends the server name (SNI) `ID.ringdove.internal`, whatever address it dials, so the
+//! name tells which secret it means. Sessions are never resumed, so a changed secret applies from
+//! the next connection on.
 //!
-//! Other programs name no secret. They get the host's own certificate, or else that of the oldest secret, which they
-//! already trust. Cross certificates go with it, for those that trust only a newer one.
+//! Other programs name no secret. They get the operator's host certificate, or else the certificate
+//! of the oldest secret, which they already trust. Cross certificates go with it, for clients that
+//! trust only a newer secret.
 //!
-//! Invariant: a connection without a member's certificate never counts as a member's. Not here: what is sent.
+//! Invariant: a connection without a member's certificate never counts as a member's. Not here:
+//! what is sent over a connection.
 
 use std::fmt;
 use std::io;
@@ -42,7 +44,7 @@ use super::socket::Tls;
 use super::stream::Stream;
 use crate::rt::{self, TcpStream};
 
-/// The protocols that both ends may name in their greeting. Programs that name neither are let in, too.
+/// The ALPN protocols that a node offers. Clients that do not use ALPN are accepted, too.
 const ALPN_PROTOCOLS: [&[u8]; 2] = [b"ringdove", b"http/1.1"];
 
 fn provider() -> Arc<CryptoProvider> {
@@ -54,7 +56,7 @@ fn roots(public_keys: impl IntoIterator<Item = [u8; 32]>) -> Arc<RootCertStore> 
     Arc::new(RootCertStore { roots: anchors })
 }
 
-/// A way to other nodes under one secret.
+/// The TLS client configuration for dialling nodes under one secret.
 #[derive(Clone)]
 pub(crate) struct Connector {
     id: SecretId,
@@ -69,12 +71,13 @@ impl fmt::Debug for Connector {
 }
 
 impl Connector {
-    /// For a client, which shows no certificate. It knows only the authority's public key.
+    /// The connector of a client, which has no certificate and knows only the authority's public
+    /// key.
     pub(super) fn of_client(public_key: [u8; 32]) -> Result<Self, rustls::Error> {
         Connector::new(public_key, None)
     }
 
-    /// The TLS of a new connection, before its handshake.
+    /// The TLS state of a new connection, before its handshake.
     #[cfg_attr(
         not(feature = "cli"),
         allow(dead_code, reason = "only the benchmark has sockets of its own")
@@ -104,10 +107,10 @@ impl Connector {
     }
 }
 
-/// Why no connection under a secret came about.
+/// Why a TLS connection to a node failed.
 #[derive(Debug)]
 pub(crate) enum TlsConnectError {
-    /// The node did not answer as TLS does: it has no secret, or another program listens there.
+    /// The answer was not TLS: the node has no secret, or another program listens there.
     Plain,
     /// The node has none of the secrets.
     Foreign,
@@ -140,6 +143,7 @@ pub(crate) async fn connect(
         match shaken.unwrap_or_else(|late| Err(late.into())) {
             Ok(stream) => return Ok(Stream::under_tls(stream.into(), Some(way.id))),
             Err(error) => match refusal(&error) {
+                // The node lacks this secret, but during a rotation it may have the next one.
                 Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {}
                 Some(rustls::Error::InvalidCertificate(_)) => return Err(TlsConnectError::Foreign),
                 Some(rustls::Error::InvalidMessage(_)) => return Err(TlsConnectError::Plain),
@@ -152,7 +156,7 @@ pub(crate) async fn connect(
 
 /// Whether a caller's handshake failed because it has another secret.
 pub(crate) fn is_wrong_secret(error: &io::Error) -> bool {
-    // The first: it asked for a member under a secret that is not here.
+    // `General` is the error for a server name that refers to a secret which this node lacks.
     matches!(refusal(error), Some(rustls::Error::General(_) | rustls::Error::InvalidCertificate(_)))
 }
 
@@ -160,17 +164,18 @@ fn refusal(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>())
 }
 
-/// The certificate of a node under one secret, and its way to others.
+/// A node's certificate under one secret, and the connector that presents it.
 pub(super) struct MemberIdentity {
     pub(super) id: SecretId,
     public_key: [u8; 32],
     certified: Arc<CertifiedKey>,
-    /// The way to other members.
+    /// The connector for dialling other members.
     pub(super) connector: Connector,
 }
 
 impl MemberIdentity {
-    /// Makes a certificate for this process. Clients may also call it by these names and addresses.
+    /// Issues a certificate for this process, which is also valid for the names and addresses in
+    /// `hosts`.
     pub(super) fn new(secret: &ClusterSecret, hosts: &[String]) -> Result<Self, String> {
         let public_key = secret.authority();
         let id = SecretId::of_key(&public_key);
@@ -183,17 +188,18 @@ impl MemberIdentity {
     }
 }
 
-/// Lets in members of any of the secrets, and clients.
+/// The server side of TLS. It accepts clients, and members under any of the secrets.
 #[derive(Clone)]
 pub(super) struct Acceptor {
     acceptor: TlsAcceptor,
-    /// For each secret, the check that accepts only its members.
+    /// For each secret, a verifier that accepts only the members of that secret.
     verifiers: Vec<(SecretId, Arc<dyn ClientCertVerifier>)>,
 }
 
 fn client_verifier(members: &[MemberIdentity]) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let roots = roots(members.iter().map(|member| member.public_key));
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
+    // Clients have no certificate: they present a token after the handshake.
     verifier.allow_unauthenticated().build().map_err(|error| error.to_string())
 }
 
@@ -211,7 +217,7 @@ fn chain_to_all(
 }
 
 impl Acceptor {
-    /// `members` has one for each secret, in the same order.
+    /// `members` has one identity for each of `secrets`, in the same order.
     pub(super) fn new(
         secrets: &[ClusterSecret],
         members: &[MemberIdentity],
@@ -237,13 +243,13 @@ impl Acceptor {
         Ok(Acceptor { acceptor: TlsAcceptor::from(Arc::new(config)), verifiers })
     }
 
-    /// Shakes hands with a caller that has begun to speak TLS.
+    /// Performs the server side of a TLS handshake.
     pub(super) async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
         let stream = self.acceptor.accept(socket).await?;
         let connection = stream.get_ref().1;
         let secret = match connection.peer_certificates() {
-            // A member's connection must end with the secret that it has proved to have, whichever
-            // name it asked for.
+            // A member's connection must be closed when the secret that signed its certificate is
+            // removed, whichever server name it asked for.
             Some(chain) => Some(self.secret_of(chain).ok_or(io::ErrorKind::PermissionDenied)?),
             None => connection.server_name().and_then(secret_named),
         };
@@ -264,12 +270,12 @@ impl Acceptor {
     }
 }
 
-/// The certificates that a node can show.
+/// Chooses the certificate that the node presents, by the server name that the caller asks for.
 #[derive(Debug)]
 struct CertificateResolver {
-    /// By the names that members ask for, those of the newest secret first.
+    /// The certificate for each member name, the newest secret first.
     members: Vec<(String, Arc<CertifiedKey>)>,
-    /// For callers that ask for another name than a member's.
+    /// The certificate for callers that do not ask for a member name.
     for_others: Arc<CertifiedKey>,
 }
 
@@ -281,7 +287,7 @@ impl ResolvesServerCert for CertificateResolver {
                 let member = self.members.iter().find(|(name, _)| name == asked);
                 member.map(|(_, certified)| Arc::clone(certified))
             }
-            // Callers that dial an IP address name none.
+            // Callers that dial an IP address send no server name.
             None => Some(Arc::clone(&self.for_others)),
         }
     }

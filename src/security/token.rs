@@ -1,19 +1,21 @@
-//! Tokens: what a client may do, signed with the cluster's secret.
+//! Access tokens: a client's rights, signed with the cluster's secret.
 //!
-//! | bytes | |
+//! | bytes | content |
 //! |---|---|
 //! | 1 | version, 1 |
 //! | 1 | role: 1 read, 2 write, 3 admin |
 //! | 4 | number, by which it can be revoked |
-//! | 4 | end, in minutes since 1970; 0 if it has none |
+//! | 4 | expiry, in minutes since 1970; 0 if there is none |
 //! | 32 | public key of the secret's authority |
 //! | 1 to 65 | buckets |
 //! | 32 | HMAC-SHA256 of everything before |
 //!
-//! Numbers are big-endian. The text is `rdt1_` and these bytes in base64url, so it may stand in a header or a URL. With the
-//! public key a client can check the node before it sends the token.
+//! Numbers are big-endian. The text form is `rdt1_` and these bytes in base64url, so it can be used
+//! in a header or a URL. The public key lets a client authenticate the node before it sends the
+//! token.
 //!
-//! Invariant: only [`Grant`]s whose tag is right leave this file. Not here: which request needs which role (`server`).
+//! Invariant: [`Signer::check`] returns a [`Grant`] only if the token's HMAC is valid. Not here:
+//! which request needs which role (`server`).
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,33 +28,34 @@ use zeroize::Zeroizing;
 use super::secret::{ClusterSecret, Purpose, SecretId};
 use crate::key::{BUCKET_BYTES_MAX, Key};
 
-/// How the text of a token begins, so that leaked ones can be found.
+/// The prefix of a token's text, which lets scanners find leaked tokens.
 pub const TOKEN_PREFIX: &str = "rdt1_";
 const VERSION: u8 = 1;
 const TAG_BYTES: usize = 32;
 const KEY_BYTES: usize = 32;
-/// The bytes before the buckets.
+/// The number of bytes before the buckets.
 const HEAD_BYTES: usize = 1 + 1 + 4 + 4 + KEY_BYTES;
 
-/// A clock that is this early is wrong: machines without a battery begin in 1970. This is the beginning of 2026.
+/// The start of 2026. A clock that shows an earlier time is wrong: machines without a
+/// battery-backed clock boot in 1970.
 const EARLIEST_MS: u64 = 1_767_225_600_000;
 
 /// The rights of a client. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Read keys, and look at the cluster.
+    /// May read keys and the state of the cluster.
     Read,
-    /// Write and delete, too.
+    /// May also write and delete keys.
     Write,
-    /// Change the ring, too.
+    /// May also change the ring.
     Admin,
 }
 
 impl Role {
-    /// All of them, the least first.
+    /// All roles, the least privileged first.
     pub const ALL: [Role; 3] = [Role::Read, Role::Write, Role::Admin];
 
-    /// Its name.
+    /// The role's name, as on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Role::Read => "read",
@@ -68,7 +71,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// A bucket, or all whose names begin alike.
+/// One bucket, or all buckets whose names have a given prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Buckets(String);
 
@@ -83,7 +86,7 @@ impl Buckets {
         self.0 == "*"
     }
 
-    /// Whether a bucket is among them.
+    /// Whether `bucket` is one of these buckets.
     pub fn have(&self, bucket: &str) -> bool {
         match self.0.strip_suffix('*') {
             Some(beginning) => bucket.starts_with(beginning),
@@ -114,13 +117,13 @@ impl FromStr for Buckets {
 /// The rights of a token's holder.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Grant {
-    /// Its role.
+    /// The holder's role.
     pub role: Role,
-    /// The buckets whose keys it may use.
+    /// The buckets whose keys the holder may use.
     pub buckets: Buckets,
     /// The token's number, by which it can be revoked.
     pub number: u32,
-    /// When it expires, in minutes since 1970.
+    /// When the token expires, in minutes since 1970.
     pub until: Option<u32>,
 }
 
@@ -132,7 +135,8 @@ impl Grant {
         Grant { role, buckets, number: u32::from_be_bytes(number), until }
     }
 
-    /// Refuses it if it has expired at this time, in milliseconds since 1970, or if the time cannot be right.
+    /// Fails if the grant has expired at `now_ms` (milliseconds since 1970), or if it has an expiry
+    /// and the clock is evidently wrong.
     pub(crate) fn check_time(&self, now_ms: u64) -> Result<(), TokenError> {
         match self.until {
             Some(_) if now_ms < EARLIEST_MS => Err(TokenError::Clock),
@@ -141,43 +145,43 @@ impl Grant {
         }
     }
 
-    /// Whether it has expired at this time, in milliseconds since 1970.
+    /// Whether the grant has expired at `now_ms`, in milliseconds since 1970.
     pub fn is_over(&self, now_ms: u64) -> bool {
         self.until.is_some_and(|until| now_ms / 60_000 >= u64::from(until))
     }
 }
 
-/// Why a token is refused. It never repeats the token.
+/// Why a token is refused. The error never quotes the token.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TokenError {
-    /// It begins otherwise.
+    /// The text does not begin with [`TOKEN_PREFIX`].
     #[error("a token begins with {TOKEN_PREFIX}; `ringdove token new --role write` makes one")]
     Prefix,
-    /// Characters are missing, or others than they were, or it is of a later release.
+    /// The token is truncated or mistyped, or has the format of a later release.
     #[error("the token is cut or mistyped; copy the whole line again")]
     Altered,
-    /// It was signed with another secret.
+    /// The token was signed with another secret.
     #[error(
         "the token belongs to another secret; `ringdove token new --role write` makes one of this cluster's"
     )]
     Foreign,
-    /// It has an end, and the clock of the node cannot tell whether that has come.
+    /// The token has an expiry, and the node's clock is too wrong to check it.
     #[error(
         "the node's clock is wrong, so it cannot tell whether the token has expired; set the clock"
     )]
     Clock,
-    /// Its time is over.
+    /// The token has expired.
     #[error("the token has expired; ask for a new one")]
     Expired,
-    /// It was revoked.
+    /// The token was revoked.
     #[error("the token was revoked; ask for a new one")]
     Revoked,
-    /// The buckets are neither a name nor a beginning.
+    /// The buckets are neither a bucket name nor a prefix followed by `*`.
     #[error("{0:?} names no buckets; write a name, or its beginning and *")]
     Buckets(String),
 }
 
-/// A token, which a client shows to a node. `Debug` does not.
+/// An access token, which a client presents to a node. `Debug` does not reveal it.
 #[derive(Clone)]
 pub struct Token(Zeroizing<Vec<u8>>);
 
@@ -195,7 +199,7 @@ impl Token {
         Token(bytes)
     }
 
-    /// The token in a line of text. Only a node can tell whether it is a right one.
+    /// Parses a token from a line of text. Only a node can verify its signature.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
         let text = text.trim().strip_prefix(TOKEN_PREFIX).ok_or(TokenError::Prefix)?;
         let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| TokenError::Altered)?;
@@ -203,22 +207,22 @@ impl Token {
         token.claims().map(|_| token.clone())
     }
 
-    /// Its text, which [`Token::parse`] reads.
+    /// The token as text, which [`Token::parse`] reads.
     pub fn to_text(&self) -> Zeroizing<String> {
         Zeroizing::new(format!("{TOKEN_PREFIX}{}", BASE64URL_NOPAD.encode(&self.0)))
     }
 
-    /// The public key of the authority that signs the certificates of its cluster.
+    /// The public key of the certificate authority of the token's cluster.
     pub(super) fn authority(&self) -> [u8; KEY_BYTES] {
         self.0[HEAD_BYTES - KEY_BYTES..HEAD_BYTES].try_into().expect("32 bytes")
     }
 
-    /// The ID of the secret that it says to be made from.
+    /// The ID of the secret that the token claims to be signed with.
     pub fn secret(&self) -> SecretId {
         SecretId::of_key(&self.authority())
     }
 
-    /// Its claims. Only a node can tell whether they are true.
+    /// The rights that the token claims. Only a node can verify them.
     pub fn claims(&self) -> Result<Grant, TokenError> {
         let fits = HEAD_BYTES + 1 + TAG_BYTES..=HEAD_BYTES + 1 + BUCKET_BYTES_MAX + TAG_BYTES;
         if !fits.contains(&self.0.len()) {
@@ -261,7 +265,7 @@ impl Signer {
         Signer { authority: secret.authority(), key: signing_key(secret) }
     }
 
-    /// The rights that a token gives, if this secret signed it. It may have expired.
+    /// The rights that a token grants, if this secret signed it. The expiry is not checked.
     pub(super) fn check(&self, token: &Token) -> Result<Grant, TokenError> {
         let grant = token.claims()?;
         if token.authority() != self.authority {
@@ -273,12 +277,12 @@ impl Signer {
     }
 }
 
-/// A token's number as people see it.
+/// Formats a token's number for display, as 8 hexadecimal digits.
 pub fn number_text(number: u32) -> String {
     HEXLOWER.encode(&number.to_be_bytes())
 }
 
-/// The number that was typed as [`number_text`] shows it.
+/// Parses a token's number in the form of [`number_text`].
 pub fn typed_number(text: &str) -> Result<u32, String> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.trim().as_bytes()).ok();
     let bytes: Option<[u8; 4]> = bytes.and_then(|bytes| bytes.try_into().ok());

@@ -1,4 +1,5 @@
-//! Datagrams that the network loses, repeats, alters and withholds, between processes that restart.
+//! Tests of datagrams that the network loses, replays, alters and delays, between processes that
+//! restart.
 
 use super::*;
 use proptest::prelude::*;
@@ -12,7 +13,7 @@ struct Net {
     secrets: Secrets,
     nodes: Vec<Envelope>,
     sent: Vec<(usize, usize, Vec<u8>)>,
-    /// The payloads that each port has taken since its last start.
+    /// The payloads that each process has accepted since its last start.
     taken: Vec<Vec<Vec<u8>>>,
 }
 
@@ -27,7 +28,7 @@ impl Net {
         self.sent.extend(packets.into_iter().map(|packet| (from, to, packet)));
     }
 
-    /// Delivers a packet, now or once more, as if it came from `from`.
+    /// Delivers the sent packet with this index, for the first time or as a replay.
     fn deliver(&mut self, index: usize) {
         let (from, to, packet) = self.sent[index].clone();
         match self.nodes[to].open(at(from), &packet) {
@@ -40,7 +41,7 @@ impl Net {
         }
     }
 
-    /// Delivers everything that was not delivered before, in order.
+    /// Delivers all packets from the index `from` on, in order, including those that they cause.
     fn settle(&mut self, mut from: usize) {
         while from < self.sent.len() {
             self.deliver(from);
@@ -74,7 +75,7 @@ proptest! {
         secrets.all.extend(two.then(ClusterSecret::random));
         let mut net = Net::new(secrets);
         let mut said = 0;
-        // What each port took before its restarts: it must not come again.
+        // The payloads that each process accepted before a restart must not be accepted again.
         let mut before: Vec<Vec<Vec<u8>>> = vec![Vec::new(); 3];
         for step in steps {
             match step {
