@@ -1,6 +1,7 @@
-//! Requests of clients: refused at once, or given to the part that coordinates them.
+//! Admission control: a client's request is refused, forwarded to a replica, or coordinated here.
 //!
-//! Invariant: a refused request has no effect. Not here: reasons that depend on the key's replicas (`put`, `get`).
+//! Invariant: a refused request has no effect. Not here: refusals that depend on the state of the
+//! key's replicas (`put`, `get`).
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -18,14 +19,15 @@ use crate::wire::{
     Requirement, check_writer,
 };
 
-/// The error for a request that would have to wait for too long.
+/// The error for a request that is shed because it would wait too long.
 const BUSY: &str = "this node is overloaded; nothing was done; try later, or another node";
-/// The error when a forwarded request reaches no replica.
+/// The error for a forwarded request that has reached a node which is not a replica of the key.
 const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is \
                                    rebalancing; nothing was done; try again";
 
 impl<D: Disk> Shard<D> {
-    /// Whether there is room for a request about a key, and it came to the right shard.
+    /// Refuses a request about a key that has reached the wrong shard, or that there is no room
+    /// for.
     pub(super) fn admit(&mut self, token: Token, bytes: usize) -> Result<(), Failure> {
         if !self.core.is_in_shard(token.slot()) {
             return Err(Failure::new(FailureCode::Refused, WRONG_SHARD));
@@ -33,7 +35,8 @@ impl<D: Disk> Shard<D> {
         self.admit_work(bytes)
     }
 
-    /// Whether there is a ring, and room for a request that holds this many bytes.
+    /// Refuses a request that holds this many bytes unless this node is a member and has room for
+    /// it.
     fn admit_work(&mut self, bytes: usize) -> Result<(), Failure> {
         let not_ready = match &self.core.view {
             None => Some(
@@ -49,6 +52,8 @@ impl<D: Disk> Shard<D> {
         }
         let (requests, held) = self.in_flight();
         let unsynced = self.core.unsynced.len();
+        // These limits bound memory and always apply. The adaptive limit below bounds the queueing
+        // delay, and applies only during an overload.
         if requests >= self.core.config.requests_max
             || held + bytes as u64 > self.core.config.request_bytes_max
             || unsynced >= self.core.config.unsynced_max
@@ -66,13 +71,13 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Whether one more request can be answered soon, when so many are under way.
+    /// Whether load shedding admits one more request when this many are in flight.
     fn is_below_request_limit(&mut self, requests: usize) -> bool {
         let Metrics { puts, gets, forwards, .. } = self.core.metrics;
         self.core.load_shedder.admits(self.core.now.elapsed, puts + gets + forwards, requests)
     }
 
-    /// Whether the next request would be refused, because it would have to wait for long.
+    /// Whether load shedding would refuse the next request.
     pub fn is_full(&mut self, now: Now) -> bool {
         self.is_overloaded() && {
             self.core.now = now;
@@ -85,13 +90,14 @@ impl<D: Disk> Shard<D> {
         Failure::new(FailureCode::Overloaded, message)
     }
 
-    /// Whether requests are refused that would have to wait for long. Then those of a client that has many under way are
-    /// refused, too, instead of left in its socket.
+    /// Whether the shard is shedding load. While it is, the driver also refuses the excess requests
+    /// of a client that has reached its limit, instead of leaving them in the socket.
     pub fn is_overloaded(&self) -> bool {
         self.core.load_shedder.is_shedding()
     }
 
-    /// Appends the frame that refuses a client's request because of that. A node without time must spend little on it.
+    /// Appends the frame that sheds a client's request. The request is not decoded and the body of
+    /// the refusal is encoded only once, because an overloaded node must spend little on it.
     pub fn shed_request(&mut self, asked: &Header, out: &mut Vec<u8>) {
         static BODY: LazyLock<Vec<u8>> = LazyLock::new(|| {
             let mut body = Vec::new();
@@ -108,8 +114,8 @@ impl<D: Disk> Shard<D> {
             .expect("a few words fit into a frame");
     }
 
-    /// The driver has worked for so long since it last waited for anything. `left` says whether it left requests in its
-    /// sockets because their clients have as many under way as they may.
+    /// Records how long the driver has worked since it last waited for anything. `left` says
+    /// whether it left requests in its sockets because their clients had reached their limits.
     pub fn worked(&mut self, time: Duration, left: bool) {
         self.core.load_shedder.record_round(time, left);
     }
@@ -186,6 +192,7 @@ impl<D: Disk> Shard<D> {
 
     /// Starts to collect the answers of several members to a client's question.
     fn on_question(&mut self, reply_to: ReplyTo, head: Head, question: Question) {
+        // `on_peer` drops questions, and the shard's own requests are all about keys.
         let ReplyTo::Client(origin) = reply_to else { unreachable!("only clients ask questions") };
         let core = &mut self.core;
         match question {

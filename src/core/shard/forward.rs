@@ -1,9 +1,11 @@
-//! Requests for a key of which this node is no replica: a replica is asked to coordinate.
+//! Forwards a request to a replica when this node is not a replica of its key.
 //!
-//! Invariant: a write goes to a second replica only when the first certainly did nothing: it said so with a `Failure`.
-//! When the connection is lost after sending, the outcome is `Unknown`, without a dot. Reads go on to the next replica
-//! at once, because they have no effect.
-//! When no replica can be reached, a sloppy write is kept here as hints, and a read at level one is answered from them.
+//! Invariant: a write goes to a second replica only after the first has answered with a failure,
+//! which proves that it did nothing. If the connection is lost after a write was sent, the outcome
+//! is `Unknown`, without a dot. Reads have no effect, so they are hedged and retried freely.
+//!
+//! When no replica can be reached, this node keeps a sloppy write as hints, and answers a read at
+//! level one from its hints (`ready`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -30,17 +32,17 @@ pub(super) struct Forward {
     level: Level,
     /// Whether a second replica may get the request while the first may still act on it.
     is_safe_to_retry: bool,
-    /// Replicas asked whose answer may still come.
+    /// The replicas that were asked and may still answer.
     pending: BTreeSet<MemberNumber>,
-    /// Replicas not asked yet.
+    /// The replicas that were not asked yet, in the order in which they will be.
     untried: VecDeque<MemberNumber>,
     deadline: Duration,
     hedge_delay: Duration,
-    /// Why the last replica did nothing.
+    /// The latest failure of a replica. The client gets it if no other replica does better.
     failure: Option<Failure>,
 }
 
-/// The requests that were forwarded.
+/// The forwarded requests that are in flight.
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
     pub(super) waiting: Waiting<Forward>,
@@ -80,29 +82,36 @@ impl Forwards {
         self.try_next_replica(core, id, forward);
     }
 
-    /// The replicas that are up, in the order in which they will be asked. A request goes where the one before it for the same
-    /// key waits for its answer, however long that takes, so that they take effect in order.
+    /// The replicas that are up, in the order in which they will be asked. Slow replicas come last.
     fn replicas<D: Disk>(&self, core: &Core<D>, token: Token) -> VecDeque<MemberNumber> {
         let view = core.view.as_ref().expect("admitted only with a ring");
-        let up =
-            view.ring.replica_set(token.slot()).iter().copied().filter(|owner| view.is_up(*owner));
+        let up = view
+            .ring
+            .replica_set(token.slot())
+            .iter()
+            .copied()
+            .filter(|replica| view.is_up(*replica));
         let now = core.now.elapsed;
-        let has_silent = up.clone().any(|owner| core.silent.is_slow(owner, now));
+        let has_slow = up.clone().any(|replica| core.silent.is_slow(replica, now));
         let mut replicas: VecDeque<MemberNumber> = core.silent.slow_last(now, up);
         let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
-        if has_silent
+        // A replica that has just become slow may still hold an earlier request for this key. This
+        // one follows it there, however long that takes, so that they take effect in order.
+        if has_slow
             && let Some(before) = self.waiting.latest(same).flatten()
-            && let Some(place) = replicas.iter().position(|replica| *replica == before)
+            && let Some(index) = replicas.iter().position(|replica| *replica == before)
         {
-            replicas.remove(place);
+            replicas.remove(index);
             replicas.push_front(before);
         }
         replicas
     }
 
-    /// Sends the request to the next replica that is up, or ends without one.
+    /// Sends the request to the next replica that is up. Gives up if there is none and no answer is
+    /// pending.
     fn try_next_replica<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
         while let Some(replica) = forward.untried.pop_front() {
+            // The replica may have gone down since the list was made.
             if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
                 let message = forwarded_message(core, &forward);
                 core.send(replica, Head::key(forward.token, id), message);
@@ -124,7 +133,7 @@ impl Forwards {
         core.ready.push_back(Ready::NoReplica(forward.reply_to, forward.request, forward.failure));
     }
 
-    /// A replica answered.
+    /// Handles a replica's response.
     pub(super) fn on_answer<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -133,11 +142,12 @@ impl Forwards {
         from: MemberNumber,
         message: Response,
     ) {
+        // A duplicate, or the late answer of a replica that has already been given up.
         if !forward.pending.remove(&from) {
             return self.waiting.restore(id, forward);
         }
         match message {
-            // It did nothing, for a reason that may not apply to another replica.
+            // The replica did nothing, for a reason that may not apply to another replica.
             Response::Failure(failure) if is_node_specific(failure.code) => {
                 forward.failure = Some(failure);
                 self.try_next_replica(core, id, forward);
@@ -149,7 +159,7 @@ impl Forwards {
         }
     }
 
-    /// The connection to a member was lost.
+    /// Handles the loss of the connection to a member.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -167,7 +177,7 @@ impl Forwards {
         }
     }
 
-    /// The patience or the whole timeout has run out.
+    /// Handles the end of the hedge delay, or of the whole timeout.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
         core.silent.mark_late(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
@@ -180,10 +190,12 @@ impl Forwards {
                 ));
                 self.give_up_on_replicas(core, id, forward);
             }
+            // A write is never hedged: two coordinators would write it under two dots.
             (false, false) => {
                 self.waiting.rearm(id, forward.deadline);
                 self.waiting.restore(id, forward);
             }
+            // A hedged read: the replicas that were asked before may still answer first.
             (true, false) => {
                 let wake = (core.now.elapsed + forward.hedge_delay).min(forward.deadline);
                 self.waiting.rearm(id, wake);
@@ -192,7 +204,7 @@ impl Forwards {
         }
     }
 
-    /// A replica may have applied the write, and no answer will come any more.
+    /// Tells the client that a replica may have applied the write, and that no answer will come.
     fn reply_unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
         self.waiting.remove(id);
         core.metrics.unknowns += 1;
@@ -211,8 +223,10 @@ impl Forwards {
     }
 }
 
-/// The request as a replica gets it. It must answer a little before this node's own deadline.
+/// The request as a replica gets it.
 fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Request {
+    // The replica must give up a little earlier than this node, so that its own report of a timeout
+    // still arrives.
     let left = forward.deadline.saturating_sub(core.now.elapsed) * 9 / 10;
     let mut request = forward.request.clone();
     let hop = request.hop_mut().expect("a request about a key");
@@ -221,7 +235,7 @@ fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Request {
     request
 }
 
-/// Whether a failure is about the node and not about the request.
+/// Whether a failure is caused by the state of one node, so that another replica may succeed.
 fn is_node_specific(code: FailureCode) -> bool {
     match code {
         FailureCode::NotReady

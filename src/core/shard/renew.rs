@@ -1,11 +1,12 @@
-//! Coordinating a change of a key's TTL: read the dots and deadlines, then write a renewal for each unexpired value.
+//! Coordinates a change of a key's TTL: reads the dots and deadlines, then writes a renewal for
+//! each unexpired value.
 //!
 //! ```text
-//! request ─▶ read (`get`) ─▶ join the own copy again, test the conditions, mint ─▶ write (`put`)
+//! request ─▶ read (`get`) ─▶ join the local entry, test the conditions, mint ─▶ write (`put`)
 //! ```
 //!
-//! Invariant: no value is written, so a renewal cannot revive or hide one. Not here: what a renewal means
-//! (`causality::renewal`), and the request's encoding (`wire::renew`).
+//! Invariant: no value is written, so a renewal cannot revive or hide one. Not here: what a renewal
+//! means (`causality::renewal`), and the request (`wire::renew`).
 
 use bytes::Bytes;
 
@@ -30,12 +31,15 @@ impl<D: Disk> Shard<D> {
         self.core.view.as_ref()
     }
 
-    /// Begins with the read. This node is a replica of the key.
+    /// Starts a renewal with its read. This node is a replica of the key. `put` has the key, the
+    /// write level and the timeout.
     pub(super) fn begin_renewal(&mut self, reply_to: ReplyTo, put: Put, renew: Renew) {
         let token = Token::of(&put.key);
         let (key, timeout_ms) = (put.key.clone(), put.timeout_ms);
         let get =
             Get { key, floor: renew.only.clone(), level: renew.read, timeout_ms, forwarded: false };
+        // The context is opened like the floor of a read, but only selects values: the read below
+        // does not wait for it.
         let only = match self.core.floor_of(&get) {
             Ok(only) => (!renew.only.is_empty()).then_some(only),
             Err(Failure { code, message }) => {
@@ -46,28 +50,33 @@ impl<D: Disk> Shard<D> {
         self.gets.coordinate(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
     }
 
-    /// The read has ended: writes the renewals, if the conditions hold.
+    /// Writes the renewals once the read has ended, if the conditions hold.
     pub(super) fn write_renewal(&mut self, renewing: PendingRenewal) {
         let PendingRenewal { reply_to, requested, mut seen, deadlines, began_ms, deadline } =
             renewing;
         let RenewRequest { put, renew, only } = requested;
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
+        // The ring may have changed during the read.
         if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
             return core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA);
         }
-        // Another renewal may have been minted here during the read. This one must replace it, so that renewals through
-        // one node are ordered, and a value has at most one of each actor.
+        // Another renewal may have been minted here during the read. This one must replace it, so
+        // that renewals through one node are ordered, and a value has at most one renewal of each
+        // actor.
         if holds(Rule::OwnCopyAgain) {
             let own = core.local_entry(slot, &put.key).map(|_, _| ());
             seen.join(&Seen::of(&own, core.store.clock(slot)));
         }
         let deadline_of = |dot: Dot| {
+            // A value that has arrived here during the read is in none of its answers.
             let own =
                 deadlines.get(&dot).copied().unwrap_or_else(|| core.store.expires(token, dot));
             (dot, seen.renewals.deadline(dot, own))
         };
         let meant = seen.dots().filter(|dot| only.as_ref().is_none_or(|only| only.contains(*dot)));
+        // Expiry is judged by the time before the replicas were asked, because their answers may
+        // lack renewals that were written later.
         let unexpired = meant.map(deadline_of).filter(|(_, at)| at.is_none_or(|at| at > began_ms));
         let (values, ends): (Vec<Dot>, Vec<Option<u64>>) = unexpired.unzip();
         if !renew.conditions.hold_for(ends.into_iter(), renew.deadline) {
@@ -75,8 +84,10 @@ impl<D: Disk> Shard<D> {
         }
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-        // The put has no operation ID: a retry reads again, and is not matched with an earlier attempt.
+        // The put has no operation ID: a retry reads again, and is not matched with an earlier
+        // attempt.
         let put = Put { timeout_ms, ..put };
+        // As in Redis, a deadline in the past deletes the values.
         if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
             let basis =
                 Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
@@ -94,7 +105,8 @@ fn renewals_of<D: Disk>(
     values: &[Dot],
     deadline: Option<u64>,
 ) -> Vec<Renewal> {
-    // A residual context may cover renewals that no answer showed. Replacing those could shorten a TTL unknowingly.
+    // A residual context may cover renewals that no answer showed. Replacing those could shorten a
+    // TTL by accident.
     let known = if holds(Rule::RenewalBases) { &seen.bases } else { &seen.context };
     values
         .iter()

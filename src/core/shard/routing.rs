@@ -1,7 +1,7 @@
-//! Routing: every event goes to the part that it is for.
+//! Routes each event to the part of the shard that handles it.
 //!
-//! Invariant: the parts do the work, and nothing here keeps state. Not here: requests of clients that are refused before
-//! any part sees them (`admission`).
+//! Invariant: the parts do the work, and this module keeps no state. Not here: the checks of a
+//! client's request before any part sees it (`admission`).
 
 use std::time::Duration;
 
@@ -39,7 +39,8 @@ macro_rules! each_list {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Handles one event, and adds the resulting effects. Others are among the [`Shard::posts`].
+    /// Handles one event on the slow path, and appends the resulting effects. Frames that are
+    /// already encoded go to the shard's send buffer instead.
     pub fn handle(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
@@ -61,11 +62,12 @@ impl<D: Disk> Shard<D> {
                 self.core.ready.extend(load.map(Ready::Loaded));
             }
             Event::Tick => {
-                // Perhaps only a usual request would have been late that has ended.
-                let none = self.next_fast_path_timer().is_some_and(|due| due <= now.elapsed)
+                // The timer may belong to a fast-path request that has already finished. Skip the
+                // tick if nothing else is due.
+                let is_idle = self.next_fast_path_timer().is_some_and(|due| due <= now.elapsed)
                     && !self.move_late_to_slow_path()
                     && self.next_deadline().is_none_or(|due| due > now.elapsed);
-                if !none {
+                if !is_idle {
                     self.on_tick();
                 }
             }
@@ -88,9 +90,13 @@ impl<D: Disk> Shard<D> {
     fn on_peer(&mut self, from: MemberNumber, mut frame: Frame<Payload>) {
         self.count_slow_path(frame.message.kind());
         let head = Head::of(&frame);
+        // The request that this frame answers may still wait on the fast path, where the handlers
+        // below would not find it.
         if frame.message.kind().part() == ExchangeRole::Answers {
             self.move_to_slow_path(head.request);
         }
+        // Shard, clock and replica set are all chosen by the frame's slot, so the slot must be that
+        // of the key.
         let fits = frame.message.spec().key.is_none_or(|key| Token::of(key).slot() == head.slot);
         if !self.core.is_peer(from) || !self.core.is_in_shard(head.slot) || !fits {
             log::debug!("shard {}: a misplaced frame of member {from}", self.core.config.shard);
@@ -100,6 +106,8 @@ impl<D: Disk> Shard<D> {
         if !self.resolve_frame(from, &mut frame) {
             return;
         }
+        // The epoch fence: this node's answer must not count for a quorum of another replica set
+        // than the one that it knows.
         if self.core.is_of_another_epoch(&frame) {
             return self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing));
         }
@@ -136,6 +144,8 @@ impl<D: Disk> Shard<D> {
             PeerMessage::Declined(Decline::OtherRing) => self.on_epoch_mismatch(from, head.request),
             PeerMessage::Declined(Decline::Unsettled) => self.on_unsettled(from, head.request),
             PeerMessage::Declined(Decline::Damaged) => {
+                // A scrub repair needs to know that the other copy is corrupt, too. For any other
+                // request the member just does not count.
                 if !self.scrub.on_declined(core, head.request, from) {
                     self.on_peer_lost(from, head.request);
                 }
@@ -154,6 +164,7 @@ impl<D: Disk> Shard<D> {
             PeerMessage::ClocksWanted(wanted) => {
                 self.anti_entropy.on_clocks_wanted(core, &mut self.outgoing, from, head, wanted)
             }
+            // Both the handoff of slots and anti-entropy ask for clocks.
             PeerMessage::Clocks(clocks) => match self.outgoing.on_clocks(core, from, head, &clocks)
             {
                 None => self.anti_entropy.on_clocks(core, from, head, clocks),
@@ -179,7 +190,8 @@ impl<D: Disk> Shard<D> {
                 on_count(core, &self.hints, &self.anti_entropy, from, head, count)
             }
             PeerMessage::Counted(counted) => match self.lists.waiting.take(head.request) {
-                // A member of an earlier release cannot list keys, and was asked for its counts instead.
+                // A member of an earlier release cannot list keys, and was asked for its counts
+                // instead.
                 Some(draft) => self.lists.on_peer_lost(core, head.request, draft, from),
                 None => {
                     self.gathers.on_counted(core, head.request, from, head.slot.number(), counted)
@@ -196,6 +208,7 @@ impl<D: Disk> Shard<D> {
     }
 
     fn on_view(&mut self, view: View) {
+        // Only the slow path can continue a request under another replica set.
         self.move_all_to_slow_path();
         self.core.replicas = ReplicaTable::of(&view);
         self.update_retired_actors(&view);
@@ -211,7 +224,7 @@ impl<D: Disk> Shard<D> {
             self.look_for_retired_actors();
             return self.hints.deliver_all(&mut self.core);
         };
-        // A member that went down will not answer: for every pending request its lane is lost.
+        // A member that went down will not answer, so no request may wait for it any longer.
         let went_down = |number: &MemberNumber| before.is_up(*number) && !self.core.is_up(*number);
         let lost: Vec<MemberNumber> = before.peers.keys().copied().filter(went_down).collect();
         for member in lost {
@@ -220,7 +233,8 @@ impl<D: Disk> Shard<D> {
         self.hints.deliver_all(&mut self.core);
     }
 
-    /// Requests under way whose replica sets have changed go on with the current ones. The others do not depend on them.
+    /// Lets reads and writes in flight continue with the current replica sets. Other requests do
+    /// not depend on replica sets.
     fn update_requests(&mut self, view: &View) {
         for id in self.waiting() {
             let core = &mut self.core;
@@ -232,7 +246,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A member has another ring or replica set than this node: one of the two will soon hear of the newer one.
+    /// A member has declined a request because it has another ring or replica set than this node.
+    /// Gossip will soon bring the newer ring to the node that lacks it.
     fn on_epoch_mismatch(&mut self, from: MemberNumber, id: u64) {
         let core = &mut self.core;
         if let Some(put) = self.puts.waiting.take(id) {
@@ -246,7 +261,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A replica has stored what it was sent, but does not count before it has settled.
+    /// A new replica has stored a write, but does not count for it before it has caught up.
     fn on_unsettled(&mut self, from: MemberNumber, id: u64) {
         match self.puts.waiting.take(id) {
             Some(put) => self.puts.on_unsettled(&mut self.core, id, put, from),
@@ -254,23 +269,24 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Frames to a member may be lost: no request waits for it any longer.
+    /// Frames to a member may have been lost, so no request waits for that member any longer.
     fn on_lane_lost(&mut self, member: MemberNumber) {
+        // Hints and hedged reads, which stand in for the member, exist only on the slow path.
         self.move_all_to_slow_path();
         for id in self.waiting() {
             self.on_peer_lost(member, id);
         }
     }
 
-    /// A request will not be answered by this member.
+    /// Tells the request with this ID that the member will not answer it.
     pub(super) fn on_peer_lost(&mut self, from: MemberNumber, id: u64) {
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_peer_lost(core, id, put, from);
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_peer_lost(core, id, get, from);
-        } else if let Some(seek) = self.puts.retry_lookups.take(id) {
-            self.puts.on_lookup_peer_lost(core, hints, id, seek, from);
+        } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
+            self.puts.on_lookup_peer_lost(core, hints, id, lookup, from);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_peer_lost(core, id, forward, from);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
@@ -281,20 +297,20 @@ impl<D: Disk> Shard<D> {
             self.hints.on_peer_lost(core, id, delivery, from);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
             self.anti_entropy.exchange_lost(core, id, exchange, from);
-        } else if let Some(heal) = self.scrub.repairs.take(id) {
-            self.scrub.on_peer_lost(core, id, heal, from);
+        } else if let Some(repair) = self.scrub.repairs.take(id) {
+            self.scrub.on_peer_lost(core, id, repair, from);
         }
     }
 
-    /// The time of a request has come.
+    /// Handles the timer of the request with this ID.
     fn on_timer(&mut self, id: u64) {
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_timer(core, id, put);
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_timer(core, id, get);
-        } else if let Some(seek) = self.puts.retry_lookups.take(id) {
-            self.puts.finish_lookup(core, hints, id, seek);
+        } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
+            self.puts.finish_lookup(core, hints, id, lookup);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_timer(core, id, forward);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
@@ -305,14 +321,15 @@ impl<D: Disk> Shard<D> {
             self.hints.retry_later(core, id, delivery);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
             self.anti_entropy.end_exchange(core, id, &exchange);
-        } else if let Some(heal) = self.scrub.repairs.take(id) {
-            self.scrub.ask_next_replica(core, id, heal);
+        } else if let Some(repair) = self.scrub.repairs.take(id) {
+            self.scrub.ask_next_replica(core, id, repair);
         } else {
-            unreachable!("nothing is worked on between events");
+            unreachable!("a request with a timer is in one of the waiting lists");
         }
     }
 
-    /// A replica has a delta on its synced disk, and may name values that an overwrite did not cover.
+    /// A replica has made a delta durable. `uncovered` names the values that an overwrite did not
+    /// replace there.
     fn on_stored(&mut self, from: MemberNumber, id: u64, uncovered: Option<DotSet>) {
         let core = &mut self.core;
         if let Some(put) = self.puts.waiting.take(id) {
@@ -326,10 +343,10 @@ impl<D: Disk> Shard<D> {
         let core = &mut self.core;
         if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_fetched(core, id, get, from, fetched);
-        } else if let Some(seek) = self.puts.retry_lookups.take(id) {
-            self.puts.on_lookup_fetched(core, &mut self.hints, id, seek, from, fetched);
-        } else if let Some(heal) = self.scrub.repairs.take(id) {
-            self.scrub.on_fetched(core, id, heal, from, fetched);
+        } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
+            self.puts.on_lookup_fetched(core, &mut self.hints, id, lookup, from, fetched);
+        } else if let Some(repair) = self.scrub.repairs.take(id) {
+            self.scrub.on_fetched(core, id, repair, from, fetched);
         }
     }
 
@@ -342,7 +359,7 @@ impl<D: Disk> Shard<D> {
             let again = self
                 .next_wake()
                 .is_some_and(|(wake, next)| next == id && wake <= self.core.now.elapsed);
-            assert!(!again, "a request that woke up sleeps on or ends, or this would never end");
+            assert!(!again, "a timer must end its request or be set to a later time");
         }
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
@@ -350,7 +367,7 @@ impl<D: Disk> Shard<D> {
         self.look_for_retired_actors();
         self.anti_entropy.pull_more(&mut self.core);
         let gets = &self.gets;
-        let corrupt = self.compactor.step(&mut self.core, |going| gets.needs_segments(going));
+        let corrupt = self.compactor.step(&mut self.core, |victims| gets.needs_segments(victims));
         if let Some(hint) = corrupt {
             self.discard_hint(hint);
         }
@@ -358,12 +375,12 @@ impl<D: Disk> Shard<D> {
         self.run_ready();
     }
 
-    /// The first request that wakes up, and when.
+    /// The time of the earliest timer on the slow path, and the ID of its request.
     pub(super) fn next_wake(&self) -> Option<(Duration, u64)> {
         each_list!(self.next()).into_iter().flatten().min()
     }
 
-    /// How many requests wait, and how many bytes they hold.
+    /// How many requests are in flight on both paths, and how many bytes they hold.
     pub(super) fn in_flight(&self) -> (usize, u64) {
         let fast = self.puts.fast.len() + self.gets.fast.len();
         let requests = each_list!(self.len()).into_iter().sum::<usize>();
@@ -371,14 +388,15 @@ impl<D: Disk> Shard<D> {
         (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }
 
-    /// All requests that wait, oldest first.
+    /// The IDs of all requests that wait on the slow path, oldest first.
     fn waiting(&self) -> Vec<u64> {
         let mut ids = each_list!(self.ids(|_| true)).concat();
         ids.sort_unstable();
         ids
     }
 
-    /// Looks for actors that the ring does not list. Slots that no other member has are folded after each walk.
+    /// Looks for actor IDs that the ring has not retired yet. After each scan, slots that no other
+    /// member holds fold their retired actor IDs, because no replica will report on them.
     fn look_for_retired_actors(&mut self) {
         if self.listing.look_for_retired_actors(&mut self.core) {
             self.anti_entropy.fold_unshared_slots(&mut self.core);

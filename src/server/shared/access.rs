@@ -1,15 +1,10 @@
-//! The rights of callers, and the role that each request needs.
+//! Access control: compares what a request needs with the rights of the caller's token.
 //!
-//! | request | role | buckets |
-//! |---|---|---|
-//! | read, explain; list keys or conflicts of a bucket | read | that one |
-//! | list keys or conflicts of all buckets | read | all |
-//! | write, delete, resolve | write | that one |
-//! | status, members, ring, doctor, plan, metrics | read | any |
-//! | change the ring | admin | all |
+//! The role and the buckets that each request needs are in the table of requests
+//! ([`Request::spec`]).
 //!
-//! Invariant: every request of a client is checked here, whichever way it came. Requests that a node forwards are not
-//! checked again, because members trust each other.
+//! Invariant: every request of a client is checked here, on whichever front it arrived. Forwarded
+//! requests are not checked again, because members trust each other.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,15 +15,15 @@ use crate::wire::{Failure, ProposedChange, Question, Request, RequestSpec, Requi
 /// The rights of a connection's caller.
 #[derive(Debug, Clone)]
 pub(in crate::server) enum Access {
-    /// Everything: the node has no secret, or accepts callers without one for now.
+    /// The caller may do everything: the node has no secret, or still accepts callers without one.
     Unrestricted,
-    /// Those of a token, and the secret that it was made from.
+    /// The caller has the rights of a token, which was made from this secret.
     Granted(Arc<Grant>, SecretId),
-    /// Nothing, until it shows a token.
+    /// The caller may do nothing until it shows a token.
     Unauthenticated,
 }
 
-/// Why a caller may not do something: the role that is missing, and that nothing was done.
+/// Why a caller may not do something, as a message for that caller.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::server) struct Denied(pub(in crate::server) String);
 
@@ -44,7 +39,7 @@ impl Access {
         matches!(self, Access::Unauthenticated)
     }
 
-    /// The number of its token.
+    /// The number of the caller's token.
     pub(in crate::server) fn token(&self) -> Option<u32> {
         match self {
             Access::Granted(grant, _) => Some(grant.number),
@@ -52,7 +47,7 @@ impl Access {
         }
     }
 
-    /// The secret that its token was made from.
+    /// The secret that the caller's token was made from.
     pub(in crate::server) fn secret(&self) -> Option<SecretId> {
         match self {
             Access::Granted(_, secret) => Some(*secret),
@@ -69,14 +64,15 @@ impl Access {
         self.has(token_role(spec.role), spec.scope, now_ms)
     }
 
-    /// Refuses a caller that may not look at the cluster.
+    /// Refuses a caller that may not see the state of the cluster.
     #[cfg(feature = "http")]
     pub(in crate::server) fn check_cluster_read(&self, now_ms: u64) -> Result<(), Denied> {
         self.has(Role::Read, Scope::Cluster, now_ms)
     }
 
-    /// Whether the caller may use a key in this way. The key is as in [`Key::as_bytes`](crate::key::Key::as_bytes), and only
-    /// asked for if it matters.
+    /// The check of the fast path: whether the caller has this role for a key. `key` returns the
+    /// bytes of [`Key::as_bytes`](crate::key::Key::as_bytes), and is only called if the token is
+    /// limited to some buckets.
     pub(in crate::server) fn allows_key<'a>(
         &self,
         role: RequiredRole,
@@ -125,9 +121,9 @@ impl Access {
     }
 }
 
-/// Writes who asked for a ring change, and for which, into the log.
+/// Logs a ring change with the token and the address of its client. Other requests are not logged.
 ///
-/// `from` may be a system call, so it is asked only then.
+/// `from` may make a system call, so it is only called for a ring change.
 pub(in crate::server) fn audit(
     access: &Access,
     from: impl FnOnce() -> Option<SocketAddr>,
@@ -159,19 +155,19 @@ pub(in crate::server) fn audit(
     log::info!(target: AUDIT_TARGET, "{who} at {from} asks for a ring change: {what}");
 }
 
-/// A change as the log names it: tokens by the numbers that people see.
+/// A change as the log shows it, with token numbers in the form that operators know.
 fn change(change: &ProposedChange) -> String {
     let ProposedChange::Revoke { tokens, only } = change else { return format!("{change:?}") };
     let tokens: Vec<String> = tokens.iter().map(|number| number_text(*number)).collect();
     format!("Revoke {{ tokens: [{}], only: {only} }}", tokens.join(", "))
 }
 
-/// The name under which the log has these lines. They are shown unless the log says otherwise.
+/// The log target of the audit lines. They are shown unless the log filter excludes them.
 pub(crate) const AUDIT_TARGET: &str = "ringdove::audit";
 
 /// The answer to a caller without TLS where a secret is in force.
 pub(in crate::server) const NEEDS_TLS: &str = "this node has a secret, so nothing was read; connect by TLS, with a token from `ringdove token new --role write`";
-/// Told to a caller that shows no token where one is needed.
+/// The answer to a caller that shows no token where one is needed.
 pub(in crate::server) const NO_TOKEN: &str =
     "this node needs a token; nothing was done; `ringdove token new --role write` makes one";
 

@@ -1,6 +1,6 @@
-//! Where answers go, and how they are framed.
+//! Frames the messages and responses of a shard, and addresses them.
 //!
-//! Invariant: every request is answered at most once, to its sender.
+//! Invariant: every request is answered at most once, and to its sender.
 
 use super::Core;
 use super::continuations::Ready;
@@ -16,6 +16,7 @@ pub(in crate::shard) const WRONG_SHARD: &str = "the request reached a shard that
                            a bug, please report it";
 
 impl<D: Disk> Core<D> {
+    /// The epoch of this node's ring, or 0 while it has none.
     pub(in crate::shard) fn epoch(&self) -> Epoch {
         self.view.as_ref().map_or(Epoch(0), |view| view.ring.epoch)
     }
@@ -28,7 +29,10 @@ impl<D: Disk> Core<D> {
         message: impl Into<Payload>,
     ) {
         let message = message.into();
-        assert!(self.view.as_ref().is_none_or(|view| view.me != to), "nobody writes to itself");
+        assert!(
+            self.view.as_ref().is_none_or(|view| view.me != to),
+            "a node sends nothing to itself"
+        );
         let Head { slot, token, request, epoch: _ } = head;
         let epoch = match message.spec().epoch {
             EpochRule::Ring => self.epoch(),
@@ -49,6 +53,8 @@ impl<D: Disk> Core<D> {
                 let frame = Frame { slot, epoch: self.epoch(), request, token, message };
                 self.effects.push(Effect::Reply(origin, frame));
             }
+            // The shard's own requests serve expiry, which only needs to know whether a
+            // delete has met its level.
             ReplyTo::Shard(id) => {
                 let spec = message.spec();
                 let is_met = spec.wrote && spec.outcome == RequestOutcome::Ok;
