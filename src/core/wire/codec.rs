@@ -19,8 +19,8 @@ use crate::fields::Malformed;
 
 /// A type that frames carry.
 pub trait Content: Sized {
-    /// Appends a frame for a receiver that speaks `protocol`. The kind and the flags of `header` are
-    /// replaced by those of the message.
+    /// Appends a frame for a receiver that speaks `protocol`. The kind and the flags of `header`
+    /// are replaced by those of the message.
     fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError>;
 
     /// Reads the body of a frame. A frame that this type cannot hold is [`WireError::OutOfPlace`].
@@ -29,8 +29,8 @@ pub trait Content: Sized {
 
 /// Appends a frame.
 ///
-/// Fails only when the message is too long for a frame, and leaves `out` unchanged then. The result of
-/// a read of many large siblings may be too long: answer that read with a failure that says so.
+/// Fails only when the message is too long for a frame, and leaves `out` unchanged then. The result
+/// of a read of many large siblings may be too long: answer that read with a failure that says so.
 pub fn encode<M: Content>(frame: &Frame<M>, out: &mut Vec<u8>) -> Result<(), WireError> {
     encode_for(PROTOCOL_MAX, frame, out)
 }

@@ -1,27 +1,31 @@
-//! Messages between control machines over their own connection: they decide and spread the next ring.
+//! The TCP messages of the control plane, which decide the next ring by Paxos and spread it.
+//!
+//! Paxos runs between the leader and the members of the current ring. If a message is lost, the
+//! leader tries again. A member that has another ring answers with `Ring` or `Pull` instead.
+//!
+//! | message | from → to | answered by |
+//! |---|---|---|
+//! | `Prepare` | leader → members | durable `Promise`, or `Refused` |
+//! | `Accept`, after a quorum of promises | leader → members | durable `Accepted`, or `Refused` |
+//! | `Ring`, after a quorum of votes | leader → members | durable `Have` |
+//!
+//! The other messages:
 //!
 //! | message | from → to | answered by | if it is lost |
 //! |---|---|---|---|
-//! | [`Prepare`](ControlMessage::Prepare) | leader → members of the ring in force | `Promise`, `Refused`, `Ring`, `Pull` | the leader tries again |
-//! | [`Promise`](ControlMessage::Promise) | member → leader, synced | `Accept`, once a quorum promised | the leader tries again |
-//! | [`Accept`](ControlMessage::Accept) | leader → members of the ring in force | `Accepted`, `Refused`, `Ring`, `Pull` | the leader tries again |
-//! | [`Accepted`](ControlMessage::Accepted) | member → leader, synced | `Ring`, once a quorum accepted | the leader tries again |
-//! | [`Refused`](ControlMessage::Refused) | member → leader | nothing | the leader tries again |
-//! | [`Pull`](ControlMessage::Pull) | node behind → node ahead | `Ring` | the next heartbeat shows it again |
-//! | [`Ring`](ControlMessage::Ring) | node ahead → node behind | `Have`, synced | the next heartbeat shows it again |
-//! | [`Have`](ControlMessage::Have) | receiver of a ring → its sender | nothing | heartbeats show it, too |
-//! | [`Reports`](ControlMessage::Reports) | member → leader | nothing | sent again until the partitions have gone on |
-//! | [`Lives`](ControlMessage::Lives) | member → leader | nothing | sent again until they are listed |
-//! | [`RefuseLives`](ControlMessage::RefuseLives) | leader → member | `LivesRefused`, synced | asked again |
-//! | [`LivesRefused`](ControlMessage::LivesRefused) | member → leader | nothing | asked again |
-//! | [`Change`](ControlMessage::Change) | asked member → leader | `Changed`, once decided or refused | sent again |
-//! | [`Changed`](ControlMessage::Changed) | leader → asked member | nothing | the change is sent again |
-//! | [`Greet`](ControlMessage::Greet) | new member → sender of its ring | `Everybody` | it learns by gossip |
-//! | [`Everybody`](ControlMessage::Everybody) | member → new member | nothing | the same |
+//! | `Pull` | node behind → node ahead | `Ring` | the next heartbeat shows the gap |
+//! | `Ring` | node ahead → node behind | `Have` | the next heartbeat shows the gap |
+//! | `Reports` | member → leader | nothing | repeated until the ring takes the step |
+//! | `Lives` | member → leader | nothing | repeated until the IDs are retired |
+//! | `RefuseLives` | leader → member | `LivesRefused` | repeated |
+//! | `Change` | asked member → leader | `Changed` | repeated |
+//! | `Greet` | new member → sender of its ring | `Everybody` | gossip brings the same |
 //!
-//! Each is sent in a frame of the kind `Control`, as MessagePack with named fields. The connection's handshake names
-//! the sender. Invariant: a ring that [`Ring::check`] refuses does not leave the decoder. Not here: their meaning
-//! (`control::register`).
+//! Each message is a frame of the kind `Control`, with MessagePack with named fields as its body.
+//! The connection's handshake names the sender.
+//!
+//! Invariant: the decoder never returns a ring that [`Ring::check`] refuses. Not here: what a node
+//! does with these messages (`control::register`).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -37,15 +41,15 @@ use crate::ring::{ClusterId, Epoch, NodeId, Ring};
 
 crate::released_names!(wire::control);
 
-/// The name of an attempt to decide: the higher one wins. No two attempts, of any node or process, share one (Lamport
-/// 1998, "The Part-Time Parliament", section 2.2).
+/// A Paxos ballot: it names one attempt to decide, and the higher ballot wins. No two attempts, of
+/// any node or process, share one (Lamport 1998, "The Part-Time Parliament", section 2.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Counted up from the highest round that its proposer has seen.
+    /// A round above the highest that the proposer has seen.
     pub round: u64,
     /// The proposer.
     pub node: NodeId,
-    /// A random number of the proposer's process.
+    /// The random ID of the proposer's process.
     #[serde(rename = "life")]
     pub run_id: u64,
 }
@@ -53,18 +57,18 @@ pub struct Ballot {
 /// A ring's identity. It also names the Paxos instance that decides on the next ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RingId {
-    /// Its cluster.
+    /// The ring's cluster.
     pub cluster: ClusterId,
-    /// How often an operator had forced an epoch.
+    /// How often an operator has forced an epoch.
     pub lineage: u16,
-    /// Its epoch.
+    /// The ring's epoch.
     pub epoch: Epoch,
-    /// Its hash.
+    /// The ring's hash.
     pub hash: u64,
 }
 
 impl RingId {
-    /// The mark of a ring.
+    /// The identity of a ring.
     pub fn of(ring: &Ring) -> Self {
         RingId {
             cluster: ring.cluster,
@@ -78,103 +82,105 @@ impl RingId {
 /// The last vote of an acceptor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
-    /// The attempt.
+    /// The ballot of the vote.
     pub ballot: Ballot,
     /// The next ring, if a quorum agrees.
     pub ring: Box<Ring>,
 }
 
-/// All messages of control machines over their connection. See the table at the top.
+/// A TCP message of the control plane. The module's documentation has an overview.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlMessage {
-    /// Vote for nothing older than this, and send me your last vote.
+    /// Paxos phase 1a: asks for a promise to accept no lower ballot, and for the last vote.
     Prepare {
-        /// The ring that I have.
+        /// The sender's current ring.
         after: RingId,
-        /// My attempt.
+        /// The sender's ballot.
         ballot: Ballot,
     },
-    /// I promise.
+    /// Paxos phase 1b: the promise.
     Promise {
-        /// The ring that both have.
+        /// The current ring of both nodes.
         after: RingId,
-        /// The attempt.
+        /// The promised ballot.
         ballot: Ballot,
-        /// My last vote.
+        /// The sender's last vote, if it has voted on the next ring.
         accepted: Option<Vote>,
     },
-    /// Vote for this ring.
+    /// Paxos phase 2a: asks for a vote for a ring.
     Accept {
-        /// The ring that I have.
+        /// The sender's current ring.
         after: RingId,
-        /// My attempt, and the ring that should follow.
+        /// The sender's ballot, and the proposed next ring.
         vote: Vote,
     },
-    /// Voted.
+    /// Paxos phase 2b: the vote.
     Accepted {
-        /// The ring that both have.
+        /// The current ring of both nodes.
         after: RingId,
-        /// The attempt.
+        /// The accepted ballot.
         ballot: Ballot,
-        /// The hash of that ring.
+        /// The hash of the accepted ring.
         ring: u64,
     },
-    /// Not in this attempt: I promised a higher one.
+    /// Rejects a ballot, because the sender has promised a higher one.
     Refused {
-        /// The ring that both have.
+        /// The current ring of both nodes.
         after: RingId,
-        /// The attempt that was refused.
+        /// The rejected ballot.
         ballot: Ballot,
-        /// The one that I promised.
+        /// The ballot that the sender has promised.
         promised: Ballot,
     },
-    /// You seem to have a later ring of this cluster than mine; `None` when I have none.
+    /// Asks for the ring of a node that seems to have a later one.
     Pull {
         /// The cluster.
         cluster: ClusterId,
-        /// The ring that I have.
+        /// The sender's ring; `None` if it has none.
         mine: Option<RingId>,
     },
-    /// This ring was decided.
+    /// A ring that was decided.
     Ring(Box<Ring>),
-    /// I have this ring on my synced disk.
+    /// The sender has made this ring durable.
     Have(RingId),
-    /// My shards' progress on changing partitions.
+    /// The progress of the sender's shards in replica set changes.
     Reports(Vec<Report>),
-    /// My clocks name these actors, and the ring does not list them.
+    /// The actor IDs that the sender's clocks name and that the ring has not retired: the
+    /// candidates for retirement.
     Lives(Vec<Actor>),
-    /// Refuse new writes of these actors, unless one of them is yours.
+    /// Asks a member to refuse new writes of these actor IDs, unless it uses one of them itself.
     RefuseLives(Vec<Actor>),
-    /// The answer of all my shards.
+    /// The answer to `RefuseLives`, for all shards of the sender.
     LivesRefused {
-        /// These can be retired: that is on my synced disk.
+        /// The actor IDs that may be retired. The sender's refusal of their writes is durable.
         refused: Vec<Actor>,
-        /// A shard writes as these.
+        /// The actor IDs that a shard of the sender still writes under.
         in_use: Vec<Actor>,
     },
-    /// I was asked for this change: have it decided.
+    /// Passes a client's ring change on to the leader.
     Change(ChangeRequest),
-    /// The outcome of the change of this number, or why it was refused.
+    /// The outcome of the change with this number, or why it was refused.
     Changed(u64, Result<ChangeOutcome, String>),
-    /// I am a new member: send me your news of the others.
+    /// A new member asks for the state of all others.
     Greet,
-    /// All my news of members, also of myself.
+    /// The answer to `Greet`: the state of all members that the sender knows, including its own.
     Everybody(Vec<News>),
 }
 
-/// A change that a member was asked for.
+/// A ring change that a client has asked a member for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRequest {
-    /// The member's own number for it.
+    /// The member's number for this request.
     pub number: u64,
-    /// The basis of its plan, if that matters: see [`PlanShown::basis`](super::PlanShown::basis).
+    /// The basis of the change's plan, or empty if any will do: see
+    /// [`PlanInfo::basis`](super::PlanInfo::basis).
     pub basis: String,
-    /// All of it, to be applied at once.
+    /// The changes, which are applied together.
     pub changes: Vec<ProposedChange>,
 }
 
 impl ControlMessage {
-    /// Its name.
+    /// The name of the variant.
     pub fn name(&self) -> &'static str {
         match self {
             ControlMessage::Prepare { .. } => "Prepare",
@@ -196,13 +202,13 @@ impl ControlMessage {
         }
     }
 
-    /// The oldest protocol that can read it. An older node would drop what it does not know of the ring in it, and so
-    /// take that ring for another one.
+    /// The oldest protocol that can read the message. An older node would drop the fields of the
+    /// ring that it does not know, and so take that ring for another one.
     pub fn protocol(&self) -> u16 {
         self.ring().map_or(0, |ring| ring.protocol)
     }
 
-    /// The ring that it brings.
+    /// The ring in the message, if it has one.
     fn ring(&self) -> Option<&Ring> {
         match self {
             ControlMessage::Promise { accepted: Some(vote), .. }
@@ -225,7 +231,7 @@ impl ControlMessage {
         }
     }
 
-    /// Appends its frame.
+    /// Appends the message as a frame.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), WireError> {
         seal(Header::new(Kind::Control), out, |out| pack_into(self, out))
     }

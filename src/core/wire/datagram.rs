@@ -1,24 +1,25 @@
-//! Messages between control machines over UDP: founding, heartbeats and gossip.
+//! The UDP messages of the control plane: founding, SWIM failure detection, and gossip.
 //!
 //! | datagram | from → to | answered by | if it is lost |
 //! |---|---|---|---|
-//! | [`Hello`](Datagram::Hello), `answer: false` | founder → every seed; member → seeds, while a member is down | `Hello`, `answer: true` | the next round |
-//! | [`Hello`](Datagram::Hello), `answer: true` | the asked node → the asker | nothing | the next round |
-//! | [`Probe`](Datagram::Probe) | member → member | `Ack` | another round, with relays |
-//! | [`Ack`](Datagram::Ack) | member → the prober | nothing | another round |
-//! | [`Ask`](Datagram::Ask) | prober → relay: probe the target for me | `Told` | other relays' answers |
-//! | [`Told`](Datagram::Told) | relay → the prober: it answered, or did not | nothing | other relays' answers |
-//! | [`Rumours`](Datagram::Rumours) | member → three members, while there are any | nothing | others send it again |
-//! | [`Root`](Datagram::Root) | member → one whose fingerprint differs | `Digests` | the next heartbeat that differs |
-//! | [`Digests`](Datagram::Digests) | → the sender of the root | `Pull` | the same |
-//! | [`Pull`](Datagram::Pull) | → the sender of the digests | `Facts`, as many as it takes, at most 4 | the same |
-//! | [`Facts`](Datagram::Facts) | → a node that pulled, has old facts on itself, or is no member | nothing | the same |
+//! | `Hello` | founder → every seed | `Hello` with `answer` | the next round |
+//! | `Hello` | member → seeds, while a member is down | `Hello` with `answer` | the next round |
+//! | `Probe` | member → member | `Ack` | indirect probes |
+//! | `Ask` | prober → relay | `Told` | other relays answer |
+//! | `Rumours` | member → three members | nothing | others pass them on |
 //!
-//! Bytes: magic `RDOV` (4), version 2 (1), zeros (3), crc32c of all that follows (4, little-endian), then the
-//! [`Datagram`] as MessagePack with named fields. A reader skips fields that it does not know, so fields can be added.
+//! A member whose fingerprint of the membership differs from a heartbeat's starts anti-entropy:
+//! `Root` → `Digests` → `Pull` → up to four `Facts`. If one of these is lost, the next heartbeat
+//! that differs starts it again. `Facts` also go to a node that has outdated facts about itself, or
+//! is not a member.
 //!
-//! Invariant: a datagram has at most [`MAX_DATAGRAM`] bytes and every answer about as many as its question; the worst
-//! outcome of any bytes is [`Malformed`]. Not here: their meaning (`control`).
+//! Bytes: magic `RDOV` (4), version 2 (1), zeros (3), CRC-32C of all that follows (4,
+//! little-endian), then the [`Datagram`] as MessagePack with named fields. A reader skips fields
+//! that it does not know, so fields can be added.
+//!
+//! Invariant: a datagram has at most [`MAX_DATAGRAM`] bytes, and an answer is about as long as its
+//! request. The worst outcome of any bytes is [`Malformed`]. Not here: what a node does with
+//! datagrams (`control`).
 
 use std::net::SocketAddr;
 
@@ -39,75 +40,77 @@ crate::released_names!(wire::datagram);
 const MAGIC: &[u8; 4] = b"RDOV";
 const VERSION: u8 = 2;
 
-/// All messages of control machines over UDP. See the table at the top.
+/// A UDP message of the control plane. The module's documentation has an overview.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "one is decoded at a time, and none is stored")]
 pub enum Datagram {
-    /// My identity, and my founding stage.
+    /// The sender's identity and its progress in founding a cluster.
     Hello(Hello),
-    /// I am here; are you?
+    /// A SWIM ping.
     Probe(Heartbeat),
-    /// I am here too.
+    /// The answer to a `Probe`.
     Ack(Heartbeat),
-    /// Is this member up? I do not hear it.
+    /// A SWIM indirect probe (ping-req): asks a relay to probe a member that does not answer the
+    /// sender.
     Ask(IndirectProbe),
-    /// It is, or I do not hear it either.
+    /// The relay's answer to an indirect probe, positive or negative.
     Told(IndirectProbe),
-    /// Pass it on.
+    /// Recent changes of members, which the receiver passes on.
     Rumours(Gossip),
-    /// Our knowledge differs; where?
+    /// Starts anti-entropy of the membership with a hash of each bucket of members.
     Root(BucketHashes),
-    /// Here.
+    /// The sender's versions of the members in the buckets that differ.
     Digests(Digests),
-    /// I have this, and want that.
+    /// Asks for newer facts about some members, and brings those that the receiver lacks.
     Pull(Pull),
-    /// Here it is.
+    /// Facts about members that the receiver lacks.
     Facts(Gossip),
 }
 
-/// A founder's part in the founding of a cluster.
+/// What a founder contributes to a new cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FounderInfo {
-    /// Its node id.
+    /// The founder's node ID.
     pub id: NodeId,
-    /// Its name for people.
+    /// The founder's name.
     pub name: String,
-    /// Its address, TCP and UDP alike.
+    /// The founder's address, for both TCP and UDP.
     pub addr: SocketAddr,
-    /// Its zone.
+    /// The founder's zone.
     pub zone: String,
-    /// How many copies it wants.
+    /// The replication factor that the founder wants.
     pub copies: u8,
-    /// The hash of its seed list.
+    /// The hash of the founder's seed list.
     pub seeds: u64,
-    /// Its share of the cluster's secret.
+    /// The founder's share of the cluster's secret.
     pub share: Secret,
 }
 
 /// A node's progress in founding its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FoundingStage {
-    /// It has not voted.
+    /// The node has not voted.
     Gathering,
-    /// It has voted, durably, and will never vote for anything else.
+    /// The node has voted, durably, and will never vote for anything else.
     Voted {
-        /// The hash of the cards that it voted for.
+        /// The hash of the [`FounderInfo`]s that the node voted for.
         proposal: u64,
-        /// The hash of the ring that it makes of them.
+        /// The hash of the ring that the node builds from them.
         ring: u64,
     },
-    /// It has voted for a proposal that can no longer win, and will take a new ID. Its vote does not count.
+    /// The node has voted for a proposal that can no longer win, and will take a new ID. Its vote
+    /// does not count.
     Doubting,
-    /// It is bound to a cluster, durably, and wants to join it: it joins no other.
+    /// The node is durably bound to a cluster, and will join no other.
     Ready {
         /// The cluster.
         cluster: ClusterId,
     },
-    /// It is in a cluster.
+    /// The node is a member of a cluster.
     Founded {
         /// The cluster.
         cluster: ClusterId,
-        /// The hash of the cards that its founders voted for.
+        /// The hash of the [`FounderInfo`]s that the founders voted for.
         proposal: u64,
         /// The hash of the founding ring.
         ring: u64,
@@ -117,43 +120,47 @@ pub enum FoundingStage {
 /// A node's identity and founding progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Whether it answers another.
+    /// Whether this hello answers another.
     pub answer: bool,
-    /// The asker's number for this round of questions; the answer repeats it.
+    /// The requester's number for this round. The answer repeats it.
     pub round: u64,
-    /// The address that the question went to; the answer repeats it, which shows the node behind it.
+    /// The address that the request was sent to. The answer repeats it, which shows which node is
+    /// behind that address.
     pub at: SocketAddr,
     /// The sender's boot counter.
     pub boot: u64,
-    /// A random number of the sender's process.
+    /// The random ID of the sender's process.
     #[serde(rename = "life")]
     pub run_id: u64,
-    /// Its card.
+    /// The sender's identity and settings.
     pub card: FounderInfo,
-    /// Its stage.
+    /// The sender's progress in founding.
     pub stage: FoundingStage,
-    /// The beginning of its seed list, for people to read.
+    /// The beginning of the sender's seed list, for messages to operators.
     pub seeds: String,
-    /// The address of the member that admits new nodes, if the sender is in a cluster and not that member itself.
+    /// The address of the member that admits new nodes, if the sender is in a cluster and not that
+    /// member itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<SocketAddr>,
-    /// Its earlier IDs, and the ring it remembers. Earlier releases do not send this.
+    /// The sender's earlier IDs, and the ring that it remembers. Earlier releases do not send this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "past")]
     pub history: Option<NodeHistory>,
-    /// Its protocols. They are not in its card, because founders of all releases must compute one hash of the cards.
+    /// The sender's protocols. They are not in `card`, because founders of all releases must
+    /// compute the same hash of it.
     #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
     /// A member about which the sender asks, because it has a copy of that member's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeks: Option<SoughtMember>,
-    /// A member's answer to that. Earlier releases do not send it.
+    /// A member's answer to `seeks`. Earlier releases do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sighting: Option<Sighting>,
 }
 
 impl Hello {
-    /// A question to the node at this address, from a node that neither founds a cluster nor wants to join one.
+    /// A hello to the node at this address, from a node that neither founds a cluster nor wants to
+    /// join one.
     pub fn anonymous(card: FounderInfo, at: SocketAddr) -> Self {
         Hello {
             answer: false,
@@ -176,70 +183,76 @@ impl Hello {
 /// A member that a node asks about.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SoughtMember {
-    /// Its node ID.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Its name. A member with this name counts, too, because it may have replaced that ID. May be empty.
+    /// The member's name, or empty. A member with this name matches, too, because it may have
+    /// replaced that ID.
     pub name: String,
 }
 
-/// What a member knows of a [`Sought`] one.
+/// What a member knows about a [`SoughtMember`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sighting {
-    /// It counts as up.
+    /// The sought member is considered up.
     Up {
-        /// Where it runs.
+        /// The sought member's address.
         addr: SocketAddr,
-        /// How many milliseconds ago this member last heard it, if it has.
+        /// How many milliseconds ago the sender last heard from it, if it has.
         heard_ms: Option<u64>,
     },
-    /// It counts as down.
+    /// The sought member is considered down.
     Down {
         /// For how many milliseconds.
         for_ms: u64,
     },
-    /// It is not a member, or is the only one.
+    /// The sought node is not a member, or is the only one.
     Absent,
 }
 
-/// A node's memory of its earlier IDs. Successors of all members found the next ring with it.
+/// What a node remembers of its earlier IDs. If all members have been restored, their successors
+/// use this to found the next ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHistory {
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The lineage of the newest ring that it had or voted for.
+    /// The lineage of the newest ring that the node has had or voted for.
     pub lineage: u16,
-    /// The epoch of that ring; 0 when it remembers none.
+    /// The epoch of that ring; 0 if the node remembers none.
     pub epoch: Epoch,
     /// The hash of that ring.
     pub ring: u64,
-    /// IDs that it gave up: first those that the ring names, then the latest.
+    /// The IDs that the node has given up: first those that the ring names, then the latest.
     pub ids: Vec<NodeId>,
-    /// How many retired actor IDs its data know of.
+    /// How many retired actor IDs the node's data know of.
     pub retired: u32,
-    /// Whether it may vote for a founding now; of a member, whether its ring can be changed.
+    /// Whether the node may vote for a founding now. From a member: whether its ring can be
+    /// changed.
     #[serde(rename = "free")]
     pub may_vote: bool,
-    /// Whether it remembers all that it ever knew: its restore-detection file was there after every restore.
+    /// Whether the node remembers everything that it ever knew, because its restore-detection file
+    /// survived every restore.
     #[serde(rename = "sure")]
     pub is_complete: bool,
-    /// Whether it sees that the next ring can be founded, and asks others to make themselves free.
+    /// Whether the node sees that the next ring can be founded, and asks the others to get ready to
+    /// vote.
     #[serde(rename = "calls")]
     pub calls_for_founding: bool,
-    /// The hash of the ring that it voted to found.
+    /// The hash of the ring that the node has voted to found.
     pub vote: Option<u64>,
-    /// Whether it runs on the very directory of the first of `ids`, not on a copy, so that this member cannot return.
+    /// Whether the node runs on the original directory of the first of `ids` and not on a copy, so
+    /// that this member cannot return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub original: bool,
 }
 
-/// The most earlier IDs that a node sends.
+/// The maximum number of earlier IDs that a node sends.
 pub const MAX_IDS: usize = 6;
 
 impl Datagram {
-    /// Its bytes.
+    /// Encodes the datagram.
     ///
     /// # Panics
-    /// When a text or list in it passes its limit: the caller checks.
+    /// If a text or list in the datagram exceeds its limit. The caller must check that.
     pub fn encode(&self) -> Vec<u8> {
         let body = pack(self);
         let mut bytes = Vec::with_capacity(12 + body.len());
@@ -251,7 +264,7 @@ impl Datagram {
         bytes
     }
 
-    /// The datagram of these bytes.
+    /// Decodes a datagram, and checks its limits.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         if bytes.len() > MAX_DATAGRAM {
             return Err(Malformed("a datagram is too long"));
@@ -294,21 +307,21 @@ impl Datagram {
                 Ok(())
             }
             Datagram::Probe(beat) | Datagram::Ack(beat) => gossip::check_heartbeat(beat),
-            Datagram::Ask(errand) | Datagram::Told(errand) => gossip::check_news(&errand.news),
+            Datagram::Ask(probe) | Datagram::Told(probe) => gossip::check_news(&probe.news),
             Datagram::Rumours(gossip) | Datagram::Facts(gossip) => gossip::check_news(&gossip.news),
             Datagram::Root(root) => gossip::check_bucket_hashes(root),
-            // The size of a datagram limits them.
+            // The size of the datagram limits the number of digests.
             Datagram::Digests(_) => Ok(()),
             Datagram::Pull(pull) => gossip::check_news(&pull.news),
         }
     }
 
-    /// Its head, if it is about members.
+    /// The gossip header, which every datagram but `Hello` has.
     pub fn head(&self) -> Option<&GossipHeader> {
         match self {
             Datagram::Hello(_) => None,
             Datagram::Probe(beat) | Datagram::Ack(beat) => Some(&beat.head),
-            Datagram::Ask(errand) | Datagram::Told(errand) => Some(&errand.head),
+            Datagram::Ask(probe) | Datagram::Told(probe) => Some(&probe.head),
             Datagram::Rumours(gossip) | Datagram::Facts(gossip) => Some(&gossip.head),
             Datagram::Root(root) => Some(&root.head),
             Datagram::Digests(digests) => Some(&digests.head),

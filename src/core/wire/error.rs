@@ -6,28 +6,28 @@ use super::frame::FRAME_BYTES_MAX;
 use super::{Kind, Way};
 use crate::fields::Malformed;
 
-/// Bytes that are no frame of this protocol, or a message that no frame can hold.
+/// Bytes that are not a frame of this protocol, or a message that is too large for a frame.
 ///
-/// They had no effect. After an error on receiving, close the connection: it is unknown where the next frame starts,
-/// and what else the other side gets wrong.
+/// The frame had no effect. After an error on receiving, close the connection: it is unknown where
+/// the next frame starts, and what else the other side gets wrong.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WireError {
-    /// The frame is longer than any frame may be. On receiving, the first bytes of another protocol look like this,
-    /// too.
+    /// The frame is longer than any frame may be. On receiving, the first bytes of another protocol
+    /// look like this, too.
     #[error(
         "a frame of {bytes} bytes, and a frame has at most {FRAME_BYTES_MAX}; \
          or it is not this protocol at all"
     )]
     TooLarge {
-        /// The length in its header, or of its message.
+        /// The length that the header states, or that of the encoded message.
         bytes: u64,
     },
     /// The frame was corrupted.
     #[error("a frame's checksum is {found:08x} and its header says {expected:08x}")]
     Checksum {
-        /// The header's value.
+        /// The checksum in the header.
         expected: u32,
-        /// The actual one.
+        /// The checksum of the received bytes.
         found: u32,
     },
     /// A kind of frame that this release does not know.
@@ -38,7 +38,7 @@ pub enum WireError {
     UnknownFlags {
         /// The frame's kind.
         kind: Kind,
-        /// All its flags.
+        /// All flags of the frame.
         flags: u8,
     },
     /// A slot that does not exist.
@@ -60,7 +60,8 @@ pub enum WireError {
         /// The error.
         why: String,
     },
-    /// A frame that has no place here: a greeting later on, or a message before the greeting.
+    /// A valid frame that is not allowed here, such as a second handshake, or a response sent by a
+    /// client.
     #[error("a frame of kind {kind}, which belongs to the way {:?}, is out of place here", .kind.way())]
     OutOfPlace {
         /// The frame's kind.
@@ -83,7 +84,7 @@ impl WireError {
 }
 
 impl Kind {
-    /// Refuses other ways than these.
+    /// Refuses a frame of this kind unless it travels in one of the allowed ways.
     pub fn must_go(self, allowed: &[Way]) -> Result<(), WireError> {
         if allowed.contains(&self.way()) {
             Ok(())

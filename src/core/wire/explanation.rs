@@ -1,7 +1,7 @@
 //! The answer to `explain`: every node's copy of a key, with its dots and clocks as text.
 //!
-//! Text, because released nodes and programs read these fields. It is written and read here alone: everyone else asks an
-//! answer for dots and sets of dots.
+//! Dots travel as text because released nodes and programs read these fields. Only this module
+//! writes and parses that text; other code uses the methods that return dot sets.
 //!
 //! Invariant: fields are added, never renamed and never given another meaning.
 
@@ -22,13 +22,13 @@ pub struct Explanation {
     pub bucket: String,
     /// The key, base64 where it is not UTF-8.
     pub key: String,
-    /// The key's token, as hex.
+    /// The key's position on the ring, as hex.
     pub token: String,
-    /// Its slot.
+    /// The key's slot.
     pub slot: u16,
-    /// The members that should hold it.
+    /// The key's replica set.
     pub owners: Vec<MemberNumber>,
-    /// Copies of members that answered.
+    /// The copies of the members that answered.
     pub replicas: Vec<ReplicaInfo>,
     /// Names of members that did not answer.
     pub missing: Vec<String>,
@@ -39,29 +39,29 @@ pub struct Explanation {
 /// One node's copy of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaInfo {
-    /// Which member.
+    /// The member's number.
     pub member: MemberNumber,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Whether it owns the key.
+    /// Whether the member is a replica of the key.
     pub owner: bool,
-    /// Its clock of the key's slot, as text.
+    /// The member's clock of the key's slot, as text.
     pub clock: String,
     /// The context of the key that the clock does not cover yet, as text; empty when there is none.
     pub residual: String,
-    /// The values it holds.
+    /// The values that the member holds.
     pub values: Vec<ValueInfo>,
-    /// Dots among the values of any node, hints included, that it has applied and no longer holds:
-    /// replaced or deleted there.
+    /// The dots that this member has applied and no longer holds, because they were replaced or
+    /// deleted here. Only dots of values that some node still has, if only as a hint, are listed.
     pub replaced: Vec<String>,
-    /// Its hints for others.
+    /// The hints that the member keeps for others.
     pub hints: Vec<HintInfo>,
 }
 
-/// One value as it is explained.
+/// One value in an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueInfo {
-    /// Its dot, as text.
+    /// The value's dot, as text.
     pub dot: String,
     /// The name of the node that coordinated the write.
     pub via: String,
@@ -71,7 +71,8 @@ pub struct ValueInfo {
     pub operation: String,
     /// Milliseconds since 1970 on the coordinator's clock.
     pub written_at_ms: u64,
-    /// When it expires by the renewals at this node, in milliseconds since 1970; `None` if it does not, and from older nodes.
+    /// When the value expires by the renewals at this node, in milliseconds since 1970. `None` if
+    /// it does not, and from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
     /// Dots of other values that its writer had seen, as text.
@@ -81,23 +82,24 @@ pub struct ValueInfo {
     /// The first bytes of the value.
     #[serde(with = "serde_bytes_vec")]
     pub head: Vec<u8>,
-    /// How many bytes it has.
+    /// The length of the whole value.
     pub len: u64,
 }
 
-/// A delta that a node keeps for a down replica.
+/// A hint: a delta that a node keeps for an unreachable replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintInfo {
-    /// The receiver.
+    /// The name of the replica that the hint is for.
     pub owed_to: String,
-    /// The dots it brings.
+    /// The dots of the delta.
     pub dots: Vec<String>,
-    /// The values it brings: during a split this may be the only place that has them.
+    /// The values of the delta. During a network partition a hint may be their only copy.
     pub values: Vec<ValueInfo>,
 }
 
 impl Explanation {
-    /// The explanation of a key, from the answers of the members. `missing` are those without an answer.
+    /// The explanation of a key, from the answers of the members. `missing` names the members that
+    /// did not answer.
     pub fn of(
         view: &View,
         key: &Key,
@@ -130,7 +132,7 @@ impl Explanation {
 }
 
 impl ReplicaInfo {
-    /// Its clock of the key's slot.
+    /// The member's clock of the key's slot.
     pub fn clock_dots(&self) -> DotSet {
         DotSet::of_text(&self.clock)
     }
@@ -140,14 +142,14 @@ impl ReplicaInfo {
         DotSet::of_text(&self.residual)
     }
 
-    /// Whether it has applied a write.
+    /// Whether the member has applied a write.
     pub fn has_applied(&self, dot: Dot) -> bool {
         [self.clock_dots(), self.residual_dots()].iter().any(|set| set.names(dot.as_in_text()))
     }
 }
 
 impl ValueInfo {
-    /// The set of its own dot.
+    /// The value's dot, as a set.
     pub fn own_dot(&self) -> DotSet {
         DotSet::of_text(&self.dot)
     }
@@ -164,7 +166,7 @@ impl ValueInfo {
 }
 
 impl HintInfo {
-    /// The dots it brings.
+    /// The dots of the delta.
     pub fn dots(&self) -> impl Iterator<Item = DotSet> {
         self.dots.iter().map(|text| DotSet::of_text(text))
     }
@@ -173,7 +175,7 @@ impl HintInfo {
 /// Turns dots into text.
 struct DotFormatter<'a> {
     view: &'a View,
-    /// The dots of all values that some member has, also in its hints.
+    /// The dots of all values that some member has, including those in hints.
     known: BTreeSet<Dot>,
 }
 
@@ -196,7 +198,8 @@ impl DotFormatter<'_> {
             residual: residual.map(DotSet::to_string).unwrap_or_default(),
             values: self.values(entry.values(), entry.renewals()),
             replaced: self.texts(replaced),
-            // Readers take a hint without values for a delete, which a renewal is not.
+            // Readers would take a hint without values for a delete, so hints of renewals are left
+            // out.
             hints: hints.iter().filter(|(_, delta)| delta.renewals.is_empty()).map(hint).collect(),
         }
     }

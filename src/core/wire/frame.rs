@@ -1,10 +1,10 @@
-//! Frames: where one message ends and the next begins, and that it arrived as it was sent.
+//! Frames: a header that delimits each message and protects it with a checksum.
 //!
 //! Every message travels behind a [`Header`] of 32 bytes; `src/docs/formats.md` has its table.
 //!
-//! Invariant: a frame with its header has at most [`FRAME_BYTES_MAX`] bytes, which is checked before any other field is
-//! used; no byte of a body is read before its checksum was right. Not here: the meaning of bodies (`codec`), and
-//! sockets.
+//! Invariant: a frame with its header has at most [`FRAME_BYTES_MAX`] bytes, which is checked
+//! before any other field is used. No byte of a body is decoded before the checksum is verified.
+//! Not here: the bodies (`codec`), and sockets.
 
 use bytes::{Bytes, BytesMut};
 
@@ -13,12 +13,13 @@ use crate::ring::{Epoch, Slot, Token};
 
 /// The length of a frame's header.
 pub const HEADER_BYTES: usize = 32;
-/// The longest frame, header and body: the longest value, its key, and ample room for contexts.
+/// The maximum size of a frame with its header: the largest value, its key, and ample room for
+/// contexts.
 pub const FRAME_BYTES_MAX: usize = 9 * 1024 * 1024;
 
 const CHECKED_FROM: usize = 8;
 
-/// The part before a body.
+/// The header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     /// The length of the body.
@@ -27,16 +28,16 @@ pub struct Header {
     pub checksum: u32,
     /// The kind of body.
     pub kind: Kind,
-    /// See [`FLAG_FORWARDED`](super::FLAG_FORWARDED) and [`FLAG_OVERWRITES`](super::FLAG_OVERWRITES).
+    /// See [`FLAG_FORWARDED`](super::FLAG_FORWARDED) and
+    /// [`FLAG_OVERWRITES`](super::FLAG_OVERWRITES).
     pub flags: u8,
-    /// The slot it is about.
+    /// The slot that the message is about.
     pub slot: Slot,
-    /// In `Put`, `Get`, `Store`, `KeepHint` and `Fetch`: the epoch since when the slot's replica set is as the sender
-    /// knows it. In all others the epoch of the sender's ring.
+    /// An epoch, chosen by the message's [`EpochRule`](super::EpochRule).
     pub epoch: Epoch,
-    /// Chosen by the asker; the answer repeats it.
+    /// The ID that the sender of a request has chosen. The answer repeats it.
     pub request: u64,
-    /// The key's token, 0 where there is no key.
+    /// The key's position on the ring; 0 if there is no key.
     pub token: Token,
 }
 
@@ -77,7 +78,8 @@ impl Header {
 
     #[inline(always)]
     fn take(bytes: &[u8; HEADER_BYTES]) -> Result<Self, WireError> {
-        // A length that passes the limit is reported first: these bytes are most likely no header at all.
+        // An excessive length is reported first, because such bytes most likely belong to another
+        // protocol.
         let length = u32::from_le_bytes(array(bytes, 0));
         let frame_bytes = HEADER_BYTES as u64 + u64::from(length);
         if frame_bytes > FRAME_BYTES_MAX as u64 {
@@ -108,8 +110,8 @@ fn array<const N: usize>(bytes: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
     array
 }
 
-/// The header at the front of `bytes`, once all of it is there. The body need not be, and is not checked: use this to
-/// route a frame, not to trust it.
+/// The header at the front of `bytes`, once all of it is there. The body may be incomplete and is
+/// not verified, so use the header to route a frame, but do not trust it.
 #[inline(always)]
 pub fn peek(bytes: &[u8]) -> Result<Option<Header>, WireError> {
     match bytes.first_chunk::<HEADER_BYTES>() {
@@ -121,7 +123,7 @@ pub fn peek(bytes: &[u8]) -> Result<Option<Header>, WireError> {
 /// The slot that a frame is about.
 ///
 /// # Panics
-/// If it is not one that [`seal`] wrote.
+/// If the frame is not one that [`seal`] wrote.
 #[inline]
 pub fn slot_of(frame: &[u8]) -> Slot {
     Slot::new(u16::from_le_bytes([frame[10], frame[11]])).expect("a header names a slot")
@@ -139,7 +141,7 @@ pub fn is_intact(header: &Header, frame: &[u8]) -> bool {
     frame.len() == header.frame_bytes() && crc32c::crc32c(&frame[CHECKED_FROM..]) == header.checksum
 }
 
-/// Takes the first frame off `buffer`, once all of it is there. Its checksum was right; its body
+/// Takes the first frame off `buffer`, once all of it is there, and verifies its checksum. The body
 /// shares the buffer's memory.
 pub fn split_raw(buffer: &mut BytesMut) -> Result<Option<(Header, Bytes)>, WireError> {
     let Some(header) = peek(buffer)? else { return Ok(None) };

@@ -1,17 +1,21 @@
-//! Gossip about members: claims, addresses, and the datagrams that carry them.
+//! Gossip about members: claims about their state, their addresses, and the bodies of the datagrams
+//! that carry them.
 //!
-//! | value | raised by | sent with |
-//! |---|---|---|
-//! | [`Claim`] | any member, by the order of claims; the subject refutes | rumours, and anti-entropy |
-//! | [`Essentials`] | the subject, by [`Stamp`] | rumours of a restart, and anti-entropy |
-//! | [`Details`] | the subject, by [`Stamp`] | anti-entropy, after all essentials |
+//! - A [`Claim`] may be raised by any member, and refuted by its subject. Claims spread as rumours
+//!   and by anti-entropy.
+//! - [`ContactInfo`] is versioned by its subject. It spreads with the rumour of a restart, and by
+//!   anti-entropy.
+//! - [`MemberDetails`] are versioned by their subject. They spread by anti-entropy, after all
+//!   contact information.
 //!
-//! Members are named by their numbers, which a ring gives once and never again; the [`Head`] names their cluster and
-//! ring. Frequent parts ([`Head`], [`News`], [`Digest`]) are packed as arrays, without names: they are fixed, and
-//! additions are new named fields of a datagram.
+//! Members are named by their numbers, which a ring never reuses; the [`GossipHeader`] names the
+//! cluster and the ring. The frequent parts ([`GossipHeader`], [`News`], [`Digest`]) are packed as
+//! arrays without field names. Their layout is therefore fixed, and additions are new named fields
+//! of a datagram.
 //!
-//! Invariant: claims of one member are totally ordered, so that merging them (the larger stays) is commutative,
-//! associative and idempotent. Not here: when members send them (`control`).
+//! Invariant: the claims about one member are totally ordered, so merging them by keeping the
+//! greater one is commutative, associative and idempotent. Not here: when members send them
+//! (`control`).
 
 use std::net::SocketAddr;
 
@@ -24,32 +28,33 @@ use crate::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 
 crate::released_names!(wire::gossip);
 
-/// The most accusers sent with a suspicion: the first, and confirmers that still shorten it.
+/// The maximum number of accusers sent with a suspicion: the first, and the confirmations that
+/// still shorten its timeout.
 pub const MAX_ACCUSERS: usize = 4;
 /// The number of buckets, by member number, in which two members compare their knowledge.
 pub const BUCKETS: usize = 64;
-/// The most bytes of a head with everything around it. The rest of a datagram is for its body.
+/// The maximum size of a datagram's header, including the framing around it.
 pub const HEAD_BYTES: usize = 150;
-/// The most bytes for the rest.
+/// The maximum size of the rest of a datagram.
 pub const BODY_BYTES: usize = MAX_DATAGRAM - HEAD_BYTES - ENVELOPE_BYTES;
 
-/// The claimed state of a member. Later ones weigh more.
+/// The claimed state of a member. Within one incarnation, later variants override earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
 pub enum MemberState {
-    /// A member heard it.
+    /// Some member has heard from it.
     Alive,
-    /// A member hears it no more, nor do those it asked.
+    /// A member gets no answer from it, neither directly nor through relays.
     Suspect,
-    /// It did not refute that in time.
+    /// The member did not refute a suspicion in time.
     Down,
-    /// It announced that it stops.
+    /// The member has announced that it stops.
     Left,
 }
 
 impl From<MemberState> for u8 {
-    fn from(rank: MemberState) -> u8 {
-        rank as u8
+    fn from(state: MemberState) -> u8 {
+        state as u8
     }
 }
 
@@ -58,19 +63,21 @@ impl TryFrom<u8> for MemberState {
 
     fn try_from(number: u8) -> Result<Self, Self::Error> {
         let all = [MemberState::Alive, MemberState::Suspect, MemberState::Down, MemberState::Left];
-        all.get(usize::from(number)).copied().ok_or("no rank of a claim")
+        all.get(usize::from(number)).copied().ok_or("not a state of a member")
     }
 }
 
-/// A claim about a member. The larger claim wins: a later process over any earlier one; in one process the subject's
-/// own refutation (a higher incarnation) over claims about the incarnation before; and [`Rank::Left`] over all other
-/// claims about that process.
+/// A claim about the state of a member, as in SWIM.
+///
+/// The greater claim wins. A claim about a later process overrides any about an earlier one. Within
+/// one process, the subject's refutation (a higher incarnation) overrides claims about earlier
+/// incarnations, and [`MemberState::Left`] overrides all other claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "(u64, u64, MemberState)", from = "(u64, u64, MemberState)")]
 pub struct Claim {
-    /// The boot counter of the claim's process.
+    /// The boot counter of the process that the claim is about.
     pub boot: u64,
-    /// The subject's refutations since that boot.
+    /// How many suspicions the subject has refuted since that boot.
     pub incarnation: u64,
     /// The claimed state.
     #[serde(rename = "rank")]
@@ -78,14 +85,14 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Claims that it is up.
+    /// The claim that a member is up.
     pub fn alive(boot: u64, incarnation: u64) -> Self {
         Claim { boot, incarnation, state: MemberState::Alive }
     }
 
-    /// With another rank.
-    pub fn with_state(self, rank: MemberState) -> Self {
-        Claim { state: rank, ..self }
+    /// This claim with another state.
+    pub fn with_state(self, state: MemberState) -> Self {
+        Claim { state, ..self }
     }
 
     fn precedence(&self) -> (u64, bool, u64, MemberState) {
@@ -112,29 +119,29 @@ impl From<Claim> for (u64, u64, MemberState) {
 }
 
 impl From<(u64, u64, MemberState)> for Claim {
-    fn from((boot, incarnation, rank): (u64, u64, MemberState)) -> Self {
-        Claim { boot, incarnation, state: rank }
+    fn from((boot, incarnation, state): (u64, u64, MemberState)) -> Self {
+        Claim { boot, incarnation, state }
     }
 }
 
-/// Orders the statements of a member about itself: by its boot, then by a count since then.
+/// The version of what a member says about itself: ordered by its boot, then by a counter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FactVersion {
-    /// The boot counter at the time.
+    /// The member's boot counter.
     pub boot: u64,
-    /// Version counter.
+    /// The number of the version within that boot.
     pub version: u64,
 }
 
-/// The facts needed to send a member anything.
+/// What a node must know in order to send anything to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "(u64, u64, SocketAddr, u16)", from = "(u64, u64, SocketAddr, u16)")]
 pub struct ContactInfo {
-    /// Its version.
+    /// The version of these facts.
     pub stamp: FactVersion,
-    /// Its address.
+    /// The member's address.
     pub addr: SocketAddr,
-    /// How many shards it has.
+    /// How many shards the member has.
     pub shards: u16,
 }
 
@@ -150,18 +157,18 @@ impl From<(u64, u64, SocketAddr, u16)> for ContactInfo {
     }
 }
 
-/// Whether a member's disks take writes. The later ones are worse.
+/// Whether a member's disks take writes. Later variants are worse.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(into = "u8", try_from = "u8")]
 pub enum DiskState {
-    /// They do.
+    /// All disks take writes.
     #[default]
     Fine,
-    /// One is full. It takes them again once there is space.
+    /// A disk is full. It takes writes again once there is space.
     Full,
-    /// One failed. It takes none before the node is restarted.
+    /// A disk has failed. It takes no writes until the node is restarted.
     Failed,
 }
 
@@ -184,17 +191,19 @@ impl TryFrom<u8> for DiskState {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "PackedDetails", from = "PackedDetails")]
 pub struct MemberDetails {
-    /// Its version.
+    /// The version of these facts.
     pub stamp: FactVersion,
-    /// Its name for people.
+    /// The member's name.
     pub name: String,
-    /// The epoch of its ring, a while ago: datagrams have the latest.
+    /// The epoch of the member's ring when these facts were written. Gossip headers have the
+    /// latest.
     pub epoch: Epoch,
     /// The hash of that ring.
     pub ring: u64,
-    /// Whether it takes writes.
+    /// Whether the member's disks take writes.
     pub disks: DiskState,
-    /// Whether it has long been unable to have a ring decided: another must lead, even if this is the oldest.
+    /// Whether the member has long been unable to get a ring decided. Another member must then
+    /// lead, even if this one is the oldest.
     #[serde(rename = "unable")]
     pub cannot_lead: bool,
 }
@@ -221,20 +230,20 @@ impl From<PackedDetails> for MemberDetails {
     }
 }
 
-/// News of one member.
+/// An update about one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "PackedNews", from = "PackedNews")]
 pub struct News {
-    /// Subject.
+    /// The member that the update is about.
     pub of: MemberNumber,
     /// The claim.
     pub claim: Claim,
-    /// Suspicion only: members that accuse.
+    /// For a suspicion, the members that suspect it.
     pub accusers: Vec<MemberNumber>,
-    /// Its address, if that may be news.
+    /// The member's address, if the receiver may lack it.
     #[serde(rename = "essentials")]
     pub contact: Option<ContactInfo>,
-    /// Its other facts, if they may be news.
+    /// The member's other facts, if the receiver may lack them.
     pub details: Option<MemberDetails>,
 }
 
@@ -253,7 +262,7 @@ impl From<PackedNews> for News {
     }
 }
 
-/// The bytes of a number in MessagePack.
+/// The size of a number in MessagePack.
 fn bytes_of(number: u64) -> usize {
     match number {
         0..0x80 => 1,
@@ -269,7 +278,7 @@ fn bytes_of_stamp(stamp: FactVersion) -> usize {
 }
 
 impl News {
-    /// The most bytes of it.
+    /// An upper bound of the encoded size.
     pub fn bytes(&self) -> usize {
         let claim = 2 + bytes_of(self.claim.boot) + bytes_of(self.claim.incarnation);
         let contact = self.contact.map_or(1, |it| {
@@ -299,18 +308,18 @@ impl News {
     }
 }
 
-/// A member's knowledge about another.
+/// The versions of what one member knows about another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "PackedDigest", from = "PackedDigest")]
 pub struct Digest {
-    /// Subject.
+    /// The member that the digest is about.
     pub of: MemberNumber,
-    /// The claim; `None` when it was never heard of.
+    /// The known claim; `None` if there is none.
     pub claim: Option<Claim>,
-    /// The known version of [`Essentials`].
+    /// The known version of the [`ContactInfo`].
     #[serde(rename = "essentials")]
     pub contact: FactVersion,
-    /// The known version of [`Details`].
+    /// The known version of the [`MemberDetails`].
     pub details: FactVersion,
 }
 
@@ -332,14 +341,15 @@ impl From<PackedDigest> for Digest {
 }
 
 impl Digest {
-    /// The most bytes of it.
+    /// An upper bound of the encoded size.
     pub fn bytes(&self) -> usize {
         let claim = self.claim.map_or(1, |it| 2 + bytes_of(it.boot) + bytes_of(it.incarnation));
         1 + 3 + claim + bytes_of_stamp(self.contact) + bytes_of_stamp(self.details)
     }
 }
 
-/// The sender, the receiver, and facts about the sender that all need.
+/// The sender and the receiver of a datagram, and the facts about the sender that every receiver
+/// needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "PackedHeader", from = "PackedHeader")]
 pub struct GossipHeader {
@@ -347,20 +357,21 @@ pub struct GossipHeader {
     pub cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
-    /// The receiver. Another node that listens there now ignores it.
+    /// The receiver. Another node that now listens at that address ignores the datagram.
     pub to: NodeId,
     /// The sender's boot counter.
     pub boot: u64,
-    /// A random number of the sender's process.
+    /// The random ID of the sender's process.
     #[serde(rename = "life")]
     pub run_id: u64,
-    /// The sender's refutations since its boot.
+    /// How many suspicions the sender has refuted since its boot.
     pub incarnation: u64,
     /// The epoch of the sender's ring.
     pub epoch: Epoch,
     /// The hash of that ring.
     pub ring: u64,
-    /// A hash of all that the sender knows of members: equal ones have no news for each other.
+    /// A hash of everything that the sender knows about members. Two members with equal
+    /// fingerprints have no news for each other.
     pub fingerprint: u64,
 }
 
@@ -381,17 +392,20 @@ impl From<PackedHeader> for GossipHeader {
     }
 }
 
-/// What a node says about protocols. All are 0 from releases before protocol 7, and then left out of the bytes.
+/// What a node says about protocols. Releases before protocol 7 send nothing, which reads as all
+/// zeros.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "[u16; 4]", from = "[u16; 4]")]
 pub struct Protocols {
-    /// The newest protocol of its release.
+    /// The newest protocol of the node's release.
     pub speaks: u16,
-    /// The newest protocol that it would switch to. It is lower if an operator delays the switch.
+    /// The newest protocol that the node would switch to. It is lower if an operator delays the
+    /// switch.
     pub offers: u16,
-    /// Releases without this protocol refuse its data directory.
+    /// The protocol that the node has committed to. Releases without it refuse the node's data
+    /// directory.
     pub committed: u16,
-    /// The protocol that it asks the receiver to commit to, as the leader; otherwise 0.
+    /// The protocol that the node, as the leader, asks the receiver to commit to; otherwise 0.
     pub asks: u16,
 }
 
@@ -413,15 +427,16 @@ impl From<[u16; 4]> for Protocols {
     }
 }
 
-/// A problem that a node has found about itself: its grade (0 needs an operator, 1 passes, 2 is a note) and its code.
+/// A problem that a node has found in itself: its grade (0 needs an operator, 1 is temporary, 2 is
+/// a note) and its code.
 pub type NoticeCode = (u8, String);
 
-/// The most notices in a heartbeat.
+/// The maximum number of notices in a heartbeat.
 pub const MAX_NOTICES: usize = 4;
-/// The most bytes of the code of a notice.
+/// The maximum length of a notice's code, in bytes.
 pub const MAX_NOTICE_CODE: usize = 32;
 
-/// The most bytes of a heartbeat without its head and its news.
+/// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
     112 + 9 * log.len() + codes
@@ -430,47 +445,54 @@ pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
 /// A heartbeat: a probe or its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Sender, receiver.
+    /// The sender and the receiver.
     pub head: GossipHeader,
-    /// The prober's number for this probe; the answer repeats it. A process numbers its probes upwards.
+    /// The prober's sequence number for this probe, which rises within a process. The answer
+    /// repeats it.
     pub seq: u64,
-    /// How far each of the sender's shards' logs is synced.
+    /// For each of the sender's shards, how far its log is durable.
     pub log: Vec<u64>,
-    /// Whether the sender remembers more of the receiver's logs than they held at its boot.
+    /// Whether the sender has seen the receiver's logs longer than they were at the receiver's
+    /// boot, which means that the receiver was rolled back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolled_back: bool,
-    /// The ID of the newest secret that the sender has; 0 if it has none, and from earlier releases.
+    /// The ID of the newest secret that the sender has; 0 if it has none, and from earlier
+    /// releases.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub secret: u64,
-    /// Whether the sender has a secret and lets in nodes and clients without one, too. Earlier releases do not tell.
+    /// Whether the sender has a secret but still accepts nodes and clients without one. Earlier
+    /// releases do not send this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
-    /// The sender's protocols. This field and the next have short names, because nearly every heartbeat has them.
+    /// The sender's protocols. This field and the next have short names, because nearly every
+    /// heartbeat has them.
     #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
-    /// In an answer, the sender's wall clock in milliseconds since 1970. 0 in a probe, and from earlier releases.
+    /// In an answer, the sender's wall clock in milliseconds since 1970. 0 in a probe, and from
+    /// earlier releases.
     #[serde(rename = "t", default, skip_serializing_if = "is_zero")]
     pub time_ms: u64,
-    /// The sender's gravest notices. Earlier releases do not tell.
+    /// The sender's most severe notices. Earlier releases do not send them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<NoticeCode>,
-    /// Rumours.
+    /// Piggybacked rumours.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub news: Vec<News>,
 }
 
-/// One member probes another on a third one's behalf.
+/// A SWIM indirect probe, or its answer: a relay probes a member on behalf of another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndirectProbe {
-    /// Sender, receiver.
+    /// The sender and the receiver.
     pub head: GossipHeader,
-    /// The number of the probe that it is about, as the asker counts; the answer repeats it.
+    /// The requester's sequence number of the probe. The answer repeats it.
     pub seq: u64,
     /// The member to probe.
     pub target: MemberNumber,
-    /// Of an answer: whether the target answered. "No" is an answer, too: it shows that the way here works.
+    /// In an answer, whether the target has answered. A negative answer still shows the requester
+    /// that its path to the relay works.
     pub answered: bool,
-    /// Rumours.
+    /// Piggybacked rumours.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub news: Vec<News>,
 }
@@ -478,7 +500,7 @@ pub struct IndirectProbe {
 /// Rumours, or the answer to a [`Pull`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gossip {
-    /// Sender, receiver.
+    /// The sender and the receiver.
     pub head: GossipHeader,
     /// The news.
     pub news: Vec<News>,
@@ -487,25 +509,25 @@ pub struct Gossip {
 /// A hash of each bucket of members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketHashes {
-    /// Sender, receiver.
+    /// The sender and the receiver.
     pub head: GossipHeader,
     /// One for each of the [`BUCKETS`].
     pub buckets: Vec<u32>,
 }
 
-/// Versions known of the members in buckets that differ.
+/// The sender's versions of the members in the buckets that differ.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digests {
-    /// Sender, receiver.
+    /// The sender and the receiver.
     pub head: GossipHeader,
-    /// As many as fit.
+    /// As many digests as fit into the datagram.
     pub digests: Vec<Digest>,
 }
 
 /// The members that the sender wants news of, and its own news.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
-    /// Sender, receiver.
+    /// The sender and the receiver.
     pub head: GossipHeader,
     /// The members, and the sender's versions.
     pub want: Vec<Digest>,
@@ -537,7 +559,8 @@ pub(super) fn check_bucket_hashes(root: &BucketHashes) -> Result<(), Malformed> 
     }
 }
 
-/// Takes the first items that fit into a datagram beside a head and so many bytes.
+/// Removes and returns the first items that fit into a datagram with a header and `beside` other
+/// bytes.
 pub fn take_fitting<T>(items: &mut Vec<T>, beside: usize, bytes: impl Fn(&T) -> usize) -> Vec<T> {
     let mut room = BODY_BYTES - beside;
     let fits = |item: &&T| {

@@ -1,16 +1,16 @@
-//! How a connection begins: the dialler, its purpose, and its admission.
+//! The handshake that opens every connection: which node or client dials, for what purpose, and
+//! whether it is accepted.
 //!
-//! | frame | from → to | answered by | if it is lost |
-//! |---|---|---|---|
-//! | [`Hello`] | dialler → listener, first of all | `Welcome`, `Refused` | the connection is given up |
-//! | [`Welcome`] | back | messages, both ways | the connection is given up |
-//! | [`Refused`] | back | nothing; the connection closes | the dialler sees a broken connection |
+//! The dialler sends [`Hello`]. The listener answers with [`Welcome`], after which messages flow
+//! both ways, or with [`Refused`], after which it closes the connection. If one of them is lost,
+//! the connection is given up.
 //!
-//! All three are sent in ordinary frames, MessagePack with named fields. An earlier release skips fields that a later
-//! one adds, so any two releases can at least tell each other why they part.
+//! All three are ordinary frames with MessagePack with named fields. An earlier release skips
+//! fields that a later one adds, so any two releases can at least tell each other why they are
+//! incompatible.
 //!
-//! Invariant: no message is sent before both sides agree on the protocol, the cluster, and each other's identity. Not
-//! here: sockets, deadlines, and who may connect (`security`).
+//! Invariant: no message is sent before both sides agree on the protocol, the cluster, and each
+//! other's identity. Not here: sockets, deadlines, and authentication (`security`).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -22,14 +22,14 @@ use super::{Kind, WireError};
 use crate::pack::pack_into;
 use crate::ring::{ClusterId, Feature, MemberNumber, NodeId, Ring};
 
-/// The oldest protocol that this release speaks. 1 and 2 were spoken before the first release: in 1 replicas and
-/// fallbacks answered alike, in both replicas reported unsynced data.
+/// The oldest protocol that this release speaks, which is that of the first release.
 pub const PROTOCOL_MIN: u16 = 4;
 /// The newest protocol that this release speaks.
 pub const PROTOCOL_MAX: u16 = Feature::NEWEST_PROTOCOL;
 /// The first protocol with `StoredBeside`.
 pub const PROTOCOL_STORED_BESIDE: u16 = 5;
-/// The first protocol whose nodes hide and remove values that have expired. Earlier ones only keep them.
+/// The first protocol whose nodes hide and remove values that have expired. Earlier ones only keep
+/// them.
 pub const PROTOCOL_TTLS: u16 = 6;
 /// The first protocol with lists of keys.
 pub const PROTOCOL_KEYS: u16 = 6;
@@ -47,16 +47,17 @@ pub struct Hello {
     pub protocol_max: u16,
     /// The connection's purpose.
     pub purpose: Purpose,
-    /// How many milliseconds the dialler waits for an answer; `None` when it does not say. A node that lets it wait
-    /// keeps to that.
+    /// How many milliseconds the dialler waits for an answer, if it says so. A node that delays its
+    /// answer stays within that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patience_ms: Option<u32>,
-    /// The client's token. It is only sent under TLS, to a node that has proved itself.
+    /// The client's access token. It is only sent under TLS, to a node that has authenticated
+    /// itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Credential>,
 }
 
-/// A token as it travels. `Debug` does not show it.
+/// An access token as it is sent. `Debug` does not show it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential(pub String);
 
@@ -78,14 +79,14 @@ pub enum Purpose {
     Lane {
         /// The dialling member.
         from: Caller,
-        /// Which of its shards the lane belongs to.
+        /// The dialler's shard that the lane belongs to.
         shard: u16,
-        /// How many shards it has.
+        /// How many shards the dialler has.
         shards: u16,
-        /// Which shard of the dialled member the lane leads to.
+        /// The listener's shard that the lane leads to.
         to_shard: u16,
     },
-    /// Messages between control machines of two nodes, members or not yet.
+    /// Messages of the control plane between two nodes, which need not be members yet.
     Control {
         /// The dialling node.
         from: Caller,
@@ -95,40 +96,40 @@ pub enum Purpose {
 /// A node that dials another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Which node dials.
+    /// The dialler's node ID.
     pub node: NodeId,
-    /// Its cluster; `None` while it has none.
+    /// The dialler's cluster; `None` while it has none.
     pub cluster: Option<ClusterId>,
-    /// Its number in that cluster.
+    /// The dialler's member number in that cluster.
     pub member: Option<MemberNumber>,
-    /// The node it means to reach; `None` where it knows only an address.
+    /// The node that the dialler means to reach; `None` if it knows only an address.
     pub to: Option<NodeId>,
 }
 
-/// The connection is open.
+/// The answer that accepts a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// The protocol spoken from here on.
     pub protocol: u16,
-    /// Which node answers.
+    /// The ID of the answering node.
     pub node: NodeId,
-    /// Its name for people.
+    /// The node's name.
     pub name: String,
-    /// Its cluster; `None` while it has none.
+    /// The node's cluster; `None` while it has none.
     pub cluster: Option<ClusterId>,
-    /// Its number in that cluster.
+    /// The node's member number in that cluster.
     pub member: Option<MemberNumber>,
-    /// How many shards it has.
+    /// How many shards the node has.
     pub shards: u16,
-    /// Whether it takes requests now: it has a ring and is not stopping.
+    /// Whether the node takes requests now: it has a ring and is not stopping.
     pub serving: bool,
 }
 
-/// The connection is not opened. It closes now; nothing else happened.
+/// The answer that refuses a connection. The connection then closes, and nothing else has happened.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("{message}")]
 pub struct Refused {
-    /// Why, for programs.
+    /// The reason, for programs.
     pub why: Refusal,
     /// The problem, and the remedy.
     pub message: String,
@@ -144,19 +145,19 @@ impl Refused {
 /// Why a connection is not opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The two speak no protocol in common.
+    /// The two sides have no protocol in common.
     Protocol,
-    /// The two belong to different clusters.
+    /// The two sides belong to different clusters.
     OtherCluster,
-    /// The dialler is no member of the ring, or not under this number.
+    /// The dialler is not a member of the ring, or not under this number.
     UnknownMember,
-    /// Another node is at this address than the one that was meant.
+    /// The node at this address is not the one that the dialler meant.
     OtherNode,
-    /// The lane leads to a shard that does not exist, or that cannot talk to the dialler's.
+    /// The lane leads to a shard that does not exist, or that shares no slots with the dialler's.
     NoSuchShard,
-    /// It has as many connections as it takes.
+    /// The node has reached its limit of connections.
     TooMany,
-    /// It has no ring yet, or is stopping.
+    /// The node has no ring yet, or is stopping.
     NotReady,
     /// Something in the hello is not allowed.
     Malformed,
@@ -168,16 +169,16 @@ pub enum Refusal {
 /// One of the three frames that open a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Greeting {
-    /// The first.
+    /// The dialler's first frame.
     Hello(Hello),
-    /// Its answer.
+    /// The answer that accepts the connection.
     Welcome(Welcome),
-    /// Its other answer.
+    /// The answer that refuses the connection.
     Refused(Refused),
 }
 
 impl Greeting {
-    /// Appends its frame.
+    /// Appends the greeting as a frame.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), WireError> {
         match self {
             Greeting::Hello(hello) => {
@@ -192,8 +193,8 @@ impl Greeting {
         }
     }
 
-    /// Reads the greeting of a frame that [`super::split_raw`] took off a buffer. A message is out of
-    /// place here.
+    /// Reads the greeting of a frame that [`super::split_raw`] took off a buffer. A message is out
+    /// of place here.
     pub fn decode(header: Header, body: &Bytes) -> Result<Self, WireError> {
         let kind = header.kind;
         match kind {
@@ -212,30 +213,31 @@ impl Hello {
         Hello { protocol_min, protocol_max, purpose, patience_ms: None, token: None }
     }
 
-    /// A hello to another node. It offers no protocol that is older than that of the dialler's ring.
+    /// A hello to another node. It offers no protocol that is older than that of the dialler's
+    /// ring.
     pub fn to_node(purpose: Purpose, ring: Option<&Ring>) -> Self {
         let protocol_min = ring.map_or(0, |ring| ring.protocol).max(PROTOCOL_MIN);
         Hello { protocol_min, ..Hello::new(purpose) }
     }
 }
 
-/// A node's facts about itself, for a dialler.
+/// What the listening node knows about itself when it answers a hello.
 #[derive(Debug, Clone, Copy)]
 pub struct Host<'a> {
-    /// Its id.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its name for people.
+    /// The node's name.
     pub name: &'a str,
-    /// Its ring, once it has one.
+    /// The node's ring, once it has one.
     pub ring: Option<&'a Ring>,
-    /// How many shards it has.
+    /// How many shards the node has.
     pub shards: u16,
-    /// Whether it is not stopping.
+    /// Whether the node is running and not stopping.
     pub open: bool,
 }
 
 impl Host<'_> {
-    /// Decides on a hello. No other code lets a connection in.
+    /// Accepts or refuses a hello. No other code accepts a connection.
     pub fn answer(&self, hello: &Hello) -> Result<Welcome, Refused> {
         let protocol = self.protocol(hello)?;
         match &hello.purpose {
@@ -265,7 +267,8 @@ impl Host<'_> {
 
     fn protocol(&self, hello: &Hello) -> Result<u16, Refused> {
         let protocol = hello.protocol_max.min(PROTOCOL_MAX);
-        // Clients never see what the switch turns on, so older ones stay welcome.
+        // The ring switch changes nothing that an older client sees, so such clients are still
+        // accepted.
         let is_node = !matches!(hello.purpose, Purpose::Client { .. });
         if let Some(ring) = self.ring.filter(|ring| is_node && protocol < ring.protocol) {
             let words = format!(
@@ -350,8 +353,8 @@ impl Host<'_> {
 
     fn check_shards(&self, shard: u16, shards: u16, to_shard: u16) -> Result<(), Refused> {
         let ours = self.shards;
-        // A shard's slots are those with `slot mod shards == shard`, so two shards share slots only if they agree on
-        // the smaller modulus.
+        // A shard's slots are those with `slot mod shards == shard`, so two shards share slots only
+        // if they agree on the smaller modulus.
         let shared = shards.min(ours).max(1);
         let exist = shards.is_power_of_two() && shard < shards && to_shard < ours;
         if exist && shard % shared == to_shard % shared {
@@ -365,7 +368,8 @@ impl Host<'_> {
 }
 
 impl Welcome {
-    /// The dialler's check of the answer: whether it is from the node and the cluster that were meant.
+    /// The dialler's check of the answer: whether it is from the node and the cluster that were
+    /// meant.
     pub fn check(&self, hello: &Hello) -> Result<(), Refused> {
         if self.protocol < hello.protocol_min || self.protocol > hello.protocol_max {
             let words =

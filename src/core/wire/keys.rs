@@ -1,10 +1,10 @@
 //! Lists of keys: pages for clients, and the parts that members send each other.
 //!
-//! Keys are listed in the order of the ring: by token, then by bucket and key. It is the same at every node, so any node can
-//! continue a listing.
+//! Keys are listed in the order of the ring: by token, then by bucket and key. That order is the
+//! same at every node, so any node can continue a listing.
 //!
-//! Invariant: all keys of one token are on one page, so that a token is enough to continue. Three keys that share a token
-//! cost some 2^43 hashes to find, so this makes no page long.
+//! Invariant: all keys of one token are on one page, so a token is enough as a cursor. Finding
+//! three keys that share a token takes about 2^43 hashes, so this makes no page long.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,23 +16,25 @@ use crate::ring::{Slot, Token};
 /// A page of a list of keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyPage {
-    /// The keys. There may be few or none although there are more on later pages.
+    /// The keys. A page may have few or none although later pages have more.
     pub keys: Vec<KeyInfo>,
-    /// The cursor of the next page: a number from 1 to 2^64 - 1, in decimal. Empty when there are no more keys.
+    /// The cursor of the next page: a number from 1 to 2^64 - 1, in decimal. Empty when there are
+    /// no more keys.
     pub next: String,
-    /// Names of silent members, if a partition has no quorum without them: keys that only they have are missing.
+    /// The names of members that did not answer, if a partition has no quorum without them. Keys
+    /// that only they have are missing.
     pub missing: Vec<String>,
 }
 
 /// One key in a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyInfo {
-    /// Its bucket.
+    /// The key's bucket.
     pub bucket: String,
     /// The key.
     #[serde(with = "serde_bytes_vec")]
     pub key: Vec<u8>,
-    /// How many values it has.
+    /// How many values the key has.
     pub siblings: u16,
 }
 
@@ -42,12 +44,13 @@ impl KeyPage {
         through.0.checked_add(1).map_or_else(String::new, |next| next.to_string())
     }
 
-    /// The first token of the page at a cursor; `None` if it is no cursor. An empty one, or 0, begins the list.
+    /// The first token of the page at a cursor; `None` if the text is not a cursor. An empty
+    /// cursor, or 0, begins the list.
     pub fn first_token(cursor: &str) -> Option<Token> {
         if cursor.is_empty() { Some(Token(0)) } else { cursor.parse().map(Token).ok() }
     }
 
-    /// Adds the page at the cursor of this one.
+    /// Appends the page that follows this one.
     pub fn append(&mut self, following: KeyPage) {
         let KeyPage { keys, next, missing } = following;
         self.keys.extend(keys);
@@ -58,7 +61,7 @@ impl KeyPage {
     }
 }
 
-/// The keys that a list has.
+/// Selects the keys of a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyFilter {
     /// Only in this bucket; everywhere when `None`.
@@ -69,7 +72,7 @@ pub struct KeyFilter {
 }
 
 impl KeyFilter {
-    /// Whether the list has a key, given as [`Key::as_bytes`].
+    /// Whether the filter selects a key, given as [`Key::as_bytes`].
     pub fn has(&self, key: &[u8]) -> bool {
         let Some((len, rest)) = key.split_first() else { return false };
         let Some((bucket, key)) = rest.split_at_checked(usize::from(*len)) else { return false };
@@ -77,16 +80,16 @@ impl KeyFilter {
             && key.starts_with(&self.prefix)
     }
 
-    /// Whether it has every key.
+    /// Whether the filter selects every key.
     pub fn has_all(&self) -> bool {
         self.bucket.is_none() && self.prefix.is_empty()
     }
 }
 
-/// List your keys with these tokens, in a class of slots.
+/// A request for a replica's keys in a range of tokens and a class of slots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
-    /// Slots with `slot mod classes == class` are meant.
+    /// The request is about the slots with `slot mod classes == class`.
     pub class: u16,
     /// The larger of the two nodes' shard counts.
     pub classes: u16,
@@ -98,32 +101,35 @@ pub struct List {
     pub wanted: KeyFilter,
     /// List about this many keys at most.
     pub limit: u32,
-    /// The aim for the length of the answer, in bytes.
+    /// The target length of the answer, in bytes.
     pub bytes: u32,
 }
 
-/// The keys of one replica, and its clocks: enough to tell which keys a read of several replicas would find.
+/// The keys of one replica, and its clocks: enough to tell which keys a read of several replicas
+/// would find.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// The last token that it covers. The member stops early when the list gets long, or takes long to make.
+    /// The last token that the list covers. The member stops early when the list gets long, or
+    /// takes long to make.
     pub through: Token,
-    /// The slots of which it is a replica or has hints, ascending, without those of which it has nothing.
+    /// The slots of which the member is a replica or has hints, in ascending order. Empty slots are
+    /// left out.
     pub slots: Vec<ListedSlot>,
 }
 
-/// One slot of a replica, as far as it is listed.
+/// The listed part of one slot at one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedSlot {
     /// The slot.
     pub slot: Slot,
-    /// Whether the replica counts for a quorum of it.
+    /// Whether the replica counts for a quorum of the slot.
     pub counts: bool,
-    /// Its clock of the slot.
+    /// The replica's clock of the slot.
     pub clock: DotSet,
-    /// The listed values that have expired by its clock and by the renewals that it knows. Since protocol 7; before the
-    /// switch to it, such values are left out of the entries.
+    /// The listed values that have expired by the replica's wall clock and the renewals that it
+    /// knows. Since protocol 7; before the switch to it, such values are left out of the entries.
     pub expired: Vec<Dot>,
-    /// Its entries without their values, in the order of the list.
+    /// The entries without their values, in the order of the list.
     pub keys: Vec<(Key, Entry<()>)>,
 }
 

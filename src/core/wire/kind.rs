@@ -1,7 +1,7 @@
-//! The numbers that tell frames apart.
+//! The kinds of frames, and their numbers.
 //!
-//! Invariant: a number, once released, keeps its meaning for ever and is never given to another message. The table and
-//! the golden bytes in `tests/vectors/wire` ensure that.
+//! Invariant: a released number keeps its meaning for ever, and is never given to another message.
+//! The golden vectors in `tests/vectors/wire` ensure that.
 
 use super::WireError;
 
@@ -11,7 +11,7 @@ pub const FLAG_FORWARDED: u8 = 1;
 /// protocol 5.
 pub const FLAG_OVERWRITES: u8 = 2;
 
-/// The route of a frame.
+/// Between which parties, and in which direction, a frame travels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
     /// From the dialler to the dialled node: the first frame of a connection.
@@ -28,20 +28,20 @@ pub enum Way {
     Control,
 }
 
-/// The role of a frame in an exchange of two.
+/// The role of a frame in an exchange of a request and its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExchangeRole {
-    /// It asks for something.
+    /// A request that changes nothing at the receiver.
     Asks,
-    /// It brings something, and asks for the outcome.
+    /// A request that brings a change, and is answered with the outcome.
     Brings,
-    /// It answers the request with its ID.
+    /// The answer to the request with the same ID.
     Answers,
 }
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $way:ident, $part:ident, $flags:expr;)*) => {
-        /// A frame's kind: the fifth byte of its header.
+        /// The kind of a frame: the byte at offset 8 of its header.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Kind {
@@ -55,7 +55,7 @@ macro_rules! kinds {
             /// The kind of this number.
             #[inline]
             pub fn from_number(number: u8) -> Result<Self, WireError> {
-                // A `match` becomes a jump that the processor often guesses wrong.
+                // A lookup table, because a `match` becomes a jump that the CPU often mispredicts.
                 static KINDS: [Option<Kind>; 256] = {
                     let mut kinds = [None; 256];
                     $(kinds[$number] = Some(Kind::$name);)*
@@ -67,14 +67,14 @@ macro_rules! kinds {
                 }
             }
 
-            /// Its route.
+            /// Between which parties frames of this kind travel.
             pub fn way(self) -> Way {
                 match self {
                     $(Kind::$name => Way::$way,)*
                 }
             }
 
-            /// Its role.
+            /// The role of this kind in an exchange.
             pub fn part(self) -> ExchangeRole {
                 match self {
                     $(Kind::$name => ExchangeRole::$part,)*
@@ -89,7 +89,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Its name, as in the table.
+            /// The name of the variant.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Kind::$name => stringify!($name),)*
@@ -99,76 +99,78 @@ macro_rules! kinds {
     };
 }
 
+// Name and number, way, role in an exchange, allowed flags.
 kinds! {
     /// Opens a connection.
     Hello = 1, Opening, Asks, 0;
-    /// The connection is open; names the node.
+    /// Accepts a connection, and names the node.
     Welcome = 2, Opened, Answers, 0;
-    /// Why the connection is refused.
+    /// Refuses a connection, with the reason.
     Refused = 3, Opened, Answers, 0;
 
-    /// Write or delete one key.
+    /// Writes or deletes one key.
     Put = 16, Request, Brings, FLAG_FORWARDED;
     /// A put's outcome.
     PutReply = 17, Reply, Answers, 0;
-    /// Read one key.
+    /// Reads one key.
     Get = 18, Request, Asks, FLAG_FORWARDED;
     /// A read's result.
     GetReply = 19, Reply, Answers, 0;
     /// The request had no effect.
     Failure = 20, Reply, Answers, 0;
-    /// Ask about the cluster or a key's history.
+    /// Asks about the cluster or a key's history, or changes the ring.
     Question = 21, Request, Asks, 0;
     /// The answer to a question.
     Answer = 22, Reply, Answers, 0;
     /// Any other request about one key. Since protocol 7.
     Operation = 23, Request, Brings, FLAG_FORWARDED;
 
-    /// Join this delta into your copy.
+    /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES;
-    /// Keep this delta for a down replica.
+    /// Asks a fallback to keep a delta as a hint for an unreachable replica.
     KeepHint = 33, Lane, Brings, 0;
-    /// It is on my synced disk.
+    /// The replica has made the delta durable.
     Stored = 34, Lane, Answers, 0;
-    /// I did not do it, and will not.
+    /// The member has declined a request.
     Declined = 35, Lane, Answers, 0;
-    /// Send me your copy of this key.
+    /// Asks a replica for its copy of a key.
     Fetch = 36, Lane, Asks, 0;
-    /// My copy of it.
+    /// A replica's copy of a key.
     Fetched = 37, Lane, Answers, 0;
-    /// My synced disk keeps it until its replica has it.
+    /// The fallback has made the hint durable.
     Kept = 38, Lane, Answers, 0;
-    /// It is on my synced disk, beside values that it did not cover. Since protocol 5.
+    /// The replica has made an overwrite durable, beside values that it did not cover. Since
+    /// protocol 5.
     StoredBeside = 39, Lane, Answers, 0;
 
-    /// Fingerprints of partitions.
+    /// Starts a round of anti-entropy with the fingerprints of partitions.
     Summary = 48, Lane, Asks, 0;
-    /// Fingerprints of slots.
+    /// The fingerprints of the slots in partitions that differ.
     SlotHashes = 49, Lane, Answers, 0;
-    /// Send me data I lack of this slot.
+    /// Asks for the next page of what the sender lacks of a slot.
     Ask = 50, Lane, Asks, 0;
-    /// Part of a slot.
+    /// One page of a slot.
     Page = 51, Lane, Answers, 0;
-    /// Tell me your clocks of these slots.
+    /// Asks for the clocks of some slots.
     ClocksWanted = 52, Lane, Asks, 0;
-    /// My clocks.
+    /// The clocks of some slots.
     Clocks = 53, Lane, Answers, 0;
-    /// Report your dots of retired actors in these slots.
+    /// Asks which dots of retired actor IDs a replica has in some slots.
     ClosingWanted = 54, Lane, Asks, 0;
-    /// My dots of them.
+    /// A replica's dots of retired actor IDs.
     Closing = 55, Lane, Answers, 0;
 
-    /// Show everything you have of this key.
+    /// Asks for everything that a member has of a key, for `explain`.
     Inspect = 64, Lane, Asks, 0;
-    /// Everything I have of it.
+    /// Everything that a member has of a key.
     Inspected = 65, Lane, Answers, 0;
-    /// Count and list your keys.
+    /// Asks a member to count its keys, and to list those with siblings.
     Count = 66, Lane, Asks, 0;
-    /// My counts.
+    /// A member's counts.
     Counted = 67, Lane, Answers, 0;
-    /// List your keys with these tokens. Since protocol 6.
+    /// Asks a replica for its keys in a range of tokens. Since protocol 6.
     List = 68, Lane, Asks, 0;
-    /// My keys, with their dots. Since protocol 6.
+    /// A replica's keys, with their dots. Since protocol 6.
     Listed = 69, Lane, Answers, 0;
 
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].

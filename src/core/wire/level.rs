@@ -15,12 +15,13 @@ pub enum Level {
     Quorum,
     /// All replicas.
     All,
-    /// This many.
+    /// This number of replicas.
     Count(u8),
 }
 
 impl Level {
-    /// How many answers that is for `owners` replicas. More than there are can never be met.
+    /// How many answers the level requires of this many replicas. A count above the number of
+    /// replicas can never be met.
     pub fn needed(self, replicas: usize) -> usize {
         match self {
             Level::One => 1,
@@ -32,7 +33,7 @@ impl Level {
 }
 
 impl Level {
-    /// Its encoding: the form, and the number if it is one.
+    /// The level's encoding: one byte for the variant, and one for the number of `Count`.
     pub(super) fn to_bytes(self) -> [u8; 2] {
         match self {
             Level::One => [0, 0],

@@ -1,14 +1,16 @@
-//! Limits on control machines' datagrams, and on the texts and lists in them.
+//! Limits on the datagrams of the control plane, and on the texts and lists in them.
 //!
-//! Invariant: the code that fills one in checks, and so does the code that reads it. Not here: frames, which have their
-//! own limit.
+//! Invariant: both the sender and the receiver of a datagram check these limits. Not here: the
+//! limit of frames (`frame`).
 
-/// The most bytes of a datagram: fits into every path's packets with room for tunnels' headers.
+/// The maximum size of a datagram. It fits into one packet on any path, with room for the headers
+/// of tunnels.
 pub const MAX_DATAGRAM: usize = 1200;
-/// The most bytes that the envelope of a cluster with a secret adds to a datagram. Lists in datagrams leave room for it.
+/// The maximum number of bytes that encryption adds to a datagram in a cluster with a secret. Lists
+/// in datagrams leave room for it.
 pub const ENVELOPE_BYTES: usize = 64;
 pub use crate::ring::MAX_NAME;
-/// The most bytes of a seed list, as a node shows it.
+/// The maximum length in bytes of the seed list that a node shows to others.
 pub const MAX_SEEDS_SHOWN: usize = 300;
-/// The most shards that a node has.
+/// The maximum number of shards of a node.
 pub const MAX_SHARDS: u16 = 64;

@@ -1,27 +1,45 @@
-//! Every message of the data plane: the protocol's table of contents.
+//! The messages of the data plane, and the bodies of reads and writes.
 //!
-//! | message | from → to | answered by | if it is lost |
-//! |---|---|---|---|
-//! | [`Put`] | client → node, or forwarding node → replica | `PutReply`, `Failure` | unknown outcome at the deadline |
-//! | [`Get`] | client → node, or forwarding node → replica | `GetReply`, `Failure` | the client's deadline |
-//! | [`Question`](Message::Question) | client → node | `Answer`, `Failure` | the client asks again |
-//! | [`Store`] | coordinator or repair → replica | `Stored`, `StoredBeside`, `Declined` | hint, repair or sync later |
-//! | [`KeepHint`](PeerMessage::KeepHint) | coordinator → fallback | `Kept`, `Declined` | the fallback does not count |
-//! | [`Fetch`](PeerMessage::Fetch) | coordinator → replica | `Fetched`, `Declined` | another replica is asked |
-//! | [`Summary`] | replica → replica, each sync round | `SlotHashes` if anything differs | the next round |
-//! | [`SlotHashes`](PeerMessage::SlotHashes) | replica → replica | `ClocksWanted` for slots that differ | the next round |
-//! | [`ClocksWanted`](PeerMessage::ClocksWanted) | replica → replica | `Clocks` | the next round |
-//! | [`Clocks`] | replica → replica | `Ask` for slots of which the answerer had more a round ago | the next round |
-//! | [`ClosingWanted`] | replica → replica, until slots close retired actors | `Closing`, durable | the next round |
-//! | [`Closing`](PeerMessage::Closing) | replica → replica | nothing | the next round |
-//! | [`Ask`](PeerMessage::Ask) | replica → replica | `Page` | the next round asks anew |
-//! | [`Page`](PeerMessage::Page) | replica → replica | the next `Ask`, until the last page | the next round asks anew |
-//! | [`Inspect`](PeerMessage::Inspect) | node → every member | `Inspected` | the answer names missing members |
-//! | [`Count`](PeerMessage::Count) | node → every member | `Counted` | the answer names missing members |
-//! | [`List`](PeerMessage::List) | node → replicas | `Listed`, `Declined` | the page names missing members |
+//! Between a client and a node; a node also forwards those about a key to a replica:
 //!
-//! Every message may be lost, doubled, late or out of order; applying a delta twice is harmless.
-//! Invariant: a message carries a key within its limits, and a frame names the slot it is about.
+//! | message | answered by | if it is lost |
+//! |---|---|---|
+//! | `Put`, `Operation` | `PutReply`, `Failure` | the outcome is unknown at the deadline |
+//! | `Get` | `GetReply`, `Failure` | the client times out, or asks elsewhere |
+//! | `Question` | `Answer`, `Failure` | the client asks again |
+//!
+//! From a coordinator to a replica or a fallback:
+//!
+//! | message | answered by | if it is lost |
+//! |---|---|---|
+//! | `Store` | `Stored`, `StoredBeside`, `Declined` | hint, read repair or anti-entropy |
+//! | `KeepHint` | `Kept`, `Declined` | the fallback does not count |
+//! | `Fetch` | `Fetched`, `Declined` | another replica is asked |
+//!
+//! Anti-entropy, between two replicas. Whatever is lost is repeated in the next round:
+//!
+//! | message | answered by |
+//! |---|---|
+//! | `Summary`, once a round | `SlotHashes`, if anything differs |
+//! | `SlotHashes` | `ClocksWanted` for the slots that differ |
+//! | `ClocksWanted` | `Clocks` |
+//! | `Clocks` | `Ask` for slots of which the peer had more a round ago |
+//! | `Ask` | `Page` |
+//! | `Page` | the next `Ask`, until the last page |
+//! | `ClosingWanted`, until retired actor IDs are folded | `Closing`, once it is durable |
+//!
+//! From the node that was asked a question to other members. The answer to the client names the
+//! members that did not respond:
+//!
+//! | message | answered by |
+//! |---|---|
+//! | `Inspect` | `Inspected` |
+//! | `Count` | `Counted` |
+//! | `List` | `Listed`, `Declined` |
+//!
+//! Every message may be lost, duplicated, delayed or reordered; applying a delta twice is harmless.
+//!
+//! Invariant: a key in a message is within its limits, and the frame names the slot of that key.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -31,16 +49,16 @@ use crate::causality::{Dot, Value};
 use crate::key::Key;
 use crate::ring::{Epoch, Slot, Token};
 
-/// A message with its frame's header fields.
+/// A message with the fields of its frame's header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame<M = Message> {
-    /// The slot it is about. For messages about no single slot, one that leads to the right shard.
+    /// The slot that the message is about. If there is no single one, a slot of the right shard.
     pub slot: Slot,
-    /// The epoch of the sender's ring.
+    /// An epoch, chosen by the message's [`EpochRule`](super::EpochRule).
     pub epoch: Epoch,
-    /// Chosen by the asker; the answer repeats it.
+    /// The ID that the sender of a request has chosen. The answer repeats it.
     pub request: u64,
-    /// The key's token, so that it is hashed only once; 0 where there is no key.
+    /// The key's position on the ring, so that the key is hashed only once; 0 if there is no key.
     pub token: Token,
     /// The message.
     pub message: M,
@@ -54,30 +72,33 @@ impl<M> Frame<M> {
     }
 }
 
-/// All messages of nodes and clients on the data plane. See the table at the top.
+/// The messages of the data plane up to protocol 6, as [`Request`](super::Request),
+/// [`Response`](super::Response) and [`PeerMessage`] in one enum.
+///
+/// Programs match on this type exhaustively, so it never gets another variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// Write or delete one key.
+    /// Writes or deletes one key.
     Put(Put),
     /// A put's outcome, unless it failed.
     PutReply(PutReply),
-    /// Read one key.
+    /// Reads one key.
     Get(Get),
     /// A read's result.
     GetReply(GetReply),
     /// The request had no effect, and why.
     Failure(Failure),
-    /// Ask about the cluster or a key's history. Its answer may take many nodes.
+    /// Asks about the cluster or a key's history, or changes the ring.
     Question(Question),
     /// The answer to a question.
     Answer(Answer),
 
-    /// What only members send each other.
+    /// A message that only members send each other.
     Peer(PeerMessage),
 }
 
 impl Message {
-    /// The key that it is about, if it names one. Its frame names the slot of that key.
+    /// The key that the message is about, if it names one. The frame names the slot of that key.
     pub fn key(&self) -> Option<&Key> {
         match self {
             Message::Put(put) => Some(&put.key),
@@ -91,13 +112,13 @@ impl Message {
         }
     }
 
-    /// Whether it is part of slot sync, which replicas run by themselves.
+    /// Whether the message belongs to anti-entropy.
     pub fn is_sync(&self) -> bool {
         self.as_peer().is_some_and(PeerMessage::is_sync)
     }
 
-    /// Whether it is bulk: values that the sender sends again by itself, or that slot sync brings later, so that losing
-    /// it does no lasting harm.
+    /// Whether a congested lane may drop the message: see
+    /// [`LaneSpec::is_bulk`](super::LaneSpec::is_bulk).
     pub fn is_bulk(&self) -> bool {
         self.as_peer().is_some_and(PeerMessage::is_bulk)
     }
@@ -127,34 +148,36 @@ impl From<PeerMessage> for Message {
 pub struct Put {
     /// The key.
     pub key: Key,
-    /// The new bytes; `None` deletes.
+    /// The new value; `None` deletes.
     pub value: Option<Bytes>,
-    /// The values it replaces.
+    /// The values that the write replaces.
     pub basis: Basis,
-    /// How many must have it before it counts.
+    /// How many nodes must have the write on their disks before it is acknowledged.
     pub level: Level,
-    /// Whether fallbacks do not count.
+    /// Whether only replicas count for the level. Otherwise fallbacks that keep a hint count, too
+    /// (a sloppy quorum).
     pub strict: bool,
     /// The client's ID for this write, the same for every attempt.
     pub operation: u128,
-    /// Whether there was an attempt before: all replicas are asked for it.
+    /// Whether this is a retry. The coordinator then asks all replicas for the earlier attempt.
     pub again: bool,
-    /// The client's name for itself, and the value's lifetime if it has one: see [`with_ttl`](super::with_ttl).
+    /// The client's name for itself, and the value's TTL if it has one: see
+    /// [`with_ttl`](super::with_ttl).
     pub writer: String,
     /// How long the client waits, in milliseconds.
     pub timeout_ms: u32,
-    /// Whether a node forwarded it: this is done only once.
+    /// Whether a node has forwarded the request. A request is forwarded at most once.
     pub forwarded: bool,
 }
 
-/// The replaced values.
+/// Which values a write replaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Basis {
-    /// None: it becomes a sibling of the present values.
+    /// No values: the write becomes a sibling of the present ones.
     Blind,
-    /// All acknowledged before it began.
+    /// All values that were acknowledged before the write began.
     Overwrite,
-    /// Those that this token covers, no others.
+    /// Exactly the values that this causal context covers.
     Context(Bytes),
 }
 
@@ -162,9 +185,9 @@ pub enum Basis {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// As many as asked for have it on their disks.
+    /// As many nodes as the level requires have the write on their disks.
     Ok,
-    /// Too few answered in time. It may have happened, and may yet spread.
+    /// Too few nodes answered in time. The write may have happened, and may yet spread.
     Unknown,
 }
 
@@ -173,16 +196,16 @@ pub enum Outcome {
 pub struct PutReply {
     /// The outcome.
     pub outcome: Outcome,
-    /// The write's dot. `None` when the forwarding node lost the connection to the replica: the outcome is then
-    /// `Unknown`, and there is no context.
+    /// The write's dot. It is `None` if a forwarding node lost the connection to the replica, which
+    /// makes the outcome `Unknown`, and if a renewal had nothing to change.
     pub dot: Option<Dot>,
-    /// A token that covers the client's context and this write. Empty without a dot.
+    /// A causal context that covers the client's context and this write. Empty without a dot.
     pub context: Bytes,
-    /// Replicas with it on their synced disks.
+    /// How many replicas have made the write durable.
     pub owners: u8,
-    /// Fallbacks that keep it, synced, for down replicas.
+    /// How many fallbacks have made it durable as a hint for unreachable replicas.
     pub fallbacks: u8,
-    /// How many were asked for.
+    /// How many acknowledgements the level requires.
     pub needed: u8,
     /// How many values the key has now, as the coordinator sees it.
     pub siblings: u16,
@@ -193,43 +216,44 @@ pub struct PutReply {
 pub struct Get {
     /// The key.
     pub key: Key,
-    /// A token from a read or write of the key: the answer must have seen all that it covers. Empty for a read that
-    /// accepts any state.
+    /// A causal context from a read or write of the key: the answer must include everything that it
+    /// covers. Empty for a read that accepts any state.
     pub floor: Bytes,
-    /// How many must answer.
+    /// How many replicas must answer.
     pub level: Level,
     /// How long the client waits, in milliseconds.
     pub timeout_ms: u32,
-    /// Whether a node forwarded it: this is done only once.
+    /// Whether a node has forwarded the request. A request is forwarded at most once.
     pub forwarded: bool,
 }
 
-/// A read's result. No values means not found, which is an answer too.
+/// A read's result. It has no values if the key was not found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetReply {
-    /// The live values by dot. More than one are siblings.
+    /// The live values, by ascending dot. If there are several, they are siblings.
     pub values: Vec<(Dot, Value)>,
     /// How many more live values there are that did not fit into one frame. The context does not
     /// cover them: replace the values shown, then read again.
     pub omitted: u16,
-    /// A token that covers exactly the values shown, and any they replaced.
+    /// A causal context that covers exactly the values shown, and any that they replaced.
     pub context: Bytes,
-    /// Replicas that answered.
+    /// How many replicas answered.
     pub answered: u8,
-    /// How many were asked for.
+    /// How many answers the level requires.
     pub needed: u8,
-    /// Its source.
+    /// Where the values came from.
     pub source: Source,
 }
 
-/// The source of a read's answer.
+/// Where the values of a read came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Source {
-    /// Its replicas.
+    /// The replicas of the key.
     Owners,
-    /// No replica could be reached: these are hints that one node keeps for them.
+    /// No replica could be reached, so the values are hints that one node keeps for them.
     Hints,
-    /// The only replicas reached lost synced data, and are catching up: there may be more values.
+    /// The only reachable replicas have lost durable data and are catching up, so there may be more
+    /// values.
     Recovering,
 }

@@ -1,11 +1,18 @@
 //! The protocol: every message, and the only code that knows its bytes.
 //!
-//! Invariant: every length is checked before anything is allocated by it; the worst outcome of any bytes is an error
-//! that names the problem. Not here: sockets, and the meaning of messages.
+//! - Messages: `message` lists those of the data plane. Nodes work with [`Request`], [`Response`]
+//!   and [`Payload`], and `table` states the properties of each kind. New requests about a key are
+//!   [`Operation`]s.
+//! - Bytes: `frame` (header, limits, checksum), `kind` (the numbers), `codec` (the form of each
+//!   body), `body` (fixed bodies), `fast_path` (decoding without copies), [`legacy`] (old
+//!   encodings).
+//! - A connection begins with a `handshake`, and then carries messages.
+//! - The control plane has its own messages: [`datagram`] and [`gossip`] over UDP, and [`control`]
+//!   over TCP.
 //!
-//! A frame's bytes: `frame` (header, limits, checksum), `kind` (the numbers), `codec` (which body is which), `body`
-//! (fixed bodies). A connection begins with a `handshake`, then carries messages. Control machines have their own
-//! messages: over UDP in [`datagram`], about members in [`gossip`], and over their connections in [`control`].
+//! Invariant: every length is checked before memory is allocated for it, and the worst outcome of
+//! any bytes is an error that names the problem. Not here: sockets, and what a node does with a
+//! message.
 
 mod body;
 mod codec;

@@ -1,8 +1,9 @@
 //! Operations: all requests about one key other than plain reads and writes.
 //!
-//! [`Message`](super::Message) is released and cannot grow, so a new request about a key is a variant
-//! of [`Action`], and a new option is a field of [`Operation`]. Operations travel as MessagePack with
-//! named fields, in frames of the kind [`Kind::Operation`](super::Kind::Operation).
+//! [`Message`](super::Message) is released and cannot grow, so a new request about a key is a
+//! variant of [`Action`], and a new option is a field of [`Operation`]. Operations travel as
+//! MessagePack with named fields, in frames of the kind
+//! [`Kind::Operation`](super::Kind::Operation).
 //!
 //! Invariant: a node skips fields that it does not know, so an operation is only sent to nodes that
 //! speak the protocol of its [`Requirement`](super::Requirement). Not here: what an operation does
@@ -38,8 +39,8 @@ pub struct Operation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Action {
-    /// Changes the TTL of the key. The answer is a [`PutReply`](super::PutReply), which has a dot if
-    /// anything was written.
+    /// Changes the TTL of the key. The answer is a [`PutReply`](super::PutReply), which has a dot
+    /// if anything was written.
     Renew(Renew),
 }
 
@@ -62,8 +63,8 @@ impl Operation {
         Operation { timeout_ms, ..self }
     }
 
-    /// A put without a value and without an operation ID that has the key, the level and the timeout of
-    /// this operation. What the operation writes is replicated under these terms.
+    /// A put without a value and without an operation ID that has the key, the level and the
+    /// timeout of this operation. What the operation writes is replicated under these terms.
     pub(crate) fn to_put(&self) -> Put {
         Put {
             key: self.key.clone(),

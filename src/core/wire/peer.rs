@@ -1,4 +1,5 @@
-//! The messages that only members send each other. The table of all messages is in `message`.
+//! The messages that only members send each other. `message` has an overview of their exchanges,
+//! and `table` has their properties.
 
 use std::collections::BTreeSet;
 
@@ -10,88 +11,92 @@ use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::{KEY_BYTES_MAX, Key};
 use crate::ring::{MemberNumber, Slot};
 
-/// A message from one member to another. See the table of [`Message`](super::Message).
+/// A message from one member to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerMessage {
-    /// Join this delta into your copy.
+    /// Replicates a delta.
     Store(Store),
-    /// Keep this delta for a down replica.
+    /// Asks a fallback to keep a delta as a hint for an unreachable replica.
     KeepHint(KeepHint),
-    /// It is on my synced disk.
+    /// The replica has made the delta durable.
     Stored,
-    /// The same, but these values, which the overwrite did not cover, are live beside it: their dots, and their
-    /// writers' contexts. Only sent if [`Store::overwrites`] asks for it.
+    /// The replica has made an overwrite durable, but has other live values that it did not cover.
+    /// The set has their dots and their writers' contexts. Only sent if [`Store::overwrites`] asks
+    /// for it.
     StoredBeside(DotSet),
-    /// It is not on my synced disk, and this message will not bring it there.
+    /// The member has declined a request, or its answer does not count.
     Declined(Decline),
-    /// Send me your copy of this key.
+    /// Asks a replica for its copy of a key.
     Fetch(Fetch),
-    /// My copy of it.
+    /// A replica's copy of a key.
     Fetched(Fetched),
-    /// My synced disk keeps the hint until its replica has it. It is no copy.
+    /// The fallback has made the hint durable, and keeps it until its replica has it. A hint does
+    /// not count as a copy.
     Kept,
 
-    /// Fingerprints of the partitions that we share.
+    /// Starts a round of anti-entropy with the fingerprints of the partitions that both nodes hold.
     Summary(Summary),
-    /// Fingerprints of the slots in the partitions that differ.
+    /// The fingerprints of the slots in the partitions that differ.
     SlotHashes(SlotHashes),
-    /// Tell me your clocks of these slots.
+    /// Asks for the clocks of some slots.
     ClocksWanted(ClocksWanted),
-    /// My clocks.
+    /// The clocks of some slots.
     Clocks(Clocks),
-    /// Report your dots of retired actors in these slots.
+    /// Asks which dots of retired actor IDs a replica has in some slots.
     ClosingWanted(RetiredDotsRequest),
-    /// My dots of them.
+    /// A replica's dots of retired actor IDs.
     Closing(RetiredDotsReport),
-    /// Send me data I lack of this slot.
+    /// Asks for the next page of what the sender lacks of a slot.
     Ask(PageRequest),
-    /// Part of a slot.
+    /// One page of a slot.
     Page(AntiEntropyPage),
 
-    /// Show everything you have of this key, hints too.
+    /// Asks for everything that a member has of a key, including hints.
     Inspect(Inspect),
-    /// Everything I have of it.
+    /// Everything that a member has of a key.
     Inspected(Inspected),
-    /// Count and list your keys.
+    /// Asks a member to count its keys, and to list those with siblings.
     Count(Count),
-    /// My counts.
+    /// A member's counts.
     Counted(Counted),
-    /// List your keys with these tokens.
+    /// Asks a replica for its keys in a range of tokens.
     List(List),
-    /// My keys, with their dots.
+    /// A replica's keys, with their dots.
     Listed(Listed),
 }
 
-/// Join this delta into your copy.
+/// A delta that the receiver applies to its copy of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Store {
     /// The key.
     pub key: Key,
     /// The change.
     pub delta: Delta<Value>,
-    /// Why it is sent. The reason only matters for limits and counts at the receiver.
+    /// Why the delta is sent. That decides which limits, metrics and epoch rule apply at the
+    /// receiver.
     pub reason: StoreReason,
-    /// Whether it must replace all acknowledged values: the answer then names the live values that it did not cover.
+    /// Whether the write must replace all acknowledged values. The answer then names the live
+    /// values that it did not cover.
     pub overwrites: bool,
 }
 
 /// Why a delta is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreReason {
-    /// A client writes.
+    /// A coordinator replicates a client's write.
     Write,
-    /// A read saw that the receiver lacks it.
+    /// Read repair.
     Repair,
-    /// It was kept as a hint for the receiver.
+    /// Hinted handoff.
     Hint,
-    /// The receiver pulls the slot, and this did not fit into a page.
+    /// Anti-entropy, for a value that did not fit into a page.
     Sync,
 }
 
-/// Keep this delta for a down replica.
+/// A delta that the receiver keeps as a hint for an unreachable replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeepHint {
-    /// The replica without it.
+    /// The replica that the hint is for.
     pub owed_to: MemberNumber,
     /// The key.
     pub key: Key,
@@ -102,55 +107,60 @@ pub struct KeepHint {
 /// Why a replica declined a coordinator's request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decline {
-    /// Too much is under way here.
+    /// The member has too many requests in flight.
     Overloaded,
-    /// The disk failed to sync: this node only reads until it is restarted.
+    /// An fsync has failed, so the member only serves reads until it is restarted.
     ReadOnly,
     /// There is no space for the log to grow.
     Full,
-    /// This node is no replica here.
+    /// The member is not a replica of the slot.
     NotMine,
-    /// The two nodes' rings retire different actors, or are about to; or the slot's replica set is another one here
-    /// than the asker assumed.
+    /// The two nodes' rings retire different actor IDs, or are about to; or the member knows
+    /// another replica set of the slot than the request assumed.
     OtherRing,
     /// Data on the disk cannot be read.
     Damaged,
-    /// It is done, but does not count: this replica has not pulled enough from earlier ones.
+    /// The write is stored but does not count, because this new replica has not copied enough from
+    /// the old ones.
     Unsettled,
 }
 
-/// Send me your copy of this key.
+/// A request for a replica's copy of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetch {
     /// The key.
     pub key: Key,
-    /// The dots of values that the asker has, which need no bytes; then those of its renewals, which are left out.
+    /// The dots of the values that the requester has, whose bytes are not sent; then the dots of
+    /// its renewals, which are left out of the answer.
     pub have: Vec<Dot>,
-    /// Whether it must be on the disk before the answer.
+    /// Whether the copy must be durable before it is sent.
     pub synced: bool,
 }
 
-/// A replica's copy of a key, with the slot's clock: a dot that is covered but not held is gone.
+/// A replica's copy of a key, with the slot's clock. A dot that the clock covers and the entry
+/// lacks was replaced or deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
-    /// Whether the replica lost synced data, or is new, and is catching up: then it counts for no read.
+    /// Whether the replica is catching up because it is new or has lost durable data. Its answer
+    /// then counts for no read.
     pub recovering: bool,
     /// The slot's clock at the replica.
     pub clock: DotSet,
-    /// The entry. A value is `None` where the asker has it already, and renewals that the asker has are left out.
+    /// The entry. A value that the requester has is `None`, and renewals that it has are left out.
     pub entry: Entry<Option<Value>>,
 }
 
 /// Fingerprints of the clocks of partitions that two replicas share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Slots with `slot mod classes == class` are meant: those of one shard at either side.
+    /// The message is about the slots with `slot mod classes == class`, which belong to one shard
+    /// on either node.
     pub class: u16,
     /// The larger of the two nodes' shard counts.
     pub classes: u16,
-    /// First slot of the partition, and the fingerprint of its clocks.
+    /// The first slot of each partition, and the fingerprint of the partition's clocks.
     pub partitions: Vec<(Slot, u64)>,
-    /// Whether the sender lost synced data: it wants an answer also when nothing differs.
+    /// Whether the sender has lost durable data. It then wants an answer even if nothing differs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovering: bool,
 }
@@ -158,90 +168,94 @@ pub struct Summary {
 /// Fingerprints of the clocks of single slots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotHashes {
-    /// Slot and fingerprint of its clock. A slot of the partitions that is missing has an empty clock.
+    /// Each slot with the fingerprint of its clock. A slot of `partitions` that is missing here has
+    /// an empty clock.
     pub slots: Vec<(Slot, u64)>,
-    /// First slots of the partitions that these are all the slots of.
+    /// The first slots of the partitions that `slots` describes completely.
     pub partitions: Vec<Slot>,
     /// As in [`Summary`].
     pub class: u16,
     /// As in [`Summary`].
     pub classes: u16,
-    /// First slots of equal partitions, sent to a node that lost synced data.
+    /// The first slots of equal partitions. Only sent to a node that has lost durable data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub equal: Vec<Slot>,
-    /// First slots of the partitions in which the sender lost synced data itself and has not caught up.
+    /// The first slots of the partitions in which the sender has lost durable data and has not
+    /// caught up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recovering: Vec<Slot>,
 }
 
-/// Send me data I lack of the frame's slot.
+/// A request for the next page of what the requester lacks of the frame's slot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PageRequest {
-    /// Drawn at random for this exchange; an answer without it is dropped.
+    /// A random number for this exchange. An answer with another one is dropped.
     pub nonce: u64,
-    /// The asker's clock.
+    /// The requester's clock.
     pub clock: DotSet,
-    /// Where the last page ended: (token, key) order. `None` for the first.
+    /// The last key of the previous page, in the order of token and key. `None` for the first page.
     pub after: Option<Key>,
-    /// The answerer's clock when the exchange began. `None` for the first page.
+    /// The responder's clock when the exchange began. `None` for the first page.
     pub began: Option<DotSet>,
 }
 
-/// Tell me your clocks of these slots.
+/// A request for the clocks of some slots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClocksWanted {
-    /// The slots, all of one shard at either side.
+    /// The slots, which all belong to one shard on either node.
     pub slots: Vec<Slot>,
 }
 
 /// Clocks of slots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Clocks {
-    /// Slot and clock. A slot that was asked for and is missing did not fit.
+    /// Each slot with its clock. A requested slot that is missing did not fit into the frame.
     pub clocks: Vec<(Slot, DotSet)>,
 }
 
-/// Report your dots of retired actors in these slots.
+/// A request for a replica's dots of retired actor IDs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetiredDotsRequest {
-    /// The slots, all of one shard at either side.
+    /// The slots, which all belong to one shard on either node.
     pub slots: Vec<Slot>,
 }
 
-/// A copy's durable dots of retired actors.
+/// The durable dots of retired actor IDs at one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetiredDotsReport {
-    /// How many retired actors the sender knows.
+    /// How many retired actor IDs the sender knows.
     pub listed: u32,
-    /// Slot, and the part of its clock that is about listed actors. A slot that was asked for and is missing did
-    /// not fit.
+    /// Each slot with the part of its clock that is about retired actor IDs. A requested slot that
+    /// is missing did not fit into the frame.
     pub reports: Vec<(Slot, DotSet)>,
 }
 
-/// The data an asker lacks of a slot, after `after` up to `upto`, by (token, key).
+/// What the requester lacks of a slot, for a range of keys in the order of token and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AntiEntropyPage {
-    /// The asker's.
+    /// The nonce of the request.
     pub nonce: u64,
-    /// The answerer's clock now: a dot that it covers and a listed key does not hold is gone.
+    /// The responder's current clock. A dot that it covers and that the key's entry lacks was
+    /// replaced or deleted.
     pub clock: DotSet,
-    /// The answerer's clock when the exchange began: adopted after the last page.
+    /// The responder's clock when the exchange began. The requester adopts it after the last page.
     pub began: DotSet,
-    /// Where the page starts: `None` at the slot's beginning.
+    /// The page starts after this key; `None` at the beginning of the slot.
     pub after: Option<Key>,
-    /// Where the page ends: `None` at the slot's end, which makes it the last.
+    /// The page ends with this key; `None` at the end of the slot, which makes it the last page.
     pub upto: Option<Key>,
-    /// Entries of which the asker lacks something, or that are not settled; a value is `None` where the
-    /// asker's clock has its dot. A key without values is gone.
+    /// The entries of which the requester lacks something, or that have a residual context. A value
+    /// is `None` if the requester's clock has its dot. A key without values was deleted.
     pub entries: Vec<(Key, Entry<Option<Value>>)>,
-    /// Deletes that the asker lacks. Their keys are among the entries.
+    /// Deletes that the requester lacks. Their keys are among the entries.
     pub deletes: Vec<(Dot, Key)>,
-    /// The answerer's mark, when the asker's clock does not cover it: the answerer may have forgotten deletes that the
-    /// asker lacks. Then the entries are *all* entries of the range, and other keys are gone.
+    /// The low-water mark of the responder's delete log, if the requester's clock does not cover
+    /// it. The responder may then have trimmed deletes that the requester lacks, so the entries are
+    /// *all* entries of the range, and other keys were deleted.
     pub mark: Option<DotSet>,
 }
 
-/// Show everything you have of this key.
+/// A request for everything that a member has of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspect {
     /// The key.
@@ -251,40 +265,40 @@ pub struct Inspect {
 /// Everything one node has of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspected {
-    /// The slot's clock there.
+    /// The node's clock of the key's slot.
     pub clock: DotSet,
-    /// The entry there.
+    /// The node's entry for the key.
     pub entry: Entry<ValuePreview>,
-    /// Its hints, each with the replica it is for.
+    /// The node's hints for the key, each with the replica that it is for.
     pub hints: Vec<(MemberNumber, Delta<ValuePreview>)>,
 }
 
-/// The part of a value that people need: all but most of its bytes.
+/// A value's metadata and first bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValuePreview {
     /// Metadata of the write.
     pub meta: Meta,
-    /// Its first bytes, at most [`GLIMPSE_BYTES_MAX`].
+    /// The first bytes of the value, at most [`PREVIEW_BYTES_MAX`].
     pub head: Bytes,
-    /// How many bytes it has.
+    /// The length of the whole value.
     pub len: u64,
 }
 
 impl ValuePreview {
-    /// The glimpse of a value.
+    /// The preview of a value.
     pub fn of(value: &Value) -> Self {
         let head = value.bytes.slice(..value.bytes.len().min(PREVIEW_BYTES_MAX));
         ValuePreview { meta: value.meta.clone(), head, len: value.bytes.len() as u64 }
     }
 }
 
-/// How many of a value's bytes are in a [`Glimpse`].
+/// How many of a value's bytes are in a [`ValuePreview`].
 pub const PREVIEW_BYTES_MAX: usize = 256;
 
-/// Count your keys, and list those with siblings.
+/// A request to count a member's keys, and to list those with siblings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
-    /// Slots with `slot mod classes == class` are meant.
+    /// The request is about the slots with `slot mod classes == class`.
     pub class: u16,
     /// The larger of the two nodes' shard counts.
     pub classes: u16,
@@ -301,21 +315,23 @@ pub struct Counted {
     pub keys: u64,
     /// How many bytes their values take.
     pub bytes: u64,
-    /// Of these, those with siblings.
+    /// How many of those keys have siblings.
     pub conflicts: u64,
     /// Hints not delivered yet.
     pub hints: u64,
-    /// Slots in which the member lost synced data and has not caught up.
+    /// Slots in which the member has lost durable data and has not caught up.
     pub recovering: u64,
-    /// Down members that it needs to catch up.
+    /// The unreachable members that it needs in order to catch up.
     pub missed: Vec<MemberNumber>,
-    /// Keys with siblings and how many each has, in key order, at most as many as asked for. If none were asked for: keys
-    /// with unreadable values, as [`UnreadableKey::to_list`] writes them, which earlier releases neither say nor read.
+    /// Keys with siblings and how many each has, in key order, up to the limit of the request. If
+    /// the limit is 0: keys with unreadable values, as [`UnreadableKey::to_list`] writes them.
+    /// Earlier releases neither send nor read those.
     pub siblings: Vec<(Key, u16)>,
-    /// Whether there are more than that. If none were asked for: whether the keys fill their memory in this shard, which
-    /// earlier releases neither say nor read.
+    /// Whether the list was cut at the limit. If the limit is 0: whether the keys fill their memory
+    /// in this shard. Earlier releases neither send nor read that.
     pub more: bool,
-    /// Slots in which the member knows that it missed writes, and has not pulled them yet. Since protocol 5.
+    /// Slots in which the member knows that it missed writes, and has not pulled them yet. Since
+    /// protocol 5.
     pub behind: u64,
 }
 
@@ -332,8 +348,8 @@ impl UnreadableKey {
     /// The bucket of the list items that carry a context.
     const CONTEXT: &str = "context";
 
-    /// These keys as [`Counted::siblings`], whose bytes every release accepts: each key with the number of items that
-    /// follow it, then those items, whose keys are the pieces of its context.
+    /// Encodes keys as a [`Counted::siblings`], which every release can decode: each key with the
+    /// number of items that follow it, then those items, whose keys are the pieces of its context.
     pub fn to_list(keys: &[UnreadableKey]) -> Vec<(Key, u16)> {
         let mut list = Vec::new();
         for UnreadableKey { key, context } in keys {
@@ -358,18 +374,20 @@ impl UnreadableKey {
     }
 }
 
-/// What the shards of a member lack: data that it catches up on, or memory for keys.
+/// What the shards of a member lack: data that they are catching up on, or memory for keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveryState {
-    /// In how many slots it lost synced data, and counts for no quorum read yet.
+    /// In how many slots the member has lost durable data, and does not count for quorum reads yet.
     pub slots: u64,
-    /// Down members that it needs to catch up.
+    /// The unreachable members that it needs in order to catch up.
     pub missed: BTreeSet<MemberNumber>,
-    /// In how many slots it only missed writes while it was away. There it counts, because its disk is whole.
+    /// In how many slots the member has only missed writes while it was away. It counts there,
+    /// because it has lost nothing.
     pub behind: u64,
-    /// The bytes of memory for keys in its shards that take no new ones, if there are any. 0 if it did not say how many.
+    /// If some shards take no new keys: their bytes of memory for keys, or 0 if the member did not
+    /// say.
     pub full_key_memory: Option<u64>,
-    /// Keys with values that it cannot read, and that no other replica has.
+    /// Keys with values that the member cannot read, and that no other replica has.
     pub unreadable: Vec<UnreadableKey>,
 }
 

@@ -1,69 +1,69 @@
-//! Ring changes as people name them, their plans and their outcomes.
+//! Ring changes as operators request them, with their plans and outcomes.
 //!
 //! Invariant: as for questions, fields are added, never renamed.
 
 use serde::{Deserialize, Serialize};
 
-/// A possible change. Members are given by name, or by ID as hex.
+/// A change of the ring. Members are given by name, or by ID as hex.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProposedChange {
     /// A node joins.
     Join {
-        /// Its zone.
+        /// The node's zone.
         zone: String,
-        /// Its share of the data, relative to the others'.
+        /// The node's share of the data, relative to the others'.
         weight: u32,
     },
     /// A member leaves.
     Leave {
-        /// Which one.
+        /// The leaving member.
         member: String,
-        /// Whether it is lost, with all data that only it had.
+        /// Whether the member is lost, with all data that only it had.
         #[serde(default)]
         lost: bool,
     },
     /// Another node replaces a member.
     Replace {
-        /// Which one.
+        /// The member that is replaced.
         member: String,
-        /// The zone of a new one; that of the old one when `None`.
+        /// The zone of a new node; `None` for that of the replaced member.
         zone: Option<String>,
-        /// The member that replaces it; in a plan, a new one when `None`.
+        /// The replacing member. In a plan, `None` stands for a new node.
         #[serde(default)]
         with: Option<String>,
-        /// Whether it is lost, with all data that only it had.
+        /// Whether the replaced member is lost, with all data that only it had.
         #[serde(default)]
         lost: bool,
     },
-    /// A member gets another share.
+    /// A member gets another share of the data.
     Weight {
-        /// Which one.
+        /// The member.
         member: String,
-        /// Its new share.
+        /// The member's new weight.
         weight: u32,
     },
     /// A member gets another zone.
     Zone {
-        /// Which one.
+        /// The member.
         member: String,
-        /// Its new zone.
+        /// The member's new zone.
         zone: String,
     },
     /// Data is rebalanced across current members.
     Rebalance,
     /// Whether new members get data only after a rebalance (`true`), or at once.
     Manual(bool),
-    /// These clients' tokens are valid no more.
+    /// Access tokens are revoked.
     Revoke {
-        /// Their numbers.
+        /// The numbers of the tokens.
         tokens: Vec<u32>,
-        /// Whether those revoked before are forgotten.
+        /// Whether these replace the list of revoked tokens, instead of being added to it.
         #[serde(default)]
         only: bool,
     },
     /// Rebalancing pauses.
     Pause,
-    /// It continues.
+    /// Rebalancing continues after a pause.
     Resume,
     /// Pending changes are cancelled.
     Abort,
@@ -72,13 +72,13 @@ pub enum ProposedChange {
 /// The outcome of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeOutcome {
-    /// The epoch that has it.
+    /// The epoch of the ring that has the change.
     pub epoch: u32,
     /// Whether anything changed.
     pub changed: bool,
     /// How many partitions will get other replicas, because of this or of earlier changes.
     pub partitions: u32,
-    /// Whether they wait because an operator paused rebalancing.
+    /// Whether those partitions wait because an operator has paused rebalancing.
     #[serde(default)]
     pub paused: bool,
 }
@@ -96,18 +96,18 @@ pub struct PlanInfo {
     pub links: Vec<PlannedLink>,
     /// How many partitions there are.
     pub partitions: u32,
-    /// How many there would be: a split moves no data.
+    /// How many partitions there would be. Splitting a partition moves no data.
     pub partitions_after: u32,
-    /// How many partitions would get other replicas.
+    /// How many partitions would get another replica set.
     pub rows: u32,
-    /// Of these, how many would tolerate no failure at quorum while they change.
+    /// How many of those would tolerate no failure at quorum while they change.
     pub rows_at_risk: u32,
     /// In how many partitions two replicas would share a zone.
     pub zones_shared: u32,
     /// How many partitions are rebalancing now.
     pub under_way: u32,
-    /// The basis of the plan, as hex: members with their shares, and the replicas that partitions will have. While it stays the
-    /// same, the same change has the same plan.
+    /// A fingerprint, as hex, of the members with their weights and of the replica sets that
+    /// partitions will have. While it stays the same, the same change has the same plan.
     #[serde(default)]
     pub basis: String,
     /// Whether new members get no data until an operator rebalances.
@@ -118,23 +118,23 @@ pub struct PlanInfo {
 /// One member in a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedMember {
-    /// Its name for people.
+    /// The member's name.
     pub name: String,
-    /// Its zone.
+    /// The member's zone.
     pub zone: String,
-    /// Its share of the data, relative to the others'.
+    /// The member's share of the data, relative to the others'.
     pub weight: u32,
     /// `stays`, `joins` or `leaves`.
     pub fate: String,
-    /// The slots it holds.
+    /// How many slots the member holds.
     pub slots: u32,
-    /// The slots it would hold.
+    /// How many slots the member would hold.
     pub slots_after: u32,
-    /// The slots it would copy from others.
+    /// How many slots the member would copy from others.
     pub copies: u32,
-    /// The slots it would send to others.
+    /// How many slots the member would send to others.
     pub sends: u32,
-    /// Whether it is a member that does not answer now.
+    /// Whether the member is unreachable now.
     #[serde(default)]
     pub down: bool,
 }

@@ -1,4 +1,4 @@
-//! Questions about a cluster, and the answers: the shapes of the command line's JSON.
+//! Questions about a cluster, and their answers. The answers are also the command line's JSON.
 //!
 //! Invariant: fields are added, never renamed and never given another meaning.
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChangeOutcome, Explanation, KeyPage, PlanInfo, ProposedChange};
 
-/// A question that no single key's data answers.
+/// A request that is not coordinated by the replicas of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
     /// Everything that every node has of one key.
@@ -23,7 +23,7 @@ pub enum Question {
     Siblings {
         /// Only in this bucket; everywhere when `None`.
         bucket: Option<String>,
-        /// At most this many.
+        /// The maximum number of keys.
         limit: u32,
     },
     /// A page of the keys that have a value, in the order of the ring. Since protocol 6.
@@ -35,75 +35,78 @@ pub enum Question {
         prefix: Vec<u8>,
         /// Empty for the first page, then the [`KeyPage::next`] of the page before.
         after: String,
-        /// At most this many.
+        /// The maximum number of keys.
         limit: u32,
     },
     /// The health of the cluster.
     Status,
-    /// Its members.
+    /// The members of the cluster.
     Members,
-    /// Its partitions and their replicas.
+    /// The partitions and their replicas.
     Ring,
-    /// The plan of ring changes, all of them at once. Changes nothing.
+    /// The plan of some ring changes, taken together. Changes nothing.
     Plan {
         /// The changes.
         changes: Vec<ProposedChange>,
     },
-    /// Change the ring, all of it at once. It is decided by a quorum of members, or not at all.
+    /// Changes the ring. The changes are decided together by a quorum of members, or not at all.
     Change {
-        /// The [`PlanShown::basis`] that it was planned from; nothing is changed if it is another one now. Empty if any
-        /// will do.
+        /// The [`PlanInfo::basis`] of the plan that the operator has seen. Nothing is changed if
+        /// the basis differs now. Empty if any will do.
         basis: String,
         /// The changes.
         changes: Vec<ProposedChange>,
     },
-    /// Continue with these members alone, without a quorum: the others are lost, and are kept out.
+    /// Continues with these members alone, without a quorum. The others are considered lost, and
+    /// are kept out.
     Force {
-        /// Names or ids of those that are left; the asked node is one of them.
+        /// The names or IDs of the remaining members. The asked node must be one of them.
         left: Vec<String>,
     },
-    /// Every problem.
+    /// Every problem of the cluster.
     Doctor,
 }
 
 /// The answer to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To [`Question::Explain`].
+    /// The answer to [`Question::Explain`].
     Explain(Explanation),
-    /// To [`Question::Siblings`].
+    /// The answer to [`Question::Siblings`].
     Siblings(SiblingList),
-    /// To [`Question::Keys`].
+    /// The answer to [`Question::Keys`].
     Keys(KeyPage),
-    /// To [`Question::Status`].
+    /// The answer to [`Question::Status`].
     Status(Status),
-    /// To [`Question::Members`].
+    /// The answer to [`Question::Members`].
     Members(Vec<MemberInfo>),
-    /// To [`Question::Ring`].
+    /// The answer to [`Question::Ring`].
     Ring(RingInfo),
-    /// To [`Question::Plan`].
+    /// The answer to [`Question::Plan`].
     Plan(PlanInfo),
-    /// To [`Question::Change`] and [`Question::Force`].
+    /// The answer to [`Question::Change`] and [`Question::Force`].
     Changed(ChangeOutcome),
-    /// To the same, when the outcome is not known in time: it may have been decided, or may yet be. Why, as a sentence.
+    /// The outcome of a ring change was not known in time: it may have been decided, or may yet be.
+    /// The text says why.
     Undecided(String),
-    /// To [`Question::Doctor`], the gravest first.
+    /// The answer to [`Question::Doctor`], with the most severe finding first.
     Doctor(Vec<Finding>),
 }
 
-/// A problem, or something that takes its time.
+/// A problem, or a process that takes time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// `bad` (act now), `waits` (passes by itself) or `fine` (a note).
+    /// `bad` (act now), `waits` (temporary) or `fine` (a note).
     pub grade: String,
-    /// The kind of problem, for programs: it stays the same whatever the sentences say. Empty from older nodes.
+    /// The kind of problem, for programs. It stays the same when the wording changes. Empty from
+    /// older nodes.
     #[serde(default)]
     pub code: String,
     /// The fact and its effect, as sentences.
     pub what: String,
-    /// For how many milliseconds, as far as the asked node knows.
+    /// For how many milliseconds the problem has existed, as far as the asked node knows.
     pub since_ms: Option<u64>,
-    /// The names of the members that it is about, or waits for.
+    /// The names of the members that the finding is about, or waits for.
     pub members: Vec<String>,
     /// The remedy, as sentences; empty when there is none.
     pub next: String,
@@ -116,19 +119,19 @@ pub struct SiblingList {
     pub keys: Vec<SiblingInfo>,
     /// Whether the list was cut at the limit.
     pub more: bool,
-    /// Names of silent members: keys that only they hold are missing.
+    /// The names of members that did not answer. Keys that only they hold are missing.
     pub missing: Vec<String>,
 }
 
 /// One key with siblings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SiblingInfo {
-    /// Its bucket.
+    /// The key's bucket.
     pub bucket: String,
     /// The key.
     #[serde(with = "serde_bytes_vec")]
     pub key: Vec<u8>,
-    /// How many values one replica has at most.
+    /// The largest number of values that one replica has.
     pub siblings: u16,
 }
 
@@ -157,7 +160,7 @@ pub struct Status {
     pub partitions_unavailable: u32,
     /// How many more members may fail before some key cannot be read or written at quorum.
     pub survives: u32,
-    /// Ring changes under way.
+    /// The ring changes in progress.
     pub moves: Vec<String>,
     /// Hints not delivered yet, on the nodes that answered.
     pub hints_pending: u64,
@@ -174,32 +177,34 @@ pub struct Status {
     /// The hints of the answering node since it started, without those of other nodes.
     #[serde(default)]
     pub node_hints: HintStats,
-    /// How many bytes of keys, values and clocks the answering node has copied from others since it started.
+    /// How many bytes of keys, values and clocks the answering node has copied from others since it
+    /// started.
     #[serde(default)]
     pub node_copied: u64,
     /// The answering node's log.
     #[serde(default)]
     pub node_log: LogStats,
-    /// After how many seconds its disk will be full if the log grows as it did in the last hour. Absent if it does not
-    /// grow, and from earlier releases.
+    /// In how many seconds the node's disk will be full if the log grows as it did in the last
+    /// hour. Absent if it does not grow, and from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_disk_full_in_s: Option<u64>,
     /// Why the node does not serve yet, as a sentence; empty when it serves.
     pub waiting: String,
-    /// Sentences for people: the health, then the gravest problems and their remedies.
+    /// Sentences for operators: the health, then the most severe problems and their remedies.
     pub sentences: Vec<String>,
 }
 
-/// The log of a node on its disk. Writing data again to free space costs `(written + moved) / written`.
+/// The size of a node's log. The write amplification of compaction is `(written + moved) /
+/// written`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogStats {
-    /// How many bytes its files have, key files included.
+    /// The size of the log's files in bytes, including key files.
     pub bytes: u64,
-    /// About how many of them count.
+    /// About how many of those bytes are live.
     pub live: u64,
-    /// How many were written since the node started, without those that were moved.
+    /// How many bytes were written since the node started, without those of compaction.
     pub written: u64,
-    /// How many were moved to free space since then.
+    /// How many bytes compaction has rewritten since then.
     pub moved: u64,
     /// How many bytes are free on the disk; 0 when the system does not say.
     pub free: u64,
@@ -220,14 +225,14 @@ impl Sum for LogStats {
 /// Hints and their outcomes: `created = delivered + superseded + pending`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintStats {
-    /// Kept since the node started, those that it found on its disk then included.
+    /// Hints kept since the node started, including those that it found on its disk then.
     pub created: u64,
-    /// On the synced disk of the member that they were for.
+    /// Hints that their replica has made durable.
     pub delivered: u64,
-    /// Dropped, because a later hint had seen what they bring, because their actor is retired, or because the disk let them
-    /// rot.
+    /// Hints that were dropped because a later hint covers them, their actor ID is retired, or they
+    /// are corrupt.
     pub superseded: u64,
-    /// Kept now.
+    /// Hints that are kept now.
     pub pending: u64,
 }
 
@@ -245,31 +250,32 @@ impl Sum for HintStats {
 /// One member as `members` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInfo {
-    /// Its name for people.
+    /// The member's name.
     pub name: String,
-    /// Its node id, as hex.
+    /// The member's node ID, as hex.
     pub id: String,
-    /// Its address.
+    /// The member's address.
     pub addr: String,
-    /// Its zone.
+    /// The member's zone.
     pub zone: String,
-    /// `U` up or `D` down, then `N` normal, `J` joining (no data yet), `G` growing (more is coming), or `L` leaving. Up means
-    /// that it takes data, too.
+    /// `U` up or `D` down, then `N` normal, `J` joining (no data yet), `G` growing (more is
+    /// coming), or `L` leaving. A member is only up if data can be sent to it, too.
     pub state: String,
-    /// Whether it is the leader, which drives ring changes.
+    /// Whether the member is the leader, which drives ring changes.
     pub leader: bool,
-    /// Whether it is the node that answers.
+    /// Whether the member is the answering node.
     pub me: bool,
-    /// Its number in the ring.
+    /// The member's number in the ring.
     pub number: u16,
-    /// Its share of all copies, in percent.
+    /// The member's share of all replicas, in percent.
     pub share_percent: String,
-    /// Milliseconds since it was last heard; `None` for the answering node, or if never.
+    /// Milliseconds since the member was last heard from; `None` for the answering node, or if it
+    /// never was.
     pub seen_ms: Option<u64>,
-    /// A problem with it that its state does not show, as a sentence; empty otherwise.
+    /// A problem that the member's state does not show, as a sentence; otherwise empty.
     #[serde(default)]
     pub note: String,
-    /// Its share of the data, relative to the others'.
+    /// The member's share of the data, relative to the others'.
     #[serde(default)]
     pub weight: u32,
 }
@@ -297,40 +303,42 @@ pub struct RingInfo {
 /// The share that a member should have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingMember {
-    /// Its name for people.
+    /// The member's name.
     pub name: String,
-    /// Its share of the data, relative to the others'.
+    /// The member's share of the data, relative to the others'.
     pub weight: u32,
-    /// The slots that it should hold: its share by weight, as far as zones allow. 0 for a leaving member.
+    /// How many slots the member should hold: its share by weight, as far as zones allow. 0 for a
+    /// leaving member.
     pub fair: u32,
-    /// Whether it gets no data until an operator rebalances.
+    /// Whether the member gets no data until an operator rebalances.
     pub staged: bool,
 }
 
 /// One partition of the ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionInfo {
-    /// Its first slot.
+    /// The partition's first slot.
     pub first: u16,
-    /// How many slots it has.
+    /// How many slots the partition has.
     pub slots: u16,
-    /// The names of its replicas.
+    /// The names of the partition's replicas.
     pub owners: Vec<String>,
-    /// The rebalancing step that it is in, in words; empty when it is in none.
+    /// The partition's current step of rebalancing, in words; empty if there is none.
     #[serde(default)]
     pub change: String,
-    /// The names of the replicas that it will have in the end; empty when it has them.
+    /// The names of the replicas that the partition will have in the end; empty if it has them.
     #[serde(default)]
     pub goal: Vec<String>,
     /// The names of former replicas that still have a copy.
     #[serde(default)]
     pub former: Vec<String>,
-    /// The epoch in which it changed last, or took a step; 0 when not since the founding.
+    /// The epoch in which the replica set last changed or took a step; 0 if it has not since the
+    /// founding.
     #[serde(default)]
     pub since: u32,
 }
 
-/// Bytes as MessagePack's byte string and not as a list of numbers.
+/// Serializes bytes as a MessagePack byte string instead of a list of numbers.
 pub(super) mod serde_bytes_vec {
     use serde::de::{Error, SeqAccess, Visitor};
     use serde::{Deserializer, Serializer};

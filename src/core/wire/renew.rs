@@ -32,8 +32,10 @@ impl Conditions {
             && (!self.earlier || order.is_lt())
     }
 
-    /// Whether a key whose values have these deadlines gets the `new` one. The latest deadline is the key's, except when
-    /// the TTL is to be removed: then each value counts, or one that has a TTL would still expire.
+    /// Whether a key whose values have the deadlines `old` gets the `new` one.
+    ///
+    /// The key's deadline is the latest of them. When the TTL is to be removed, each value is
+    /// tested by itself, or a sibling that has a TTL would still expire.
     pub fn hold_for(self, mut old: impl Iterator<Item = Option<u64>>, new: Option<u64>) -> bool {
         match new {
             Some(_) => old.reduce(later).is_some_and(|old| self.hold(old, new)),
@@ -46,13 +48,15 @@ impl Conditions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Renew {
-    /// When they expire, in milliseconds since 1970; `None` if they do not. A time in the past deletes them.
+    /// When the values expire, in milliseconds since 1970; `None` if they do not. A time in the
+    /// past deletes them.
     pub deadline: Option<u64>,
-    /// They are tested by [`Conditions::hold_for`].
+    /// The conditions, as [`Conditions::hold_for`] tests them.
     pub conditions: Conditions,
     /// How many replicas are asked for the values and their deadlines.
     pub read: Level,
-    /// The token of a read, if only the values that it showed are meant. Otherwise empty.
+    /// The causal context of a read, if only the values that it showed are renewed. Otherwise
+    /// empty.
     pub only: Bytes,
 }
 

@@ -1,7 +1,9 @@
-//! The sets of dots in messages, made usable: see [`Resolve`].
+//! Resolves the dot sets in messages against this node's list of retired actor IDs: see
+//! [`Resolve`].
 //!
-//! Invariant: every set in a member's message is resolved here, or stays bytes. Not here: clients' data, which this
-//! node only passes on, and tokens, which are opened where they are used.
+//! Invariant: every dot set in a member's message is resolved here, or stays encoded. Not here: the
+//! responses to clients, which this node only passes on, and sealed contexts, which are opened
+//! where they are used.
 
 use super::{
     AntiEntropyPage, Clocks, Fetched, Inspected, ListedSlot, PageRequest, Payload, PeerMessage,
@@ -31,7 +33,7 @@ impl Resolve for PeerMessage {
             PeerMessage::Listed(listed) => {
                 listed.slots.iter_mut().try_for_each(|slot| slot.resolve(dead))
             }
-            // No sets.
+            // These messages have no dot sets.
             PeerMessage::Stored
             | PeerMessage::Kept
             | PeerMessage::Declined(_)

@@ -1,12 +1,14 @@
 //! The table of requests: each kind states its properties here, once.
 //!
-//! - [`Request::spec`] is read by access control, admission, forwarding, the metrics and the client.
+//! - [`Request::spec`] is read by access control, admission, forwarding, the metrics and the
+//!   client.
 //! - [`Request::requirement`] names the protocol and the ring switch that a request needs.
 //! - [`HeaderSpec::of`] is read where no body is decoded: on the fast path and in load shedding.
 //! - [`Response::spec`] says how a request has ended.
 //! - [`Payload::spec`] is read for all traffic between members, and has the epoch rule.
 //!
-//! Invariant: no match here has a catch-all arm, so a new kind does not compile until it has an entry.
+//! Invariant: no match here has a catch-all arm, so a new kind does not compile until it has an
+//! entry.
 
 use super::{
     Action, Answer, Basis, Get, Kind, Level, Operation, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS,
@@ -80,8 +82,8 @@ pub enum SideEffect {
     Write {
         /// The operation ID by which a retry is recognised; 0 if there is none.
         operation: u128,
-        /// Whether the caller may repeat the write after an unknown outcome, without replacing a value
-        /// that was written in between.
+        /// Whether the caller may repeat the write after an unknown outcome, without replacing a
+        /// value that was written in between.
         repeatable: bool,
         /// Whether only replicas count for the level.
         strict: bool,
@@ -97,8 +99,8 @@ pub enum EpochRule {
     Ring,
     /// The epoch in which the slot's replica set last changed. The receiver accepts any.
     ReplicaSet,
-    /// The epoch in which the slot's replica set last changed. The receiver declines the message if it
-    /// knows another one, because its answer would count for a quorum of the wrong replica set.
+    /// The epoch in which the slot's replica set last changed. The receiver declines the message if
+    /// it knows another one, because its answer would count for a quorum of the wrong replica set.
     Fenced,
 }
 
@@ -390,11 +392,11 @@ pub struct LaneSpec<'a> {
     pub epoch: EpochRule,
     /// The work that the message belongs to.
     pub traffic: Traffic,
-    /// Whether a congested lane may drop the message. That holds for values which their sender sends
-    /// again by itself, or which anti-entropy brings later.
+    /// Whether a congested lane may drop the message. That holds for values which their sender
+    /// sends again by itself, or which anti-entropy brings later.
     pub is_bulk: bool,
-    /// The slot's clock, if the receiver takes covered dots that the message lacks as deleted. Such a
-    /// message is ignored when it comes from a replica that lags behind the ring.
+    /// The slot's clock, if the receiver takes covered dots that the message lacks as deleted. Such
+    /// a message is ignored when it comes from a replica that lags behind the ring.
     pub replica_clock: Option<&'a DotSet>,
 }
 

@@ -1,4 +1,4 @@
-//! Whatever the bytes, the worst outcome is an error that says what is wrong.
+//! Checks that the worst outcome of any bytes is an error that names the problem.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ use super::random::frame;
 use super::samples::sample;
 use super::{Spoken, decode, read};
 
-/// A frame of `kind` around this body, with a checksum that is right.
+/// A frame of `kind` around this body, with a correct checksum.
 fn framed(kind: Kind, flags: u8, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let header = Header { flags, ..Header::new(kind) };
@@ -58,7 +58,8 @@ fn fixed(kind: Kind) -> bool {
     }
 }
 
-/// Reads a body that may be anything. Fixed bodies have one encoding: what was read encodes to it.
+/// Decodes an arbitrary body. A fixed body has one encoding, so what was decoded must encode to the
+/// same bytes.
 fn read_anything(kind: Kind, body: &[u8]) {
     let bytes = framed(kind, 0, body);
     match read(&bytes) {
@@ -91,7 +92,7 @@ fn a_changed_bit_never_passes_for_a_frame() {
         for bit in 0..bytes.len() * 8 {
             let mut changed = bytes.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
-            // A larger length waits for bytes that do not come, anything else is found out.
+            // A larger length waits for bytes that never come. Any other change is detected.
             if let Ok(Some(spoken)) = read_one(&changed) {
                 panic!("{kind} with bit {bit} changed is {spoken:?}");
             }
@@ -195,7 +196,8 @@ fn an_optional_count_of_zero_is_left_out() {
 #[test]
 fn a_count_or_length_larger_than_what_follows_is_refused() {
     let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
-    // Behind a key (Fetch), behind an empty clock and residual (Fetched): a count, and nothing more.
+    // Behind a key (Fetch), behind an empty clock and residual (Fetched): a count, and nothing
+    // more.
     let key = [8, 4, b'c', b'a', b'r', b't', b'a', b'n', b'n'];
     let bodies = [
         (Kind::Fetch, [&key[..], &huge].concat()),

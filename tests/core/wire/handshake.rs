@@ -41,7 +41,7 @@ fn client() -> Hello {
     Hello::new(Purpose::Client { name: "till-3".to_owned() })
 }
 
-/// Why the node with a ring refuses, after a check that its message has these words.
+/// The reason why a node with a ring refuses a hello. Checks that its message contains these words.
 fn refusal(hello: &Hello, words: &[&str]) -> Refusal {
     let refused = host(Some(&ring())).answer(hello).expect_err("it is refused");
     for word in words {

@@ -16,13 +16,13 @@ use ringdove::wire::{self, Frame, Greeting, Header, Kind, Request, WireError};
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "there are never many of them")]
 pub enum Spoken {
-    /// Once the connection is open.
+    /// A message after the handshake.
     Message(Frame),
     /// A request that the released `Message` cannot hold.
     Request(Frame<Request>),
-    /// While it opens.
+    /// A frame of the handshake.
     Greeting(Greeting),
-    /// On the connection of two control machines.
+    /// A message of the control plane.
     Control(ControlMessage),
 }
 

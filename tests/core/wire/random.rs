@@ -57,7 +57,7 @@ fn value() -> impl Strategy<Value = Value> {
     (meta(), bytes(200)).prop_map(|(meta, bytes)| Value { meta, bytes })
 }
 
-fn glimpse() -> impl Strategy<Value = ValuePreview> {
+fn preview() -> impl Strategy<Value = ValuePreview> {
     (meta(), bytes(PREVIEW_BYTES_MAX + 1), any::<u32>()).prop_map(|(meta, head, more)| {
         let len = head.len() as u64 + u64::from(more);
         ValuePreview { meta, head, len }
@@ -212,7 +212,7 @@ fn request() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// A change of the ring that is asked about.
+/// A ring change in a question.
 fn proposed() -> impl Strategy<Value = ProposedChange> {
     prop_oneof![
         (".{0,9}", any::<u32>()).prop_map(|(zone, weight)| ProposedChange::Join { zone, weight }),
@@ -236,7 +236,7 @@ fn proposed() -> impl Strategy<Value = ProposedChange> {
 }
 
 /// Messages between members about single keys.
-fn copy() -> impl Strategy<Value = PeerMessage> {
+fn about_a_key() -> impl Strategy<Value = PeerMessage> {
     let reason =
         select(vec![StoreReason::Write, StoreReason::Repair, StoreReason::Hint, StoreReason::Sync]);
     let store = (key(), delta(value()), reason, any::<bool>())
@@ -255,8 +255,8 @@ fn copy() -> impl Strategy<Value = PeerMessage> {
         Just(Decline::Damaged),
         Just(Decline::Unsettled),
     ];
-    let hints = vec((any::<u16>().prop_map(MemberNumber), delta(glimpse())), 0..3);
-    let inspected = (set(), entry(glimpse()), hints).prop_map(|(clock, entry, hints)| Inspected {
+    let hints = vec((any::<u16>().prop_map(MemberNumber), delta(preview())), 0..3);
+    let inspected = (set(), entry(preview()), hints).prop_map(|(clock, entry, hints)| Inspected {
         clock,
         entry,
         hints,
@@ -279,7 +279,7 @@ fn copy() -> impl Strategy<Value = PeerMessage> {
 }
 
 /// Messages between members about whole slots.
-fn sync() -> impl Strategy<Value = PeerMessage> {
+fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
     let slot = || (0..SLOTS).prop_map(|number| Slot::new(number).expect("below the last"));
     let partitions = vec((slot(), any::<u64>()), 0..9);
     let summary = (any::<u16>(), any::<u16>(), partitions, any::<bool>()).prop_map(
@@ -384,8 +384,8 @@ fn sync() -> impl Strategy<Value = PeerMessage> {
 pub fn frame() -> impl Strategy<Value = Frame> {
     let message = prop_oneof![
         request().boxed(),
-        copy().prop_map(Message::Peer).boxed(),
-        sync().prop_map(Message::Peer).boxed()
+        about_a_key().prop_map(Message::Peer).boxed(),
+        anti_entropy().prop_map(Message::Peer).boxed()
     ];
     (0..SLOTS, any::<u32>(), any::<u64>(), any::<u64>(), message).prop_map(
         |(slot, epoch, request, token, message)| Frame {

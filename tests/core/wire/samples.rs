@@ -13,7 +13,7 @@ use ringdove::wire::*;
 
 use super::Spoken;
 
-/// A message, and how to read its body. No fields: it is MessagePack.
+/// A message, and the names and lengths of the fields in its body. A MessagePack body has none.
 pub struct Sample {
     pub spoken: Spoken,
     pub fields: Vec<(&'static str, usize)>,
@@ -42,7 +42,7 @@ fn value(bytes: &'static [u8]) -> Value {
     Value { meta, bytes: Bytes::from_static(bytes) }
 }
 
-fn glimpse() -> ValuePreview {
+fn preview() -> ValuePreview {
     let Value { meta, bytes } = value(b"tea");
     ValuePreview { meta, head: bytes, len: 70_000 }
 }
@@ -203,7 +203,7 @@ pub fn sample(kind: Kind) -> Sample {
     let greeting = |greeting| Sample { spoken: Spoken::Greeting(greeting), fields: Vec::new() };
     let pack = |message| message_sample(message, &[]);
     match kind {
-        // As the first release says it, which speaks protocol 4.
+        // The hello of the first release, which speaks protocol 4.
         Kind::Hello => greeting(Greeting::Hello(Hello {
             protocol_min: 4,
             protocol_max: 4,
@@ -500,8 +500,8 @@ fn lane_sample(kind: Kind) -> Sample {
             &[("key", 8)],
         ),
         Kind::Inspected => {
-            let held = Entry::from_parts(vec![(dot(2, 4), glimpse())], DotSet::EMPTY);
-            let hint = Delta::put(dot(1, 3), glimpse(), DotSet::EMPTY);
+            let held = Entry::from_parts(vec![(dot(2, 4), preview())], DotSet::EMPTY);
+            let hint = Delta::put(dot(1, 3), preview(), DotSet::EMPTY);
             message_sample(
                 Message::Peer(PeerMessage::Inspected(Inspected {
                     clock,

@@ -1,7 +1,7 @@
 //! One frozen frame of every kind. A changed byte is a broken protocol.
 //!
-//! `RINGDOVE_WRITE_VECTORS=1 cargo test --test wire` rewrites the files. Review the difference: a change to a released
-//! frame is always wrong.
+//! `RINGDOVE_WRITE_VECTORS=1 cargo test --test wire` rewrites the files. Review the difference: a
+//! change to a released frame is always wrong.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -40,13 +40,13 @@ fn annotate(kind: Kind, sample: &Sample, bytes: &[u8]) -> String {
     write_fields(&mut text, header, &HEADER);
     if sample.fields.is_empty() {
         text += "# MessagePack\n";
-        for row in body.chunks(16) {
-            let seen = row.iter().map(|byte| match byte {
+        for chunk in body.chunks(16) {
+            let seen = chunk.iter().map(|byte| match byte {
                 b' '..=b'~' => char::from(*byte),
                 _ => '.',
             });
             let seen: String = seen.collect();
-            writeln!(text, "{:<32}  # {seen}", HEXLOWER.encode(row)).expect("a string grows");
+            writeln!(text, "{:<32}  # {seen}", HEXLOWER.encode(chunk)).expect("a string grows");
         }
     } else {
         text += "# body\n";
@@ -58,9 +58,9 @@ fn annotate(kind: Kind, sample: &Sample, bytes: &[u8]) -> String {
 fn write_fields(text: &mut String, mut bytes: &[u8], fields: &[(&str, usize)]) {
     for (name, len) in fields.iter().filter(|(_, len)| *len > 0) {
         let (field, rest) = bytes.split_at(*len);
-        for (index, row) in field.chunks(16).enumerate() {
+        for (index, chunk) in field.chunks(16).enumerate() {
             let name = if index == 0 { name } else { "..." };
-            writeln!(text, "{:<32}  # {name}", HEXLOWER.encode(row)).expect("a string grows");
+            writeln!(text, "{:<32}  # {name}", HEXLOWER.encode(chunk)).expect("a string grows");
         }
         bytes = rest;
     }
@@ -152,8 +152,8 @@ fn an_explanation_has_its_dots_as_text_like_the_first_release() {
 }
 
 #[test]
-fn an_earlier_release_is_told_what_it_understands() {
-    let told = |protocol, message: Message| {
+fn an_earlier_release_gets_only_what_it_understands() {
+    let encoded = |protocol, message: Message| {
         let Spoken::Message(frame) = sample(Kind::Stored).spoken else { panic!("a message") };
         let mut bytes = Vec::new();
         encode_for(protocol, &Frame { message, ..frame }, &mut bytes).expect("it fits");
@@ -169,25 +169,29 @@ fn an_earlier_release_is_told_what_it_understands() {
         panic!("a message")
     };
     assert_eq!(
-        told(4, Message::Peer(overwrite.clone())),
-        told(4, Message::Peer(PeerMessage::Store(store.clone())))
+        encoded(4, Message::Peer(overwrite.clone())),
+        encoded(4, Message::Peer(PeerMessage::Store(store.clone())))
     );
-    assert_eq!(told(4, beside.clone()), told(4, Message::Peer(PeerMessage::Stored)));
+    assert_eq!(encoded(4, beside.clone()), encoded(4, Message::Peer(PeerMessage::Stored)));
     assert_ne!(
-        told(5, Message::Peer(overwrite)),
-        told(5, Message::Peer(PeerMessage::Store(store)))
+        encoded(5, Message::Peer(overwrite)),
+        encoded(5, Message::Peer(PeerMessage::Store(store)))
     );
-    assert_ne!(told(5, beside), told(5, Message::Peer(PeerMessage::Stored)));
+    assert_ne!(encoded(5, beside), encoded(5, Message::Peer(PeerMessage::Stored)));
     let Spoken::Message(Frame { message: list, .. }) = sample(Kind::List).spoken else {
         panic!("a message")
     };
-    // It cannot list keys: its counts come at once, and tell that.
+    // Protocol 5 cannot list keys. Such a member is asked for its counts, whose quick answer shows
+    // that.
     let count = Count { class: 0, classes: 1, bucket: None, limit: 0 };
-    assert_eq!(told(5, list.clone()), told(5, Message::Peer(PeerMessage::Count(count.clone()))));
-    assert_ne!(told(6, list), told(6, Message::Peer(PeerMessage::Count(count))));
+    assert_eq!(
+        encoded(5, list.clone()),
+        encoded(5, Message::Peer(PeerMessage::Count(count.clone())))
+    );
+    assert_ne!(encoded(6, list), encoded(6, Message::Peer(PeerMessage::Count(count))));
     let counted = |behind| PeerMessage::Counted(Counted { behind, ..Counted::default() });
-    assert_eq!(told(4, Message::Peer(counted(3))), told(4, Message::Peer(counted(0))));
-    assert_ne!(told(5, Message::Peer(counted(3))), told(5, Message::Peer(counted(0))));
+    assert_eq!(encoded(4, Message::Peer(counted(3))), encoded(4, Message::Peer(counted(0))));
+    assert_ne!(encoded(5, Message::Peer(counted(3))), encoded(5, Message::Peer(counted(0))));
 }
 
 #[test]

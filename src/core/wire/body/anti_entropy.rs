@@ -1,4 +1,4 @@
-//! Messages by which replicas catch up: clocks, and pages of slots.
+//! The bodies of anti-entropy messages: clocks, and pages of slots.
 
 use super::parts::WriteParts;
 use super::{Body, BodyReader};
@@ -7,11 +7,11 @@ use crate::wire::{
     AntiEntropyPage, Clocks, ClocksWanted, PageRequest, RetiredDotsReport, RetiredDotsRequest,
 };
 
-/// The least bytes of a key and its entry: a key's run, an empty set, no values.
+/// The minimum size of a key and its entry: a key's run, an empty set, no values.
 const ENTRY_BYTES: usize = 4 + 2 + 1;
-/// The least bytes of a dot and a key.
+/// The minimum size of a dot and a key.
 const DELETE_BYTES: usize = 16 + 4;
-/// The bytes of a slot's number.
+/// The size of a slot's number.
 const SLOT_BYTES: usize = 2;
 
 /// | field | form |

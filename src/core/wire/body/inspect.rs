@@ -1,4 +1,4 @@
-//! The data of `explain` and `siblings list` from every node.
+//! The bodies with which members answer `explain`, `status` and `siblings list`.
 
 use super::parts::WriteParts;
 use super::{Body, BodyReader};
@@ -6,9 +6,9 @@ use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
 use crate::wire::{Counted, Inspect, Inspected};
 
-/// The least bytes of a hint: its replica, an empty set, a flag, no values.
+/// The minimum size of a hint: its replica, an empty set, a flag, no values.
 const HINT_BYTES: usize = 2 + 2 + 1 + 1;
-/// The least bytes of a key and its number of siblings.
+/// The minimum size of a key and its number of siblings.
 const SIBLING_BYTES: usize = 4 + 2;
 
 /// | field | form |
@@ -27,8 +27,8 @@ impl Body for Inspect {
 /// | field | form |
 /// |---|---|
 /// | clock | set |
-/// | entry | entry, with glimpses |
-/// | hints | count, then per hint: owed_to u16, delta with glimpses |
+/// | entry | entry, with previews |
+/// | hints | count, then per hint: owed_to u16, delta with previews |
 impl Body for Inspected {
     fn put(&self, out: &mut Vec<u8>) {
         self.clock.encode(out);
@@ -93,7 +93,7 @@ impl Body for Counted {
         let siblings = siblings.collect::<Result<_, Malformed>>()?;
         let is_left_out = fields.reader.rest().is_empty();
         let behind = if is_left_out { 0 } else { fields.reader.u64_le()? };
-        // A fixed body has one encoding.
+        // An explicit 0 would be a second encoding of the same message.
         if behind == 0 && !is_left_out {
             return Err(Malformed("an optional count of 0 is not left out"));
         }

@@ -6,9 +6,9 @@ use crate::fields::{Malformed, WriteFields};
 use crate::ring::Token;
 use crate::wire::{Listed, ListedSlot};
 
-/// The least bytes of a slot: its number, a flag, an empty set, no keys.
+/// The minimum size of a slot: its number, a flag, an empty set, no keys.
 const SLOT_BYTES: usize = 2 + 1 + 2 + 1;
-/// The least bytes of a key and its entry: a key's run, an empty set, no values.
+/// The minimum size of a key and its entry: a key's run, an empty set, no values.
 const KEY_BYTES: usize = 4 + 2 + 1;
 const COUNTS: u8 = 1;
 const HAS_EXPIRED: u8 = 2;
@@ -16,7 +16,8 @@ const HAS_EXPIRED: u8 = 2;
 /// | field | form |
 /// |---|---|
 /// | through | u64 |
-/// | slots | count, then per slot: slot u16, flags u8, (flag 2) dots of expired values, clock set, keys |
+/// | slots | count, then per slot: slot u16, flags u8, expired, clock set, keys |
+/// | expired | dots; only with flag 2 |
 /// | flags | 1: the replica counts; 2: it names expired values, since protocol 7 |
 /// | keys | count, then per key: key, entry without values |
 impl Body for Listed {

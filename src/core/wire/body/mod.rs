@@ -1,12 +1,12 @@
-//! The bodies of messages, byte by byte. Each message's format stands as a table at its `impl Body`.
+//! The fixed bodies of messages, byte by byte. Each format is a table at the message's `impl Body`.
 //!
 //! All integers are little-endian; a *run* is a varint length and that many bytes; a *count* is a
 //! varint. A value's bytes come last and in one piece, so that what a client encoded once is
 //! forwarded and logged without being taken apart.
 //!
-//! Invariant: one message has one encoding, and reading refuses any other; values keep their bytes
-//! in the frame that brought them, all else is copied out of it.
-//! Not here: MessagePack bodies (`codec`), headers (`frame`).
+//! Invariant: a message has one encoding, and the decoder refuses any other. Values keep their
+//! bytes in the frame that brought them, and everything else is copied out of it. Not here:
+//! MessagePack bodies (`codec`), and headers (`frame`).
 
 mod anti_entropy;
 mod inspect;
@@ -21,7 +21,7 @@ use crate::fields::{Malformed, Reader};
 
 /// A message with a fixed body.
 pub(super) trait Body: Sized {
-    /// Appends it.
+    /// Appends the body.
     fn put(&self, out: &mut Vec<u8>);
 
     /// Reads the output of [`Body::put`]. The caller must refuse bytes left over.

@@ -9,11 +9,12 @@
 //! | set | [`DotSet::encode`] |
 //! | value | [`Value::encode`] |
 //! | value or none | flag, then the value where it is 1 |
-//! | glimpse | value with its first bytes only, then how many it has u64 |
-//! | values | count, then per value: dot; value, value or none, glimpse, or nothing |
-//! | delta | context set, u8 of flags, (bit 0) dot of the delete, (bit 1) count and dots of older writes that it replaced, (bit 2) renewals, values |
+//! | preview | value with its first bytes only, then its whole length u64 |
+//! | values | count, then per value: dot; value, value or none, preview, or nothing |
+//! | delta | context set, flags u8, \[deleted dot\], \[replaced dots\], \[renewals\], values |
+//! | delta flags | bit 0: it is a delete; 1: it names older writes that it replaced; 2: renewals |
 //! | renewals | [`Renewals::encode`]; since protocol 7 |
-//! | entry | if it has renewals: the bytes `80 00`, with which no set begins, and the renewals; then the residual set, and values by ascending dot |
+//! | entry | \[the bytes `80 00` and renewals\], residual set, values by ascending dot |
 
 use bytes::Bytes;
 
@@ -24,25 +25,25 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::wire::{Level, PREVIEW_BYTES_MAX, ValuePreview};
 
-/// The least bytes that a dot takes.
+/// The size of a dot.
 const DOT_BYTES: usize = 16;
 /// Flags of a delta's optional parts.
 const DELETED: u8 = 1;
 const REPLACED: u8 = 2;
 const RENEWALS: u8 = 4;
-/// The first bytes of an entry with renewals. A set begins with a varint in its shortest form, which this is not, so other
-/// entries have the same bytes as in earlier protocols.
+/// The first bytes of an entry with renewals. Any other entry begins with a varint in its shortest
+/// form, which these bytes are not, so those entries keep the bytes of earlier protocols.
 const RENEWED_ENTRY: [u8; 2] = [0x80, 0];
 
-/// The data for a dot: a value, a part of it, or a note that the receiver has it.
+/// What a message has for each dot: a value, a preview of it, or a note that the receiver has it.
 pub(super) trait DotPayload: Sized {
-    /// The least bytes that it takes.
+    /// The minimum encoded size, by which a count is checked before memory is allocated.
     const MIN_BYTES: usize;
 
-    /// Appends it.
+    /// Appends the payload.
     fn put(&self, out: &mut Vec<u8>);
 
-    /// Reads what [`Held::put`] appended.
+    /// Reads what [`DotPayload::put`] appended.
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed>;
 }
 
@@ -97,13 +98,13 @@ impl DotPayload for ValuePreview {
         let Value { meta, bytes: head } = DotPayload::take(fields)?;
         let len = fields.reader.u64_le()?;
         if head.len() > PREVIEW_BYTES_MAX || head.len() as u64 > len {
-            return Err(Malformed("a glimpse that shows too much"));
+            return Err(Malformed("a preview that shows too much"));
         }
         Ok(ValuePreview { meta, head, len })
     }
 }
 
-/// Appends parts. The counterpart of the methods of [`Fields`].
+/// Appends parts. The counterpart of the methods of [`BodyReader`].
 pub(super) trait WriteParts {
     fn put_flag(&mut self, flag: bool);
     fn put_level(&mut self, level: Level);
@@ -196,18 +197,18 @@ impl BodyReader<'_> {
             .ok_or(Malformed("an invalid level"))
     }
 
-    /// A run, in memory of its own.
+    /// A run, copied out of the frame.
     pub(super) fn copied_run(&mut self) -> Result<Bytes, Malformed> {
         Ok(Bytes::copy_from_slice(self.reader.run()?))
     }
 
-    /// A key, in memory of its own: keys stay in indexes long after their frames, and a slice would
-    /// keep the whole frame alive.
+    /// A key, copied out of the frame. Keys stay in the index long after their frames, and a slice
+    /// would keep the whole frame in memory.
     pub(super) fn key(&mut self) -> Result<Key, Malformed> {
         key(self.reader.run()?)
     }
 
-    /// A key that fills what is left.
+    /// A key that fills the rest of the body.
     pub(super) fn key_to_the_end(&mut self) -> Result<Key, Malformed> {
         let rest = self.reader.rest().len();
         key(self.reader.take(rest)?)

@@ -1,4 +1,4 @@
-//! Messages between coordinators and replicas about single keys.
+//! The bodies of messages between coordinators and replicas about single keys.
 
 use super::parts::WriteParts;
 use super::{Body, BodyReader};
@@ -9,7 +9,7 @@ use crate::wire::{Decline, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, Sto
 
 /// | field | form |
 /// |---|---|
-/// | reason | u8: 0 write, 1 repair, 2 hint, 3 sync |
+/// | reason | u8: 0 write, 1 read repair, 2 hint, 3 anti-entropy |
 /// | key | key |
 /// | delta | delta |
 ///
@@ -83,7 +83,10 @@ impl Body for KeepHint {
 
 /// | field | form |
 /// |---|---|
-/// | why | u8: 0 overloaded, 1 read-only, 2 not mine, 3 damaged, 4 full, 5 other ring, 6 unsettled |
+/// | why | u8 |
+///
+/// The reasons: 0 overloaded, 1 read-only, 2 not a replica, 3 damaged, 4 full, 5 other ring, 6
+/// unsettled.
 impl Body for Decline {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_byte(match self {

@@ -1,4 +1,4 @@
-//! Requests of clients, and replies.
+//! The bodies of clients' reads and writes, and of their replies.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ const AGAIN: u8 = 16;
 /// | field | form |
 /// |---|---|
 /// | level | form u8: 0 one, 1 quorum, 2 all, 3 a number; then the number u8, else 0 |
-/// | options | u8: 1 strict, 2 has a value (else it deletes), 4 overwrite, 8 has a context (neither: blind), 16 again |
+/// | options | u8: 1 strict, 2 has a value, 4 overwrite, 8 has a context, 16 retry |
 /// | timeout_ms | u32 |
 /// | operation | u128 |
 /// | writer | run, UTF-8, at most [`NAME_BYTES_MAX`] |
@@ -26,7 +26,8 @@ const AGAIN: u8 = 16;
 /// | context | run, only with option 8 |
 /// | value | the rest, only with option 2 |
 ///
-/// `forwarded` is a flag of the header, so that forwarding leaves the body as it is.
+/// A put without a value deletes, and one with neither option 4 nor 8 is blind. `forwarded` is a
+/// flag of the header, so that forwarding leaves the body as it is.
 impl Body for Put {
     fn flags(&self) -> u8 {
         if self.forwarded { FLAG_FORWARDED } else { 0 }
@@ -99,7 +100,7 @@ impl Body for Put {
 /// | field | form |
 /// |---|---|
 /// | outcome | u8: 0 ok, 1 unknown |
-/// | owners, fallbacks, needed | u8 each |
+/// | replicas, fallbacks, needed | u8 each |
 /// | siblings | u16 |
 /// | dot | flag, then a dot where it is 1 |
 /// | context | the rest |
@@ -173,7 +174,7 @@ impl Body for Get {
 /// |---|---|
 /// | answered, needed | u8 each |
 /// | omitted | u16 |
-/// | source | u8: 0 owners, 1 hints, 2 recovering |
+/// | source | u8: 0 replicas, 1 hints, 2 recovering |
 /// | context | run |
 /// | values | values |
 impl Body for GetReply {

@@ -1,10 +1,11 @@
-//! The usual messages about a key, read where they lie: no memory is taken, and nothing is copied.
+//! Decoding for the fast path: common messages are read in place, without allocating or copying.
 //!
-//! Most requests write one value or read one, and most answers say that all is well. Their bodies are read here as
-//! slices of the frame that brought them.
+//! Most requests write one value or read one, and most answers are plain acknowledgements. The
+//! types here borrow their fields from the frame.
 //!
-//! Invariant: bytes that [`decode`](super::decode) refuses are never taken for a usual message, and a message that is
-//! read here says the same there. Not here: the formats (`body`), and what a replica does with the messages (`shard`).
+//! Invariant: bytes that [`decode`](super::decode) refuses are never accepted here, and both
+//! decoders read the same fields from the bytes that they accept. Not here: the formats (`body`),
+//! and what a node does with the messages (`shard`).
 
 use super::{Kind, Level, NAME_BYTES_MAX};
 use crate::causality::{Dot, ValueRef, VersionVectorRef, ttl};
@@ -12,58 +13,58 @@ use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::Token;
 
-/// Options of a put: it is strict, it has a value and replaces everything, it has a value and a context. With others it is
-/// not usual.
+// The options of a put that the fast path takes: strict or not, and either an overwrite or a write
+// with a context, each with a value.
 const STRICT: u8 = 1;
-const WRITES_OVER: u8 = 2 + 4;
-const REPLACES: u8 = 2 + 8;
+const VALUE_AND_OVERWRITE: u8 = 2 + 4;
+const VALUE_AND_CONTEXT: u8 = 2 + 8;
 
-/// A client writes a value in the place of what is there, or of what it has seen.
+/// A client's write of a value, as an overwrite or with a causal context.
 #[derive(Debug, Clone, Copy)]
 pub struct PutRef<'a> {
-    /// How many replicas must have it.
+    /// How many nodes must have the write on their disks.
     pub level: Level,
-    /// Whether hints do not count.
+    /// Whether only replicas count for the level.
     pub strict: bool,
-    /// The time that the client waits, or 0.
+    /// How long the client waits, in milliseconds; 0 for the node's default.
     pub timeout_ms: u32,
-    /// The client's ID for the request.
+    /// The client's ID for the write.
     pub operation: u128,
-    /// The client's name for itself, and the value's lifetime if it has one.
+    /// The client's name for itself, and the value's TTL if it has one.
     pub writer: &'a str,
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
-    /// A token for what the client has seen. `None` if it wants to replace everything.
+    /// The sealed causal context. `None` for an overwrite.
     pub context: Option<&'a [u8]>,
     /// The value.
     pub value: &'a [u8],
 }
 
-/// A client reads a key, whatever it may have seen before.
+/// A client's read without a floor.
 #[derive(Debug, Clone, Copy)]
 pub struct GetRef<'a> {
     /// How many replicas must answer.
     pub level: Level,
-    /// The time that the client waits, or 0.
+    /// How long the client waits, in milliseconds; 0 for the node's default.
     pub timeout_ms: u32,
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
 }
 
-/// A coordinator sends a write of one value.
+/// A coordinator's write of one value to a replica.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreRef<'a> {
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
-    /// All that the writer had seen.
+    /// The writer's causal context.
     pub seen: VersionVectorRef<'a>,
-    /// The write.
+    /// The dot of the write.
     pub dot: Dot,
     /// The value as it is stored.
     pub value: ValueRef<'a>,
 }
 
-/// A coordinator asks for a copy, and has one value of the key or none.
+/// A request for a replica's copy, from a coordinator that has at most one value of the key.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchRef<'a> {
     /// [`Key::as_bytes`].
@@ -74,34 +75,34 @@ pub struct FetchRef<'a> {
     pub renewal: Option<Dot>,
 }
 
-/// A copy with no value that the coordinator lacks.
+/// A replica's copy that has no value which the coordinator lacks.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchedRef<'a> {
     /// The clock of the key's slot.
     pub clock: VersionVectorRef<'a>,
-    /// The only value of the key there.
+    /// The dot of the key's only value at the replica, if it has one.
     pub value: Option<Dot>,
 }
 
-/// A usual message.
+/// A message that can take the fast path.
 #[derive(Debug, Clone, Copy)]
 pub enum MessageRef<'a> {
-    /// See [`UsualPut`].
+    /// See [`PutRef`].
     Put(PutRef<'a>),
-    /// See [`UsualGet`].
+    /// See [`GetRef`].
     Get(GetRef<'a>),
-    /// See [`UsualStore`].
+    /// See [`StoreRef`].
     Store(StoreRef<'a>),
-    /// A replica has a write on its disk.
+    /// A replica has made a write durable.
     Stored,
-    /// See [`UsualFetch`].
+    /// See [`FetchRef`].
     Fetch(FetchRef<'a>),
-    /// See [`UsualFetched`].
+    /// See [`FetchedRef`].
     Fetched(FetchedRef<'a>),
 }
 
 impl Kind {
-    /// Whether a message of this kind can be usual.
+    /// Whether a message of this kind can take the fast path. The slow path handles every kind.
     #[inline]
     pub fn may_take_fast_path(self) -> bool {
         let of_keys = matches!(self, Kind::Put | Kind::Get | Kind::Store | Kind::Fetch);
@@ -110,7 +111,8 @@ impl Kind {
 }
 
 impl<'a> MessageRef<'a> {
-    /// The message of a frame whose checksum was right. `None` if it is not usual, or malformed.
+    /// Reads the body of a frame whose checksum was verified. `None` if the message needs the slow
+    /// path, or is malformed.
     #[inline(always)]
     pub fn read(kind: Kind, body: &'a [u8]) -> Option<Self> {
         let reader = Reader::new(body);
@@ -125,13 +127,13 @@ impl<'a> MessageRef<'a> {
         }
     }
 
-    /// The token of its key, if it names one.
+    /// The token of the message's key, if it names one.
     #[inline]
     pub fn token(&self) -> Option<Token> {
         self.key().map(Token::of_bytes)
     }
 
-    /// Its key, if it names one: as in [`Key::as_bytes`].
+    /// The message's key as in [`Key::as_bytes`], if it names one.
     #[inline]
     pub fn key(&self) -> Option<&'a [u8]> {
         match self {
@@ -171,15 +173,15 @@ impl<'a> PutRef<'a> {
         let writer = reader.text().ok().filter(|writer| writer.len() <= NAME_BYTES_MAX)?;
         let key = key(reader.run().ok()?)?;
         let context = match options & !STRICT {
-            WRITES_OVER => None,
-            REPLACES => Some(reader.run().ok()?),
+            VALUE_AND_OVERWRITE => None,
+            VALUE_AND_CONTEXT => Some(reader.run().ok()?),
             _ => return None,
         };
-        // The general path refuses a value that would never live.
-        let message = ttl::split(writer).1 != Some(0);
+        // A TTL of 0 is left to the slow path, which refuses it.
+        let has_valid_ttl = ttl::split(writer).1 != Some(0);
         let (strict, value) = (options & STRICT != 0, reader.rest());
         let put = PutRef { level, strict, timeout_ms, operation, writer, key, context, value };
-        message.then_some(put)
+        has_valid_ttl.then_some(put)
     }
 }
 
@@ -197,7 +199,7 @@ impl<'a> GetRef<'a> {
 impl<'a> StoreRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
-        // The reason: a client writes.
+        // Only the reason `Write`, which is 0, takes the fast path.
         if reader.byte().ok()? != 0 {
             return None;
         }
@@ -209,8 +211,8 @@ impl<'a> StoreRef<'a> {
         ((flags, values) == (0, 1)).then_some(StoreRef { key, seen, dot, value })
     }
 
-    /// Appends the front of the body, which [`decode`](super::decode) reads as a [`Store`](super::Store). The value must
-    /// follow.
+    /// Appends the front of the body, which [`decode`](super::decode) reads as a
+    /// [`Store`](super::Store). The value must follow.
     #[inline]
     pub fn put_head(out: &mut Vec<u8>, key: &[u8], seen: &[u8], dot: Dot) {
         out.put_byte(0);
@@ -232,7 +234,7 @@ impl<'a> FetchRef<'a> {
             2 => (Some(dot(&mut reader)?), Some(dot(&mut reader)?)),
             _ => return None,
         };
-        // Whether it must be on the disk before the answer.
+        // An answer that must wait for an fsync needs the slow path.
         (reader.rest() == [0]).then_some(FetchRef { key, have, renewal })
     }
 
@@ -250,7 +252,7 @@ impl<'a> FetchRef<'a> {
 impl<'a> FetchedRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
-        // Whether the replica is catching up.
+        // The answer of a replica that is catching up does not count, which the slow path handles.
         if reader.byte().ok()? != 0 {
             return None;
         }
@@ -258,21 +260,21 @@ impl<'a> FetchedRef<'a> {
         let residual = (reader.byte().ok()?, reader.byte().ok()?);
         let value = match reader.byte().ok()? {
             0 => None,
-            // The dot, and a mark that its value is left out.
+            // The dot, and a flag that says whether the value's bytes follow.
             1 => Some((dot(&mut reader)?, reader.byte().ok()?)),
             _ => return None,
         };
-        let message = residual == (0, 0) && reader.rest().is_empty();
+        let is_plain = residual == (0, 0) && reader.rest().is_empty();
         let value = match value {
             Some((_, 1..)) => return None,
             Some((dot, 0)) => Some(dot),
             None => None,
         };
-        message.then_some(FetchedRef { clock, value })
+        is_plain.then_some(FetchedRef { clock, value })
     }
 
-    /// Appends the body, which [`decode`](super::decode) reads as a [`Fetched`](super::Fetched), with a clock that
-    /// `put_clock` appends. `None` if that cannot.
+    /// Appends the body, which [`decode`](super::decode) reads as a [`Fetched`](super::Fetched).
+    /// `put_clock` appends the clock; if it returns `false`, the result is `None`.
     #[inline]
     pub fn put(
         out: &mut Vec<u8>,

@@ -1,4 +1,4 @@
-//! Usual frames say the same as the messages that they are.
+//! Checks that the fast path reads the same fields from a frame as the full decoder.
 
 use super::*;
 use crate::causality::{Actor, Delta, DotSet, Entry, Meta, Value};
@@ -9,7 +9,7 @@ use crate::wire::{
 };
 use bytes::Bytes;
 
-/// One usual frame of each kind.
+/// One frame of each kind that takes the fast path.
 fn frames() -> Vec<Vec<u8>> {
     let key = Key::new("default", b"ann").expect("a key");
     let dot = Dot::new(Actor::new(1, 2), 3);
@@ -59,37 +59,37 @@ fn frames() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn usual_frames_are_read_where_they_lie() {
+fn common_frames_are_read_in_place() {
     for bytes in frames() {
         let header = peek(&bytes).expect("a frame").expect("all of it");
-        let usual = MessageRef::read(header.kind, &bytes[crate::wire::HEADER_BYTES..]);
-        let usual = usual.unwrap_or_else(|| panic!("{} is usual", header.kind));
-        assert_eq!(usual.token().unwrap_or(header.token), header.token);
-        match (usual, split(&mut bytes.as_slice().into()).expect("valid").expect("whole").message) {
-            (MessageRef::Put(usual), Message::Put(put)) => {
+        let fast = MessageRef::read(header.kind, &bytes[crate::wire::HEADER_BYTES..]);
+        let fast = fast.unwrap_or_else(|| panic!("{} takes the fast path", header.kind));
+        assert_eq!(fast.token().unwrap_or(header.token), header.token);
+        match (fast, split(&mut bytes.as_slice().into()).expect("valid").expect("whole").message) {
+            (MessageRef::Put(fast), Message::Put(put)) => {
                 assert_eq!(
-                    (usual.key, Some(usual.value)),
+                    (fast.key, Some(fast.value)),
                     (put.key.as_bytes(), put.value.as_deref())
                 );
-                assert_eq!((usual.operation, usual.writer), (put.operation, &*put.writer));
+                assert_eq!((fast.operation, fast.writer), (put.operation, &*put.writer));
             }
-            (MessageRef::Store(usual), Message::Peer(PeerMessage::Store(store))) => {
-                assert_eq!(store.delta.dots().collect::<Vec<_>>(), [usual.dot]);
+            (MessageRef::Store(fast), Message::Peer(PeerMessage::Store(store))) => {
+                assert_eq!(store.delta.dots().collect::<Vec<_>>(), [fast.dot]);
             }
-            (MessageRef::Fetch(usual), Message::Peer(PeerMessage::Fetch(fetch))) => {
-                assert_eq!(fetch.have, Vec::from_iter(usual.have.into_iter().chain(usual.renewal)));
+            (MessageRef::Fetch(fast), Message::Peer(PeerMessage::Fetch(fetch))) => {
+                assert_eq!(fetch.have, Vec::from_iter(fast.have.into_iter().chain(fast.renewal)));
             }
-            (MessageRef::Fetched(usual), Message::Peer(PeerMessage::Fetched(fetched))) => {
-                assert_eq!(fetched.entry.dots().collect::<Vec<_>>(), Vec::from_iter(usual.value));
+            (MessageRef::Fetched(fast), Message::Peer(PeerMessage::Fetched(fetched))) => {
+                assert_eq!(fetched.entry.dots().collect::<Vec<_>>(), Vec::from_iter(fast.value));
             }
             (MessageRef::Get(_), Message::Get(_)) | (MessageRef::Stored, _) => {}
-            (usual, message) => panic!("{usual:?} is no {message:?}"),
+            (fast, message) => panic!("{fast:?} is not {message:?}"),
         }
     }
 }
 
 #[test]
-fn nothing_is_usual_that_is_no_message() {
+fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
     for mut frame in frames() {
         let header = peek(&frame).expect("a frame").expect("all of it");
         let body = frame.split_off(crate::wire::HEADER_BYTES);

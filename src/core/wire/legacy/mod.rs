@@ -24,8 +24,8 @@ pub fn upgrade(request: Request) -> Request {
 pub(super) fn request_for(protocol: u16, request: &Request) -> Option<Request> {
     match request {
         Request::Operation(operation) => match &operation.action {
-            // A node without renewals answers this put with a failure. A frame of an unknown kind would
-            // make it close the lane, with all other requests in flight.
+            // A node without renewals answers this put with a failure. A frame of an unknown kind
+            // would make it close the lane, with all other requests in flight.
             Action::Renew(renew) => (protocol < super::PROTOCOL_OPERATIONS)
                 .then(|| Request::Put(renewal::to_put(operation, renew))),
         },

@@ -1,7 +1,7 @@
 //! A renewal in the form of a [`Put`] without a value.
 //!
-//! In place of a context token such a put has the bytes below. Nodes without renewals refuse them as
-//! an invalid token.
+//! In place of a context token such a put has the bytes below. Nodes without renewals refuse them
+//! as an invalid token.
 //!
 //! | field | form | what |
 //! |---|---|---|
