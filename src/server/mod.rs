@@ -1,16 +1,18 @@
-//! A running node: everything that waits, and the drivers that feed the machines.
+//! A running node: all I/O and all waiting, and the drivers that feed the state machines.
 //!
 //! ```text
-//!  port ─▶ accept, handshake ┬─▶ driver of shard 0 ── sockets, one loop ──▶ Shard ─▶ log ─▶ syncer
-//!          (rt)              └─▶ driver of shard 1 …        ▲ views, completions, requests: its inbox
-//!  UDP ──▶ control thread ── Control ──── views, routes ────┘──▶ dialler (rt) ─▶ drivers
+//! port ─▶ accept, handshake ┬─▶ driver of shard 0 ── one poll loop ─▶ Shard ─▶ log ─▶ syncer
+//!         (rt)              └─▶ driver of shard 1 …   ▲ inbox: views, completions, requests
+//! UDP ──▶ control thread ── Control ── views, routes ─┴─▶ dialler (rt) ─▶ drivers
 //! ```
 //!
-//! A [`Node`] is threads and tasks around pure machines: for each shard a driver thread, a syncer thread and one that
-//! makes segments ahead, one control thread, and the handshakes and dialling on the runtime's threads.
+//! A [`Node`] is a set of threads and tasks around pure state machines. Each shard has a driver
+//! thread, a syncer thread and a thread that preallocates segments. There is one control thread.
+//! Handshakes and dialling run on the threads of the async runtime.
 //!
-//! Invariant: only its own thread touches a machine; threads exchange events through bounded queues, with room reserved
-//! for completions. Not here: the decisions of the machines (`shard`, `control`).
+//! Invariant: each state machine is touched only by its own thread. Threads exchange events through
+//! bounded queues, with room reserved for completions. Not here: the decisions of the machines
+//! (`shard`, `control`).
 
 mod actor_gc;
 mod auth;

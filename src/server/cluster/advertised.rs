@@ -1,6 +1,7 @@
-//! Follows the name that a node advertises. In a container the name may still have the previous address at the start.
+//! Follows the DNS name that a node advertises. In a container the name may still resolve to the
+//! previous address at the start.
 //!
-//! Invariant: a failed look-up changes nothing. Not here: telling the other members (`control`).
+//! Invariant: a failed lookup changes nothing. Not here: informing the other members (`control`).
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -10,12 +11,13 @@ use crate::control::{Notice, Severity};
 use crate::rt;
 use crate::server::state::context::NodeContext;
 
-/// The pause between two look-ups.
+/// The pause between two lookups.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(3);
-/// The code of the notice that the name does not lead to the advertised address.
+/// The code of the notice that the name does not resolve to this node.
 const NOTICE: &str = "advertised-name";
 
-/// Looks up `name`, a `host:port`, if there is one, and never returns. `listen` is the address of the node's sockets.
+/// Keeps resolving `name`, a `host:port`, if there is one. Never returns. `listen` is the address
+/// of the node's sockets.
 pub(in crate::server) async fn follow(
     context: Arc<NodeContext>,
     name: Option<String>,
@@ -48,27 +50,28 @@ pub(in crate::server) async fn follow(
     }
 }
 
-/// The address to advertise when the name has the addresses `found`, or why none of them is taken.
+/// The address to advertise when the name resolves to `found`, or why none of those is used.
 fn choose(
     current: SocketAddr,
     found: &[SocketAddr],
     reaches_listener: impl Fn(SocketAddr) -> bool,
 ) -> Result<SocketAddr, String> {
+    // The order of DNS records may change, and that must not move the node.
     if found.contains(&current) {
         return Ok(current);
     }
     let preferred =
         |addr: &SocketAddr| (!reaches_listener(*addr), addr.is_ipv4() != current.is_ipv4());
     let best = found.iter().copied().min_by_key(preferred).ok_or("it has no address")?;
-    // A name server with a stale cache must not take a node away from an address that is certainly its own. Any other
-    // address may be translated on the way, so only the name can tell whether it is right.
+    // A name server with a stale cache must not move a node away from an address that is certainly
+    // its own. Any other address may be behind NAT, so only the name can tell whether it is right.
     if reaches_listener(current) && !reaches_listener(best) {
         return Err(format!("its address is {best}"));
     }
     Ok(best)
 }
 
-/// Whether what is sent to `addr` certainly arrives at a node that listens on `listen`.
+/// Whether traffic to `addr` certainly arrives at a node that listens on `listen`.
 fn reaches_listener(addr: SocketAddr, listen: SocketAddr) -> bool {
     // Only an address of this machine can be bound. Other machines cannot use a loopback address.
     let is_own = || !addr.ip().is_loopback() && UdpSocket::bind((addr.ip(), 0)).is_ok();

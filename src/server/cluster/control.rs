@@ -1,9 +1,10 @@
-//! The surroundings of the control machine: one thread that feeds it datagrams, time and news of lanes, and carries out
-//! its effects.
+//! The surroundings of the control machine: one thread that feeds it datagrams, time and news of
+//! lanes, and carries out its effects.
 //!
-//! It has its own thread because it writes decisions to the disk and waits for that. A slow disk may delay this node's
-//! heartbeats, but never those of another node in the process, and never the data plane. Invariant: state that the
-//! machine wants saved is synced before the machine goes on. Not here: its decisions (`control`).
+//! It has its own thread because it writes decisions to the disk and waits for that. A slow disk
+//! may delay this node's heartbeats, but never those of another node in the process, and never the
+//! data plane. Invariant: state that the machine wants saved is synced before the machine goes on.
+//! Not here: its decisions (`control`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -61,7 +62,8 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) positions: Vec<Arc<AtomicU64>>,
     /// The lanes to each member.
     pub(in crate::server) lanes: BTreeMap<MemberNumber, MemberLanes>,
-    /// Clients that wait for an answer that takes a while, by the number that the machine has for each.
+    /// Clients that wait for an answer that takes a while, by the number that the machine has for
+    /// each.
     pub(in crate::server) waiting: WaitingClients,
     pub(in crate::server) secret_probes: SecretProbes,
     /// How much the log grew lately.
@@ -108,7 +110,8 @@ impl ControlLoop {
             self.step(Event::Tick).await;
             loop {
                 let next = self.next().await;
-                // Before the input is handled, so that an answer has every notice that was set before its question.
+                // Before the input is handled, so that an answer has every notice that was set
+                // before its question.
                 if let Some(notices) = self.context.notices.take_changed() {
                     self.control.set_notices(notices);
                 }
@@ -123,7 +126,8 @@ impl ControlLoop {
                             self.step(Event::Datagram(from, bytes)).await;
                         }
                     }
-                    // An error that an earlier datagram caused (no process listens there) does not matter.
+                    // An error that an earlier datagram caused (no process listens there) does not
+                    // matter.
                     Input::Datagram(Err(error)) => log::debug!("UDP: {error}"),
                     Input::Event(news) => self.on_event(news).await,
                     Input::Message((from, message)) => self.step(Event::Told(from, message)).await,
@@ -368,7 +372,8 @@ impl ControlLoop {
             }
             Question::Doctor => Some(Answer::Doctor(self.control.doctor())),
             Question::Members => {
-                // The answer has no field for them, and the page of metrics asks this question first.
+                // The answer has no field for them, and the page of metrics asks this question
+                // first.
                 self.context.set_clock_offsets(self.control.clock_offsets());
                 Some(Answer::Members(self.control.members()))
             }

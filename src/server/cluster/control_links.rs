@@ -1,10 +1,13 @@
-//! Control connections: they carry the messages between control threads that do not fit into datagrams.
+//! Control links: TCP connections for the messages between control threads that do not fit into
+//! datagrams.
 //!
-//! A node with a message dials if there is no connection; both nodes use it from then on. A pair needs one: when two nodes
-//! dial each other at once, the connection that the node with the lower ID dialled stays. A message is lost when the other
-//! node is unreachable or does not read; the sender repeats it if it needs an answer.
+//! A node that has a message dials if there is no link yet, and both nodes use the link from then
+//! on. A pair needs only one: when two nodes dial each other at once, the link that the node with
+//! the lower ID dialled stays. A message is lost if the other node is unreachable or does not read.
+//! The sender repeats it if it needs an answer.
 //!
-//! Invariant: no message is sent before the handshake; both queues of a line are bounded. Not here: the messages (`control`).
+//! Invariant: no message is sent before the handshake, and both queues of a link are bounded. Not
+//! here: the messages (`control`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,12 +31,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before an unreachable node is dialled again.
 const REDIAL_DELAY: Duration = Duration::from_millis(250);
-/// Messages that may wait to be sent on a line.
+/// The most messages that may wait to be sent on one link.
 const MAX_QUEUED_MESSAGES: usize = 64;
-/// Two lines of one pair that are no further apart than this were dialled at once.
+/// Two links of one pair of nodes that open within this time count as dialled simultaneously.
 const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(5);
 
-/// The control connections of a node.
+/// The control links of a node.
 #[derive(Debug)]
 pub(in crate::server) struct ControlLinks {
     open: BTreeMap<NodeId, ControlLink>,
@@ -54,17 +57,18 @@ struct Outgoing {
 }
 
 impl ControlLinks {
-    /// No lines yet. Messages that arrive on them go to `said`.
+    /// Starts without links. Messages that arrive on links go to `received`.
     pub(in crate::server) fn new(received: async_channel::Sender<ReceivedMessage>) -> Self {
         ControlLinks { open: BTreeMap::new(), received }
     }
 
-    /// Closes all lines. Those that are needed are dialled again, under the secrets that are in force by then.
+    /// Closes all links. A link that is needed again is dialled under the secrets that are active
+    /// then.
     pub(in crate::server) fn close(&mut self) {
         self.open.clear();
     }
 
-    /// Sends a message to a node over the line to it, or over a new one that is dialled for it.
+    /// Sends a message to a node, and dials a link to it first if there is none.
     pub(in crate::server) fn send(
         &mut self,
         context: &Arc<NodeContext>,
@@ -102,6 +106,8 @@ impl ControlLinks {
         let ours = self.open.get(&from).filter(|register| !register.messages.is_closed());
         let at_once =
             ours.is_some_and(|register| register.since.elapsed() < SIMULTANEOUS_DIAL_WINDOW);
+        // Both nodes apply this rule, so they keep the same link. An older link of ours is replaced
+        // instead: the other node dials only if it has lost that one.
         if at_once && context.id() < from {
             return log::debug!(
                 "{from} and this node dialled each other; its connection is closed"
@@ -118,7 +124,8 @@ impl ControlLinks {
         .detach();
     }
 
-    /// A new line, which replaces an existing one.
+    /// Registers a new link to `to`, in place of any existing one. Returns its queue of outgoing
+    /// messages.
     fn register(&mut self, to: NodeId) -> async_channel::Receiver<Outgoing> {
         let (messages, waiting) = async_channel::bounded(MAX_QUEUED_MESSAGES);
         self.open.insert(to, ControlLink { messages, since: Instant::now() });
@@ -139,6 +146,7 @@ async fn dial(
     };
     if let Err(error) = ended.await {
         log::debug!("the control connection to {to} at {at}: {error}");
+        // While the queue stays open, `send` does not dial again. That limits the rate of attempts.
         rt::sleep(REDIAL_DELAY).await;
     }
     messages.close();
@@ -165,7 +173,7 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
     }
 }
 
-/// Carries messages both ways until one end closes.
+/// Relays messages in both directions until one end closes.
 async fn relay(
     context: Arc<NodeContext>,
     other: NodeId,
@@ -176,7 +184,8 @@ async fn relay(
     stream.socket().set_nodelay(true)?;
     rt::end_when_unheard(stream.socket())?;
     let secret = stream.secret();
-    // The other node may keep the connection open, or may have opened it just before the change.
+    // The link must end with its secret, even if the other node keeps it open or opened it just
+    // before the change.
     let outdated = context.secrets.wait_until(|secrets| {
         let error = || Err(io::Error::other("the secret that it was opened with has been removed"));
         (!secrets.accepts_member(secret)).then(error)
@@ -185,7 +194,7 @@ async fn relay(
     let hear = async {
         loop {
             let message = read(&mut reading).await?;
-            // A cut drops everything.
+            // A simulated network partition drops everything.
             if context.is_link_open(other)
                 && received.send((other, Box::new(message))).await.is_err()
             {
@@ -195,7 +204,8 @@ async fn relay(
     };
     let speak = async {
         while let Ok(Outgoing { bytes, protocol }) = messages.recv().await {
-            // A removed member may have opened this line before the switch. It would take a switched ring for a fork.
+            // A removed member may have opened this link before the protocol switch. It would
+            // mistake a switched ring for a fork.
             if protocol > spoken {
                 return Err(io::Error::other(format!(
                     "the other node does not speak protocol {protocol}"

@@ -1,4 +1,4 @@
-//! The UDP socket of the control machine, with the envelope around its datagrams.
+//! The UDP socket of the control machine. Its datagrams are encrypted if the node has a secret.
 //!
 //! Not here: what the datagrams say (`control`).
 
@@ -12,18 +12,19 @@ use crate::security::{Envelope, NodeSecurity, Opened};
 use crate::server::auth::auth_failures::AuthFailureLog;
 use crate::server::auth::secrets::NodeSecrets;
 
-/// Larger than any datagram of ours; one that is cut off at this length is invalid.
+/// The size of the receive buffer. It is larger than any valid datagram, so a truncated one is
+/// invalid.
 const DATAGRAM_BYTES: usize = 2048;
 
-/// Sends and receives datagrams under the secrets in force.
+/// Sends and receives datagrams under the active secrets.
 pub(in crate::server) struct Datagrams {
     socket: UdpSocket,
     envelope: Envelope,
-    /// The secrets that the envelope knows.
+    /// The secrets that the envelope uses.
     protection: Option<Arc<NodeSecurity>>,
 }
 
-/// A packet as it came.
+/// A packet as it was received, still in its envelope.
 pub(in crate::server) struct Packet {
     pub(in crate::server) from: SocketAddr,
     bytes: Vec<u8>,
@@ -36,7 +37,7 @@ impl Datagrams {
         Datagrams { socket, envelope, protection }
     }
 
-    /// Uses the secrets that are in force by now. Returns whether they are others.
+    /// Switches to the current secrets. Returns whether they have changed.
     pub(in crate::server) fn renew(&mut self, secrets: &NodeSecrets) -> bool {
         let current = secrets.current();
         let same =
@@ -59,7 +60,7 @@ impl Datagrams {
         secrecy.unwrap_or_default()
     }
 
-    /// Waits for the next packet. A call that is given up loses nothing.
+    /// Waits for the next packet. Cancelling the call loses no packet.
     pub(in crate::server) async fn receive(&self) -> io::Result<Packet> {
         let mut bytes = vec![0; DATAGRAM_BYTES];
         let (len, from) = self.socket.recv_from(&mut bytes).await?;
@@ -67,7 +68,7 @@ impl Datagrams {
         Ok(Packet { from, bytes })
     }
 
-    /// The datagram in a packet, if it counts.
+    /// Opens a packet, and returns its datagram if the envelope accepts it.
     pub(in crate::server) async fn open(
         &mut self,
         packet: Packet,

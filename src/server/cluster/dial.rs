@@ -1,10 +1,14 @@
 //! Dialling: keeps the lanes to other members open.
 //!
-//! The node with the lower ID dials, so that a pair of shards has one lane, not two that race. Lane 0 goes first: the
-//! welcome says how many shards the member has, and so how many lanes there will be. Invariant: a broken lane is
-//! dialled again, after a pause that grows to a second at most, until its member leaves the routes. When the newest secret
-//! changes, a lane is opened anew beside the old one, which it replaces: so members stay within reach. Not here: the reasons for
-//! which a lane breaks.
+//! The node with the lower ID dials, so that a pair of shards has one lane and not two that race.
+//! Lane 0 goes first, because its welcome says how many shards the member has, and so how many
+//! lanes there will be.
+//!
+//! When the newest secret changes, a new lane is opened beside the old one and then replaces it, so
+//! members stay reachable during a rotation.
+//!
+//! Invariant: a broken lane is dialled again, with a backoff of at most a second, until its member
+//! leaves the routes. Not here: the reasons for which a lane breaks.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,11 +33,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-/// The interval at which a lane is compared with the newest secret. While the other node lacks that one, each look costs a
-/// handshake.
+/// How often a lane's secret is compared with the newest one. While the other node lacks the newest
+/// secret, each check costs a handshake.
 const SECRET_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Dropped to end the tasks that dial for a route.
+/// Dropping this cancels the tasks that dial for a route.
 type CancelHandle = async_channel::Sender<Infallible>;
 
 /// The members to dial.
@@ -43,10 +47,13 @@ pub(in crate::server) struct Dialler {
 }
 
 impl Dialler {
-    /// Keeps lanes to exactly these members.
+    /// Keeps lanes open to exactly these members.
     pub(in crate::server) fn keep(&mut self, context: &Arc<NodeContext>, routes: Vec<Route>) {
+        // Dropping a route's handle cancels its tasks, also when only the member's address has
+        // changed.
         self.routes.retain(|_, (known, _)| routes.contains(known));
         for route in routes {
+            // Only the node with the lower ID dials.
             if context.id() >= route.id || self.routes.contains_key(&route.member) {
                 continue;
             }
@@ -61,7 +68,8 @@ impl Dialler {
     }
 }
 
-/// Keeps all lanes to one member: this task keeps lane 0, and the others once their number is known.
+/// Keeps all lanes to one member open. This task keeps lane 0, and spawns a task for each other
+/// lane once their number is known.
 async fn keep_member(
     context: Arc<NodeContext>,
     route: Route,
@@ -100,11 +108,11 @@ struct LaneDialler {
     /// The number of the member's shards, as far as it is known.
     peer_shards: u16,
     backoff: Duration,
-    /// The last error, so that it is logged once.
+    /// The last error, so that a repeated one is logged only once.
     last_error: Option<String>,
-    /// Ends when the lane that is open breaks.
+    /// Disconnects when the open lane breaks.
     open: Option<async_channel::Receiver<Infallible>>,
-    /// The secret under which it is open.
+    /// The secret under which the lane was opened.
     secret: Option<SecretId>,
 }
 
@@ -115,7 +123,8 @@ impl LaneDialler {
         LaneDialler { context, route, number, peer_shards, backoff, last_error, open, secret }
     }
 
-    /// Dials until the lane is open and its driver has it. Returns the number of the member's shards.
+    /// Dials until the lane is open and its driver has it. Returns the number of the member's
+    /// shards.
     async fn keep_open(&mut self) -> u16 {
         loop {
             match self.dial().await {
@@ -137,7 +146,8 @@ impl LaneDialler {
         Ok(welcome.shards)
     }
 
-    /// Waits until the open lane breaks, and a moment longer. Keeps it under the newest secret that both nodes have.
+    /// Waits until the open lane breaks, and then for one backoff. Meanwhile it keeps the lane
+    /// under the newest secret that both nodes have.
     async fn wait_until_broken(&mut self) {
         while self.stays_open_for(jittered(SECRET_CHECK_INTERVAL)).await {
             if self.context.secrets.newest() != self.secret
@@ -149,7 +159,7 @@ impl LaneDialler {
         self.back_off().await;
     }
 
-    /// Whether the open lane does not break for so long.
+    /// Waits for `time`, and returns whether the lane stayed open. Returns early if it breaks.
     async fn stays_open_for(&self, time: Duration) -> bool {
         let Some(open) = &self.open else { return false };
         let breaks = async {
@@ -216,6 +226,8 @@ impl LaneDialler {
     }
 
     fn hand_over(&mut self, stream: Stream, welcome: &Welcome) -> io::Result<()> {
+        // The driver drops the sender together with the connection, which tells this task to dial
+        // again.
         let (alive, open) = async_channel::bounded(1);
         let link = stream.detach()?;
         let secret = link.secret;
@@ -229,7 +241,7 @@ impl LaneDialler {
     }
 }
 
-/// About this time. Nodes that lost the same peer must not all dial it at once.
+/// `time` with random jitter, so that nodes that lost the same peer do not all dial it at once.
 fn jittered(time: Duration) -> Duration {
     time.mul_f64(rand::rng().random_range(0.75..1.25))
 }

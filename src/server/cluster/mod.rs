@@ -1,6 +1,8 @@
-//! Members and gossip: the thread of the control machine, its datagrams and connections, and the dialling of lanes.
+//! The I/O of cluster membership: the control thread, its datagrams and connections, and the
+//! dialling of lanes.
 //!
-//! `control` → `dial`, `lines`, `datagrams`, `handshakes`. `advertised` is a task of its own.
+//! `control` uses `dial`, `control_links`, `datagrams` and `secret_probes`. `advertised` is a task
+//! of its own.
 
 pub(super) mod advertised;
 pub(super) mod control;

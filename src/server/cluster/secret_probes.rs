@@ -1,9 +1,11 @@
-//! Finds out whether silent nodes have another secret: to them, this node's datagrams are noise, and theirs are to it.
+//! Finds out whether unresponsive nodes have another secret. Datagrams cannot show that, because
+//! neither side can decrypt the other's.
 //!
-//! A connection tells, because it opens and the handshake fails. A node that is down, or behind a firewall, takes none.
+//! A TCP connection can: it opens, and the TLS handshake fails. A node that is down, or behind a
+//! firewall, accepts no connection at all.
 //!
-//! Invariant: a node that answers heartbeats is never tried. Nothing but the beginning of a handshake is sent. Not here: which
-//! nodes are silent, and what is said of them (`control`).
+//! Invariant: a node that answers heartbeats is never probed, and nothing but the TLS handshake is
+//! sent. Not here: which nodes are unresponsive, and how they are reported (`control`).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,12 +18,13 @@ use crate::server::state::context::NodeContext;
 
 /// The time between two rounds, and before the first.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// The time that a node has to answer. Shorter than [`PACE`], so that rounds do not overlap.
+/// How long a node has to answer. It is shorter than [`PROBE_INTERVAL`], so that rounds do not
+/// overlap.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(900);
-/// The nodes that are tried in a round.
+/// The most nodes that are probed in one round.
 const MAX_PROBES_PER_ROUND: usize = 16;
 
-/// The silent nodes that have another secret, or none.
+/// The unresponsive nodes that have another secret, or none.
 #[derive(Debug, Default)]
 pub(in crate::server) struct SecretProbes {
     last: Duration,
@@ -34,7 +37,8 @@ impl SecretProbes {
         now >= self.last + PROBE_INTERVAL
     }
 
-    /// Tries the silent nodes. Returns those that failed the last time.
+    /// Starts probing the `silent` nodes in the background. Returns those of them that earlier
+    /// probes found to have another secret.
     pub(in crate::server) fn attempt(
         &mut self,
         context: &Arc<NodeContext>,

@@ -1,14 +1,15 @@
 //! Backups of a data directory: making, checking and restoring them.
 //!
-//! A backup is read from the files alone, so it works whether the node runs, hangs or is stopped. The logs are copied
-//! first and the control state last: a ring may name retired actors that a log does not know yet, never the other way
-//! round.
+//! A backup is read from the files alone, so it works whether the node runs, hangs or is stopped.
+//! The logs are copied first and the control state last: the ring may list retired actor IDs that a
+//! log does not know yet, but never the other way round.
 //!
-//! A restored directory is an old copy. Its node note says so, and the next start treats it as
-//! [`NodeConfig::restored`](crate::server::NodeConfig::restored) does. A detached one has new notes instead, which make it
-//! a cluster of its own.
+//! A restored directory is an old copy. Its `node.note` says so, and the next start behaves as with
+//! [`NodeConfig::restored`](crate::server::NodeConfig::restored). A detached restore writes new
+//! metadata files instead, which make the directory a cluster of its own.
 //!
-//! Invariant: the directory that is backed up or checked is not changed. Not here: files (`storage`).
+//! Invariant: the directory that is backed up or checked is not changed. Not here: the files of a
+//! backup (`storage`).
 
 use std::io;
 use std::path::Path;
@@ -29,9 +30,10 @@ use crate::storage::{
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub struct Coverage {
-    /// The share of the key space of which its node was a replica, from 0 to 1.
+    /// The share of the key space, from 0 to 1, for which the backed-up node was a replica.
     pub share: f64,
-    /// Whether its node had lost data and had not caught up yet, so that keys of that share may be missing, too.
+    /// Whether the node had lost data and was still catching up, so that even keys of that share
+    /// may be missing.
     pub catching_up: bool,
 }
 
@@ -42,6 +44,7 @@ pub fn back_up(data: &Path, dir: &Path) -> Result<BackupSummary, BackupError> {
     for shard in 0..before.shards {
         writer.log_synced_to(&data.join(format!("shard-{shard}")), before.synced(shard))?;
     }
+    // The control state is read after the logs, so that it is at least as new as they are.
     writer.note(CONTROL, &note(data, CONTROL)?)?;
     let node = decode_node(&note(data, NODE)?).map_err(other_release_error(data))?;
     // The node may have restarted since its logs were copied. The manifest says where they end.
@@ -49,12 +52,13 @@ pub fn back_up(data: &Path, dir: &Path) -> Result<BackupSummary, BackupError> {
     writer.finish()
 }
 
-/// Checks a data directory or a backup. A node may run on it.
+/// Checks a data directory or a backup. A node may be running on the directory.
 pub fn verify(dir: &Path) -> Result<CheckReport, BackupError> {
     examine_directory(dir).map(|examined| examined.checked)
 }
 
-/// Checks a backup, and tells how much of its cluster's data it holds. That is `None` if the backup is damaged.
+/// Checks a backup, and returns how much of its cluster's data it holds. The coverage is `None` if
+/// the backup is damaged.
 pub fn verify_backup(backup: &Path) -> Result<(CheckReport, Option<Coverage>), BackupError> {
     require_manifest(backup)?;
     let DetailedCheckReport { checked, recovering, .. } = examine_directory(backup)?;
@@ -65,17 +69,19 @@ pub fn verify_backup(backup: &Path) -> Result<(CheckReport, Option<Coverage>), B
     Ok((checked, Some(Coverage { share, catching_up: recovering })))
 }
 
-/// Whether a directory is a backup, or a copy of one, whether it is complete or not.
+/// Whether a directory is a backup or a copy of one, complete or not.
 pub fn is_backup(dir: &Path) -> bool {
     let node = MetaFiles::read(dir, NODE).ok().flatten().and_then(|node| decode_node(&node).ok());
-    // Backups of earlier releases have no mark. They lack the files that each process leaves in a data directory.
+    // Backups of earlier releases are not marked. They are recognised by lacking the files that
+    // every process leaves in a data directory.
     let was_used = ["lock", "notes.spare", "shard-0/lock"].iter().any(|it| dir.join(it).exists());
     node.is_some_and(|node| node.backup) || !was_used && dir.join("shard-0").is_dir()
 }
 
 fn examine_directory(dir: &Path) -> Result<DetailedCheckReport, BackupError> {
     let notes = [NODE, CONTROL];
-    // The check names notes that are damaged. Those of a later release are whole, and no node of this one starts on them.
+    // Damaged metadata files are reported by the check below. A file from a later release is
+    // intact, but a node of this release cannot start on it, so that is an error.
     if let Ok(Some(control)) = MetaFiles::read(dir, CONTROL) {
         decode_control(&control).map_err(other_release_error(dir))?;
     }
@@ -84,7 +90,8 @@ fn examine_directory(dir: &Path) -> Result<DetailedCheckReport, BackupError> {
         Ok(None) if !dir.join("shard-0").is_dir() => {
             return Err(BackupError::NotData(dir.to_owned()));
         }
-        // The check names the note. As many logs as there are can be checked all the same.
+        // The check below reports the missing or damaged `node.note`. The logs that exist can still
+        // be checked.
         Ok(None) => None,
         Err(why) if why.kind() == io::ErrorKind::InvalidData => None,
         Err(why) => return Err(unreadable(dir, NODE)(why)),
@@ -102,7 +109,7 @@ fn examine_directory(dir: &Path) -> Result<DetailedCheckReport, BackupError> {
     Ok(examined)
 }
 
-/// The logs that end before the batches that their node had reached.
+/// Reports the logs that end before the batch that their node had recorded as durable.
 fn short_logs(checked: &CheckReport, reached: &[u64]) -> Vec<Damage> {
     let ends = checked.logs.iter().map(|end| end.batch.0);
     let short = ends.zip(reached).enumerate().filter(|(_, (end, reached))| end < *reached);
@@ -117,8 +124,9 @@ fn damage(file: String, why: String) -> Damage {
     Damage { file, offset: 0, why, keys: Vec::new() }
 }
 
-/// Checks a backup, and copies it into the data directory `data`, which must be missing or empty. If the backup is
-/// damaged, nothing is written. Otherwise the number of written bytes is returned, too.
+/// Checks a backup, and copies it into the data directory `data`, which must be missing or empty.
+/// Returns the report and the number of bytes written. If the backup is damaged, nothing is written
+/// and the number is `None`.
 pub fn restore(backup: &Path, data: &Path) -> Result<(CheckReport, Option<u64>), BackupError> {
     let (checked, restored) = check_and_restore(backup, data, |node| {
         let node = NodeNote { restored: true, backup: false, ..node };
@@ -127,8 +135,8 @@ pub fn restore(backup: &Path, data: &Path) -> Result<(CheckReport, Option<u64>),
     Ok((checked, restored.map(|(written, _)| written)))
 }
 
-/// Like [`restore`], but a node that starts on `data` is a new cluster of one, which never joins the cluster of the
-/// backup. With the number of written bytes comes how much of that cluster's data the new one has.
+/// Like [`restore`], but a node that starts on `data` is a new one-node cluster, which never joins
+/// the cluster of the backup. Also returns how much of the original cluster's data the new one has.
 pub fn restore_detached(
     backup: &Path,
     data: &Path,
@@ -136,20 +144,22 @@ pub fn restore_detached(
     check_and_restore(backup, data, |NodeNote { format, shards, .. }| {
         let mut random = UnwrapErr(SysRng);
         let state = control_state(backup)?.detached(&mut random);
-        // With another directory ID it has its own restore-detection file, and can run beside the original.
+        // With a new directory ID the node has its own restore-detection file, and can run beside
+        // the original.
         let (directory, used_by) = (random.random(), halves(state.id.0));
         let node = NodeNote { format, shards, directory, used_by, ..NodeNote::default() };
         Ok(vec![(CONTROL, state.encode()), (NODE, encode_node(&node))])
     })
 }
 
-/// Checks and copies a backup. `notes` makes the new directory's notes from the backup's node note.
+/// Checks and copies a backup. `notes` builds the new directory's metadata files from the backup's
+/// `node.note`.
 fn check_and_restore(
     backup: &Path,
     data: &Path,
     notes: impl FnOnce(NodeNote) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError>,
 ) -> Result<(CheckReport, Option<(u64, Coverage)>), BackupError> {
-    // Both are known at once, while a check may take minutes.
+    // These errors are found at once, while the full check may take minutes.
     require_manifest(backup)?;
     require_empty(data)?;
     let (checked, coverage) = verify_backup(backup)?;
@@ -165,19 +175,19 @@ fn check_and_restore(
 fn require_manifest(backup: &Path) -> Result<(), BackupError> {
     match Manifest::load(backup) {
         Ok(None) => Err(BackupError::NoManifest(backup.to_owned())),
-        // The check names a damaged one.
+        // A damaged manifest is reported by the check.
         Ok(Some(_)) | Err(_) => Ok(()),
     }
 }
 
-/// The number of shards' directories.
+/// The number of shard directories in `dir`.
 fn shards_of(dir: &Path) -> u16 {
     (0..).take_while(|shard| dir.join(format!("shard-{shard}")).is_dir()).count() as u16
 }
 
 fn note(dir: &Path, name: &str) -> Result<Vec<u8>, BackupError> {
     let note = MetaFiles::read(dir, name).map_err(|why| match why.kind() {
-        // It names the file.
+        // This error already names the file.
         io::ErrorKind::InvalidData => BackupError::Note(why),
         _ => unreadable(dir, name)(why),
     })?;
@@ -189,7 +199,7 @@ fn unreadable(dir: &Path, name: &str) -> impl Fn(io::Error) -> BackupError + use
     move |why| BackupError::Io { path: path.clone(), why }
 }
 
-/// The error for a note that another release wrote.
+/// The error for a metadata file that another release wrote.
 fn other_release_error(dir: &Path) -> impl Fn(io::Error) -> BackupError + use<> {
     let dir = dir.to_owned();
     move |why| BackupError::Foreign { dir: dir.clone(), why }
@@ -204,7 +214,7 @@ fn control_state(dir: &Path) -> Result<ControlState, BackupError> {
     decode_control(&note(dir, CONTROL)?).map_err(other_release_error(dir))
 }
 
-/// The description of the node, as its control state has it.
+/// The node and cluster that a backup comes from, according to the control state.
 fn origin(data: &Path) -> Result<Origin, BackupError> {
     let state = control_state(data)?;
     let ring = state.ring.as_ref();

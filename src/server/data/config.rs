@@ -26,74 +26,86 @@ pub const DEFAULT_PORT: u16 = 7400;
 /// ```
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// The address on which it listens, for TCP and UDP. Port 0 takes any free port.
+    /// The address on which the node listens, for TCP and UDP. Port 0 takes any free port.
     pub listen: SocketAddr,
-    /// The address at which others reach it, if that is not the one on which it listens.
+    /// The address at which other nodes reach this one, if that differs from `listen`.
     pub advertise: Option<SocketAddr>,
-    /// Its data directory; created if it does not exist.
+    /// The data directory. It is created if it does not exist.
     pub data: PathBuf,
-    /// `host:port` of the nodes that found the cluster together, the same list on each of them. With an empty list the
-    /// node founds a cluster of its own. A directory that belongs to a cluster keeps it, whatever this list says.
+    /// The `host:port` of each node that founds the cluster. All founders use the same list. With
+    /// an empty list the node founds a cluster of its own. A directory that already belongs to a
+    /// cluster stays in it, whatever this list says.
     pub seeds: Vec<String>,
-    /// Its name for people; its address when `None`.
+    /// The node's display name. `None` means its address.
     pub name: Option<String>,
-    /// Its zone; may be empty.
+    /// The node's availability zone. It may be empty.
     pub zone: String,
-    /// The number of copies of each value. All founders must use the same number.
+    /// The replication factor: the number of replicas of each value. All founders must use the same
+    /// number.
     pub copies: u8,
-    /// The number of shards of a new directory, a power of two up to 64. `None` means one below 8 cores, and otherwise
-    /// a quarter of the cores, at most 16. An existing directory keeps its number.
+    /// The number of shards of a new directory, a power of two up to 64. `None` means one below 8
+    /// cores, and otherwise a quarter of the cores, at most 16. An existing directory keeps its
+    /// number.
     pub shards: Option<u16>,
-    /// When written data are made durable.
+    /// When written data is made durable with fsync.
     pub sync: SyncMode,
-    /// The protocols that it speaks with clients.
+    /// The protocols that the node speaks with clients.
     pub fronts: Fronts,
-    /// Names by which HTTP clients may call it, beside `localhost` and IP addresses. Other names are refused, because a web
-    /// page could have made them up.
+    /// The host names by which HTTP clients may call the node, besides `localhost` and IP
+    /// addresses. Other names are refused, because a web page could have chosen them (DNS
+    /// rebinding).
     pub hosts: Vec<String>,
-    /// The file with the cluster's secrets. With it, only nodes that have the secret are members, and only clients with a
-    /// token are served. `None` means that anyone who reaches the node can read and change everything.
+    /// The file with the cluster's secrets. With it, only nodes that have the secret are members,
+    /// and only clients with a token are served. `None` means that anyone who reaches the node can
+    /// read and change everything.
     pub secret_file: Option<PathBuf>,
-    /// A certificate, as PEM, for callers that use a name of the node's host, such as browsers. It needs `tls_key`.
+    /// A PEM certificate for callers that use one of the node's host names, such as browsers. It
+    /// needs `tls_key`.
     pub tls_cert: Option<PathBuf>,
     /// The key of `tls_cert`, as PEM.
     pub tls_key: Option<PathBuf>,
-    /// How much may wait in each shard.
+    /// The limits on queued work in each shard.
     pub limits: Limits,
-    /// The memory that keys may take in each shard, in bytes: each needs about 100 besides its own. A write that would add a
-    /// key beyond it is refused, before it has any effect. `None` means half of the machine's memory, divided by the
-    /// number of shards.
+    /// The memory that keys may take in each shard, in bytes. Each key needs about 100 bytes
+    /// besides its own length. A write that would add a key beyond the limit is refused before it
+    /// has any effect. `None` means half of the machine's memory, divided by the number of shards.
     pub key_memory: Option<u64>,
-    /// The size of a log segment, in bytes. A shard uses two of them even when it has hardly any data.
+    /// The size of a log segment, in bytes. A shard uses two of them even when it has hardly any
+    /// data.
     pub segment_bytes: u32,
-    /// The directory for the restore-detection file, which tells the current data directory from an old copy of it. It
-    /// must not be copied or restored along with the data directory; a file system in memory is best. `None` means
-    /// `/dev/shm`, or no file where that does not exist: then each start is treated as one from an old copy, which is
-    /// safe and lets clocks grow.
+    /// The directory for the restore-detection file, which distinguishes the current data directory
+    /// from an old copy of it. The file must not be copied or restored along with the data
+    /// directory, so a file system in memory is best.
+    ///
+    /// `None` means `/dev/shm`, or no file where that does not exist. Without the file every start
+    /// draws a new actor ID, as a start from an old copy does. That is safe, but makes the version
+    /// vectors grow.
     pub pages: Option<PathBuf>,
-    /// Whether its data were restored from an old copy or lost in part. The node then rejoins its cluster under a new
-    /// ID and replaces the member that it was. It does the same without this setting when it detects the loss.
+    /// Whether the data was restored from an old copy or partly lost. The node then rejoins its
+    /// cluster under a new node ID and replaces the member that it was. It does the same without
+    /// this setting when it detects the loss itself.
     pub restored: bool,
-    /// Whether the node keeps its ID although synced data are missing. This is only right when all members were
-    /// restored at once, because then no member is left to take it in.
+    /// Whether the node keeps its ID although durable data is missing. This is only right when all
+    /// members were restored at once, because then no member is left to admit it under a new ID.
     pub keep_id: bool,
-    /// Whether a damaged log is replaced by the data that can be salvaged from it; the damaged log is kept beside it.
-    /// Without this setting a node with a damaged log does not start.
+    /// Whether a damaged log is always replaced by the data that can be salvaged from it. The
+    /// damaged log is kept beside the new one. Without this setting the node salvages only if other
+    /// replicas of all its data answer, and otherwise does not start.
     pub salvage: bool,
-    /// The links between the nodes of this process.
+    /// The simulated network links between the nodes of this process, for demos and tests.
     pub links: Links,
 }
 
-/// The amount of work that may wait in each shard of a node. A request beyond it is refused as overloaded, before it
-/// has any effect.
+/// The limits on queued work in each shard of a node. A request beyond them is refused as
+/// overloaded, before it has any effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Requests under way, of all kinds.
+    /// The number of requests in flight, of all kinds.
     pub requests: usize,
-    /// Bytes of keys and values that they hold. As much again may wait in the buffers of clients; beyond that, the
-    /// client whose buffers hold most is disconnected.
+    /// The bytes of keys and values in those requests. The same amount again may wait in the
+    /// buffers of clients. Beyond that, the client with the largest buffers is disconnected.
     pub request_bytes: u64,
-    /// Bytes of hints kept for unreachable replicas.
+    /// The bytes of hints kept for unreachable replicas.
     pub hint_bytes: u64,
 }
 
@@ -109,7 +121,8 @@ impl Default for Limits {
 }
 
 impl NodeConfig {
-    /// A node of its own on the default port of the loopback interface, with its data there.
+    /// The configuration of a standalone node on the default port of the loopback interface, with
+    /// the data directory `data`.
     pub fn new(data: impl Into<PathBuf>) -> Self {
         NodeConfig {
             listen: SocketAddr::from(([127, 0, 0, 1], DEFAULT_PORT)),
@@ -138,7 +151,7 @@ impl NodeConfig {
     }
 }
 
-/// Why a node did not start. Unless it says otherwise, nothing was changed.
+/// Why a node did not start. Unless the error says otherwise, nothing was changed.
 #[derive(Debug, Error)]
 pub enum StartError {
     /// The configuration cannot work.
@@ -147,7 +160,7 @@ pub enum StartError {
     /// The secrets or the certificate cannot be used.
     #[error("{0}")]
     Secret(String),
-    /// The data directory, or a shard's in it, cannot be used.
+    /// The data directory, or a shard's directory in it, cannot be used.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// Another process runs on a copy of the directory.
@@ -166,13 +179,13 @@ pub enum StartError {
         "the restore-detection file {page} cannot be written: {why}; choose another directory with --pages"
     )]
     Page {
-        /// Its path.
+        /// The path of the restore-detection file.
         page: PathBuf,
         /// The system's error.
         #[source]
         why: io::Error,
     },
-    /// The notes in the data directory cannot be read or written.
+    /// The metadata files (`*.note`) in the data directory cannot be read or written.
     #[error("the data directory {dir} cannot be used: {why}")]
     Notes {
         /// The directory.

@@ -1,17 +1,18 @@
-//! A node's data directory: the node's identity, the number of its starts, and the saved state of its control machine.
+//! A node's data directory: the node's identity, the number of its starts, and the saved state of
+//! its control machine.
 //!
-//! | in the directory | what |
+//! | file | content |
 //! |---|---|
-//! | `lock` | held by the one process that uses it |
+//! | `lock` | held by the one process that uses the directory |
 //! | `node.note` | [`NodeNote`], MessagePack with named fields |
 //! | `control.note` | [`ControlState::encode`] |
-//! | `notes.spare` | space for the next note, for when the disk is full |
+//! | `notes.spare` | space reserved for the next metadata file, in case the disk is full |
 //! | `shard-K/` | the log of shard K |
 //!
-//! Outside of it, in memory, is its [`RestoreFile`].
+//! The directory's [`RestoreFile`] lies outside of it, on a file system in memory.
 //!
-//! Invariant: the number of shards never changes, because a slot belongs to shard `slot mod shards`; an actor ID is on
-//! the synced disk before it is used. Not here: the logs (`storage`).
+//! Invariant: the number of shards never changes, because a slot belongs to shard `slot mod
+//! shards`. An actor ID is durable before it is used. Not here: the logs (`storage`).
 
 use std::io;
 use std::net::SocketAddr;
@@ -34,58 +35,61 @@ use crate::storage::{
     RunEnd, note_end,
 };
 
-/// The space that is taken from a log for notes: the spare file, and a few small notes.
+/// The space that is taken from a log for metadata on a full disk: the spare file and a few small
+/// files.
 const RESERVED_META_BYTES: u64 = 256 << 10;
-/// The default directory for restore-detection files: in memory, so a reboot removes them.
+/// The default directory for restore-detection files. It is in memory, so a reboot removes them.
 const PAGES: &str = "/dev/shm";
 
 /// The control state that the restore-detection file kept.
 #[derive(Debug, Default)]
 pub(in crate::server) struct LastState {
-    /// The state, if it is there.
+    /// The state, if the file has one.
     pub(in crate::server) state: Option<ControlState>,
-    /// Whether no newer state than this one, or than the directory's own, was ever written.
+    /// Whether it is certain that no state newer than this one, or than the directory's own, was
+    /// ever written.
     pub(in crate::server) is_newest: bool,
     /// Whether the node was started without other seeds, so that no other node can know more.
     pub(in crate::server) alone: bool,
 }
 
-/// The parameters with which a process begins.
+/// What [`DataDirectory::begin`] needs to know about the starting process.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct StartParameters {
-    /// Its node ID.
+    /// The node ID under which the process starts.
     pub(in crate::server) id: NodeId,
-    /// Whether it is a member.
+    /// Whether the node is already a member of a ring.
     pub(in crate::server) member: bool,
     /// Whether the configuration names a directory for the restore-detection file.
     pub(in crate::server) pages_named: bool,
 }
 
-/// A data directory that this process alone uses.
+/// A data directory, locked for this process.
 #[derive(Debug)]
 pub(in crate::server) struct DataDirectory {
     notes: MetaFiles,
     path: PathBuf,
-    /// How many shards it has.
+    /// The number of shards.
     pub(in crate::server) shards: u16,
     note: NodeNote,
-    /// The format that the node note must have. It can rise while the node runs: see [`DataDirectory::current_note`].
+    /// The format that `node.note` must have. It can rise while the node runs: see
+    /// [`DataDirectory::current_note`].
     format: AtomicU16,
     /// The checksum of the control state that is on the disk.
     control: AtomicU32,
-    /// The same, as the last process left it.
+    /// The checksum of the control state that the previous process left.
     found: u32,
-    /// The restore-detection file that this process updates, once it has begun.
+    /// The restore-detection file that this process updates, from [`DataDirectory::begin`] on.
     restore_file: Option<RestoreFile>,
-    /// The restore-detection file when it cannot be written: it stays locked all the same.
+    /// A restore-detection file that cannot be written. It is kept here so that it stays locked.
     _held: Option<RestoreFile>,
-    /// Removes the directory if this start has made it and does not get as far as [`DataDirectory::begin`].
+    /// Removes the directory if this start created it and fails before [`DataDirectory::begin`].
     new: Option<NewDirectory>,
 }
 
 impl DataDirectory {
-    /// Opens a directory for this process alone, and creates its notes if it is new. The node must not serve anything
-    /// before [`DataDirectory::begin`].
+    /// Opens and locks a directory, and creates its metadata files if it is new. The node must not
+    /// serve anything before [`DataDirectory::begin`].
     pub(in crate::server) fn open(
         path: &Path,
         shards: Option<u16>,
@@ -116,6 +120,7 @@ impl DataDirectory {
         {
             return Err(StartError::Shards { wanted, has: note.shards });
         }
+        // New directories, and those from before restore detection, have no directory ID yet.
         if note.directory == [0, 0] {
             note.directory = [random_u64()?, random_u64()?];
             notes.save(NODE, &encode_node(&note)).map_err(unreadable)?;
@@ -139,8 +144,9 @@ impl DataDirectory {
         Ok((directory, state))
     }
 
-    /// Opens and locks the directory's restore-detection file. `None`, with a log message, when that is impossible;
-    /// this is an error only if the configuration names a place for the file and that place is not merely full.
+    /// Opens and locks the directory's restore-detection file. If that is impossible, it logs a
+    /// warning and returns `None`. It is an error only if the configuration names a directory for
+    /// the file, and the cause is not a lack of space.
     pub(in crate::server) fn restore_file(
         &mut self,
         pages: Option<&Path>,
@@ -164,6 +170,8 @@ impl DataDirectory {
                 self.new.iter_mut().for_each(|new| new.add(restore_file.path()));
                 Ok(Some(restore_file))
             }
+            // Copies of a directory have the same directory ID, and so compete for this file's
+            // lock.
             Err(RestoreFileError::InUse(restore_file)) => {
                 Err(StartError::CopyInUse { dir: self.path.clone(), page: restore_file })
             }
@@ -173,38 +181,44 @@ impl DataDirectory {
         }
     }
 
-    /// The random bits of the last process's actor ID, if there was a process.
+    /// The nonce of the previous process's actor ID, if the directory was used before.
     pub(in crate::server) fn last_actor_nonce(&self) -> Option<u64> {
         (self.note.starts > 0).then_some(self.note.actor_nonce)
     }
 
-    /// Whether the directory was restored from a backup since its last start, or is a backup that was copied by hand.
+    /// Whether the directory was restored from a backup since its last start, or is a backup that
+    /// was copied by hand.
     pub(in crate::server) fn is_restored(&self) -> bool {
         self.note.restored || self.note.backup
     }
 
-    /// Whether a log was replaced by its salvaged part since the last start that got as far as [`DataDirectory::begin`].
+    /// Whether a log was replaced by its salvaged part since the last start that got as far as
+    /// [`DataDirectory::begin`].
     pub(in crate::server) fn is_salvaged(&self) -> bool {
         self.note.salvaged
     }
 
-    /// Records that a log is about to be replaced by its salvaged part, so that a start after a crash still knows.
+    /// Records that a log is about to be replaced by its salvaged part, so that the next start
+    /// knows of the loss even after a crash.
     pub(in crate::server) fn mark_salvaged(&mut self, shard: u16) -> Result<(), StartError> {
         self.note.salvaged = true;
-        // The new log numbers its batches anew. The other logs may be damaged too, and still need their entries.
+        // The new log numbers its batches from the start. The entries of the other logs stay,
+        // because those logs may be damaged, too.
         if let Some(reached) = self.note.reached.get_mut(usize::from(shard)) {
             *reached = 0;
         }
         self.save_note()
     }
 
-    /// The batch up to which a shard's log was synced when the node last started or stopped; 0 if that is unknown.
+    /// The last batch of a shard's log that was durable when the node last started or stopped. 0 if
+    /// that is unknown.
     pub(in crate::server) fn synced(&self, shard: u16) -> Batch {
         self.note.synced(shard)
     }
 
-    /// Sets the synced batches that [`DataDirectory::begin`] records. On a full disk a log may end behind its synced
-    /// batch, and a power cut may still tear that end.
+    /// Sets the durable batches that [`DataDirectory::begin`] records. They can differ from the
+    /// ends of the logs: on a full disk a log may extend past its last fsynced batch, and a power
+    /// cut may still tear that tail.
     pub(in crate::server) fn set_synced(&mut self, logs: impl Iterator<Item = Batch>) {
         self.note.reached = logs.map(|batch| batch.0).collect();
     }
@@ -219,15 +233,17 @@ impl DataDirectory {
         self.note.addr = Some(addr);
     }
 
-    /// Gives a copy a directory ID and a restore-detection file of its own, and leaves `shared` to the original. The
-    /// original could not start while the copy held that file, and would take the copy's entries for a loss of data.
+    /// Gives a copied directory its own directory ID and restore-detection file, and leaves
+    /// `shared` to the original. Otherwise the original could not start while the copy holds that
+    /// file, and would mistake the copy's entries for a loss of data.
     pub(in crate::server) fn detach_from_original(
         &mut self,
         shared: Option<RestoreFile>,
         pages: Option<&Path>,
     ) -> Result<Option<RestoreFile>, StartError> {
         if let Some(unused) = shared.filter(|it| matches!(it.witness(self.shards), Ok(None))) {
-            // This start has made it, and a leftover would only take a little memory.
+            // The file is empty, so this start created it. An error is ignored, because a leftover
+            // takes only a little memory.
             let _ = std::fs::remove_file(unused.path());
         }
         self.note.directory = [random_u64()?, random_u64()?];
@@ -240,7 +256,8 @@ impl DataDirectory {
         saved.map_err(|why| StartError::Notes { dir: self.path.clone(), why })
     }
 
-    /// Whether the restore-detection file shows that votes, or synced data in logs with these ends, are missing.
+    /// Whether the restore-detection file shows that votes are missing, or that logs with these
+    /// ends lack durable data.
     pub(in crate::server) fn is_missing_synced_data(
         &self,
         restore_file: Option<&RestoreFile>,
@@ -261,7 +278,8 @@ impl DataDirectory {
         Ok(witness.sees_loss(&now, ends, &self.note.ended))
     }
 
-    /// The last control state that the previous process saved, as far as the restore-detection file shows.
+    /// The last control state that the previous process saved, according to the restore-detection
+    /// file.
     pub(in crate::server) fn last_state(
         &self,
         restore_file: Option<&RestoreFile>,
@@ -272,6 +290,8 @@ impl DataDirectory {
             return Ok(LastState::default());
         };
         let kept = restore_file.state().map_err(failed)?;
+        // The file records checksums before each save, so they show whether the kept copy or the
+        // directory's own state is the last one that was written.
         let is_newest = kept.as_ref().map_or(self.found, |kept| crc32c::crc32c(kept));
         let is_newest = written.contains(&is_newest) || written.contains(&self.found);
         let state = kept.and_then(|kept| ControlState::decode(&kept).ok());
@@ -289,9 +309,9 @@ impl DataDirectory {
         RunEnd { actor_nonce: self.note.actor_nonce, control: self.found, ends }
     }
 
-    /// Chooses and saves the actor ID: that of the previous process if the restore-detection file matches the ends of
-    /// the logs, otherwise a new one. A node that is not a member yet always gets a new one, because it has written
-    /// nothing as a member. The file is returned if it can be written.
+    /// Chooses and saves the actor nonce. The previous process's nonce is kept if the
+    /// restore-detection file matches the ends of the logs, and otherwise a new one is drawn.
+    /// Returns the nonce, and the restore-detection file if it can be written.
     pub(in crate::server) fn begin(
         &mut self,
         restore_file: Option<RestoreFile>,
@@ -306,6 +326,8 @@ impl DataDirectory {
                 .map_err(|why| restore_file_failed(restore_file, why))?,
         };
         let drawn = random_u64()?;
+        // A node that is not a member yet always draws a new nonce, because it has written nothing
+        // as the member that it will be.
         let last = self.last_actor_nonce().filter(|_| member);
         let actor_nonce = NonceChoice::after(last, written.as_ref(), ends, || drawn);
         match actor_nonce {
@@ -314,23 +336,29 @@ impl DataDirectory {
             }
             NonceChoice::Drawn(_) => log::info!("a new actor ID is drawn"),
         }
+        // Remember how the previous run ended, so that a stale restore-detection file from that run
+        // is not mistaken for evidence of a loss.
         if self.note.starts > 0 && actor_nonce.actor_nonce() != self.note.actor_nonce {
             let end = self.last_end(ends);
             note_end(&mut self.note.ended, end);
         }
+        // This process may write what older releases misread, so they must refuse the directory
+        // from now on.
         self.format.fetch_max(FORMAT, Ordering::Relaxed);
         self.note = self.current_note();
         self.note.actor_nonce = actor_nonce.actor_nonce();
         self.note.starts += 1;
         self.note.used_by = halves(id.0);
         if self.note.backup {
-            // The files change from now on, so the manifest would call them damaged.
+            // The files change from now on, so the manifest would report them as damaged.
             match std::fs::remove_file(self.path.join(MANIFEST)) {
                 Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(unwritten(why)),
                 Err(_) | Ok(()) => {}
             }
         }
+        // The startup has acted on these marks by now.
         (self.note.restored, self.note.backup, self.note.salvaged) = (false, false, false);
+        // The nonce must be durable before the first dot is minted under it.
         self.notes.save(NODE, &encode_node(&self.note)).map_err(unwritten)?;
         if let Some(mut restore_file) = restore_file {
             let begun = restore_file.begin(actor_nonce.actor_nonce(), ends);
@@ -346,7 +374,8 @@ impl DataDirectory {
         Ok((actor_nonce.actor_nonce(), self.restore_file.clone()))
     }
 
-    /// Writes a new directory's notes. The control state comes first: a directory with a node note is complete.
+    /// Creates a new directory's control state, and returns it with the node note. The control
+    /// state is written first, so that a directory with a `node.note` is complete.
     fn make(
         notes: &MetaFiles,
         control: Option<Vec<u8>>,
@@ -370,19 +399,21 @@ impl DataDirectory {
         Ok((NodeNote { format: FORMAT, shards, ..NodeNote::default() }, state))
     }
 
-    /// The directory.
+    /// The path of the directory.
     pub(in crate::server) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The node note with the present format. Saving `self.note` instead could undo a switch of the protocol.
+    /// The node note with the current format. Saving `self.note` instead could undo a protocol
+    /// switch.
     fn current_note(&self) -> NodeNote {
         NodeNote { format: self.format.load(Ordering::Relaxed), ..self.note.clone() }
     }
 
     /// Replaces the saved state of the control machine, durably.
     pub(in crate::server) fn save_control(&self, state: &ControlState) -> io::Result<()> {
-        // Older releases must refuse the directory before it holds anything that they would misread.
+        // Older releases must refuse the directory before it holds anything that they would
+        // misread.
         let format = format_for(state.protocol_needed());
         if format > self.format.load(Ordering::Relaxed).max(FORMAT) {
             self.notes.save(NODE, &encode_node(&NodeNote { format, ..self.note.clone() }))?;
@@ -390,6 +421,8 @@ impl DataDirectory {
         }
         let bytes = state.encode();
         let next = crc32c::crc32c(&bytes);
+        // The restore-detection file is updated first, so that the directory never holds a state
+        // that the file does not know.
         if let Some(restore_file) = &self.restore_file {
             restore_file.record_control(self.control(), next)?;
             // Without this copy, a restore of all members at once needs an operator's decision.
@@ -405,9 +438,11 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Records up to which batch each log is synced, so that a damaged or missing end is not taken for a torn tail.
+    /// Records the last durable batch of each log at a clean stop, so that the next start does not
+    /// mistake a damaged or missing end for a torn tail.
     pub(in crate::server) fn record_stop(&self, reached: Vec<u64>) {
-        // A backup may have been restored in this place meanwhile, and its mark must stay.
+        // A backup may have been restored to this path meanwhile, and its `restored` mark must not
+        // be overwritten.
         if self.notes.load(NODE).ok().flatten() != Some(encode_node(&self.current_note())) {
             return;
         }
@@ -417,7 +452,8 @@ impl DataDirectory {
         }
     }
 
-    /// The checksum of the control state on the disk. Only one thread at a time replaces that state.
+    /// The checksum of the control state on the disk. Only one thread at a time replaces that
+    /// state.
     fn control(&self) -> u32 {
         self.control.load(Ordering::Relaxed)
     }
@@ -428,7 +464,7 @@ impl DataDirectory {
     }
 }
 
-/// Makes room for notes on a full disk, in a directory that has no space set aside for them.
+/// Frees space for metadata files on a full disk, in a directory that has no spare file.
 fn make_room(notes: &MetaFiles) {
     let logs = (0..SHARDS_MAX).map(|shard| notes.dir().join(format!("shard-{shard}")));
     let shorter =

@@ -1,13 +1,14 @@
-//! The notes of a data directory as text, for people.
+//! Renders the metadata files of a data directory as readable text.
 //!
-//! Invariant: no secret is shown. Not here: files, and the notes of logs (`storage`).
+//! Invariant: no secret is shown. Not here: file access, and the metadata files of logs
+//! (`storage`).
 
 use super::node_note::{CONTROL, NODE, decode_node};
 use crate::control::ControlState;
 use crate::storage::MetaFiles;
 
-/// The fields in the bytes of `node.note` or `control.note`, or why they cannot be read. `None` for any other file, and for
-/// one that is damaged.
+/// Describes the fields in the bytes of `node.note` or `control.note`, or why they cannot be
+/// decoded. Returns `None` for any other file, and for a damaged one.
 pub fn describe_note(file: &str, bytes: &[u8]) -> Option<String> {
     let document = MetaFiles::unseal(bytes).ok()?;
     let name = file.strip_suffix(".note")?;

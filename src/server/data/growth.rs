@@ -1,18 +1,18 @@
-//! How long the free space of the disk lasts while the log grows as it did lately.
+//! Forecasts when the disk will be full, from the recent growth of the log.
 //!
-//! Invariant: it remembers an hour, and is silent until it has seen [`LEAST`]. Not here: where the sizes come from
-//! (`control`).
+//! Invariant: it keeps one hour of samples, and makes no forecast until they span
+//! [`MIN_SAMPLE_SPAN`]. Not here: taking the samples (`cluster/control.rs`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How often the size of the log is noted.
+/// How often the size of the log is sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
-/// How far back it is remembered.
+/// How long samples are kept.
 const WINDOW: Duration = Duration::from_secs(3600);
-/// How much time the growth must span: one burst of writes says nothing.
+/// The least time that the samples must span, because one burst of writes is no trend.
 const MIN_SAMPLE_SPAN: Duration = Duration::from_secs(300);
-/// A disk that lasts longer than this is not worth a word.
+/// No forecast is made if the free space lasts longer than this.
 const MAX_FORECAST: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The sizes of the log in the last hour.
@@ -22,12 +22,12 @@ pub(in crate::server) struct LogGrowth {
 }
 
 impl LogGrowth {
-    /// Whether it is time to note the size again.
+    /// Whether it is time for the next sample.
     pub(in crate::server) fn is_due(&self, now: Duration) -> bool {
         self.sizes.back().is_none_or(|(last, _)| now >= *last + SAMPLE_INTERVAL)
     }
 
-    /// Notes how many bytes the log has now.
+    /// Records the current size of the log.
     pub(in crate::server) fn record(&mut self, now: Duration, bytes: u64) {
         self.sizes.push_back((now, bytes));
         while self.sizes.get(1).is_some_and(|(second, _)| *second + WINDOW <= now) {
@@ -35,7 +35,8 @@ impl LogGrowth {
         }
     }
 
-    /// How long this many free bytes last at the present rate; `None` if the log does not grow, or hardly.
+    /// How long `free` bytes last at the current rate. `None` if the log grows too little, or there
+    /// are too few samples.
     pub(in crate::server) fn time_until_full(&self, free: u64) -> Option<Duration> {
         let ((from, before), (to, after)) = (*self.sizes.front()?, *self.sizes.back()?);
         let (span, grown) = (to - from, after.saturating_sub(before));
@@ -53,7 +54,7 @@ mod tests {
 
     const MINUTE: Duration = SAMPLE_INTERVAL;
 
-    /// The log had these sizes, a minute apart.
+    /// The growth of a log that had these sizes, a minute apart.
     fn grown(sizes: impl IntoIterator<Item = u64>) -> LogGrowth {
         let mut growth = LogGrowth::default();
         for (minute, bytes) in (0..).zip(sizes) {
@@ -82,7 +83,7 @@ mod tests {
 
     #[test]
     fn only_the_last_hour_counts() {
-        // A load, and then an hour of little growth.
+        // A bulk load, and then an hour of little growth.
         let load = (0..100).map(|minute| minute * 1_000_000);
         let growth = grown(load.chain((0..=60).map(|minute| 100_000_000 + minute * 10)));
         assert_eq!(growth.sizes.len(), 61);

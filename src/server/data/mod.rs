@@ -1,7 +1,10 @@
 //! The node's configuration and data directory, and the threads that wait for its disk.
 //!
-//! `data_directory` → `config` → `syncer`; `backup`, `described` and `data_directory` → `node_note`; `data_directory` →
-//! `new_directory`.
+//! - `config` and `options` are the settings of a node.
+//! - `data_directory` opens a directory, with `node_note` and `new_directory`.
+//! - `backup`, `describe`, `revoked` and `standalone` read a directory without starting a node.
+//! - `syncer` and `segment_worker` are the two disk threads of each shard.
+//! - `growth` forecasts when the disk will be full.
 
 pub(super) mod backup;
 pub(super) mod config;

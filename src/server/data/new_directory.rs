@@ -1,7 +1,7 @@
-//! A data directory that a start makes. If the start fails, nothing of it is left.
+//! Removes a newly created data directory if the start that created it fails.
 //!
-//! Invariant: only what this start has made is removed, and only while no other process can use the directory. Not here: what
-//! is in the directory (`data_directory`).
+//! Invariant: only what this start created is removed, and only while this process holds the
+//! directory's lock. Not here: the directory's content (`data_directory`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,21 +10,21 @@ use crate::storage::MetaFiles;
 
 /// The most shards of a directory.
 pub(super) const SHARDS_MAX: u16 = 64;
-/// What opening a directory makes, the lock last.
+/// The files that opening a directory creates. The lock comes last, so that it is removed last.
 const CREATED_BY_OPEN: [&str; 2] = ["notes.spare", "lock"];
 const NOTES: [&str; 2] = ["node.note", "control.note"];
 
 /// The parts of a data directory that do not exist.
 #[derive(Debug)]
 pub(super) struct MissingParts {
-    /// Files and directories in it.
+    /// The missing files and directories inside the data directory.
     parts: Vec<PathBuf>,
-    /// The directory itself and those around it, the innermost first.
+    /// The missing ones among the data directory and its ancestors, the innermost first.
     around: Vec<PathBuf>,
 }
 
 impl MissingParts {
-    /// Looks before the directory is opened.
+    /// Lists what is missing. Call it before the directory is opened.
     pub(super) fn in_directory(path: &Path) -> Self {
         let shards = (0..SHARDS_MAX).map(|shard| format!("shard-{shard}"));
         let names = shards.chain(NOTES.into_iter().chain(CREATED_BY_OPEN).map(str::to_owned));
@@ -33,7 +33,7 @@ impl MissingParts {
         MissingParts { parts, around: around.map(Path::to_owned).collect() }
     }
 
-    /// The directory is open, and has no notes yet.
+    /// Arms the cleanup, once the directory is open and has turned out to have no metadata files.
     pub(super) fn made(mut self, notes: &MetaFiles) -> NewDirectory {
         // Another process may have put something there before this one had the lock.
         let opened = |part: &Path| CREATED_BY_OPEN.iter().any(|name| part.ends_with(name));
@@ -50,24 +50,24 @@ pub(super) struct NewDirectory {
 }
 
 impl NewDirectory {
-    /// The start also made this file, which is elsewhere.
+    /// Adds a file outside of the directory that this start also created.
     pub(super) fn add(&mut self, file: &Path) {
         self.made.parts.insert(0, file.to_owned());
     }
 
-    /// The directory is used from now on, so it stays.
+    /// Disarms the cleanup, because the directory is in use from now on.
     pub(super) fn keep(mut self) {
         (self.made.parts, self.made.around) = (Vec::new(), Vec::new());
     }
 }
 
 impl Drop for NewDirectory {
-    /// The start has failed already, so what cannot be removed is left, and the start's own error is told.
+    /// Ignores errors: the start has failed already, and its own error is the one to report.
     fn drop(&mut self) {
         for part in &self.made.parts {
             let _ = if part.is_dir() { fs::remove_dir_all(part) } else { fs::remove_file(part) };
         }
-        // This ends at the first one that has something else in it.
+        // This stops at the first directory that is not empty.
         let _ = self.made.around.iter().try_for_each(fs::remove_dir);
     }
 }

@@ -1,6 +1,7 @@
-//! The note in which a data directory describes itself, `node.note`.
+//! `node.note`, the metadata file in which a data directory describes itself.
 //!
-//! Invariant: a later release reads what an earlier one wrote. Not here: the directory around it (`data_directory`).
+//! Invariant: a later release reads what an earlier one wrote. Not here: the rest of the directory
+//! (`data_directory`).
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,16 +13,18 @@ use crate::ring::PROTOCOL_UNSWITCHED;
 use crate::storage::{Batch, RunEnd};
 use crate::wire::PROTOCOL_MAX;
 
-/// The names of the notes.
+/// The names of the metadata files, without the extension `.note`.
 pub(in crate::server) const NODE: &str = "node";
 pub(in crate::server) const CONTROL: &str = "control";
-/// Format 2 says that logs may begin with a checkpoint, and format 3 that any segment may be removed. Earlier releases would take them for damaged.
+/// The format of a directory before any protocol switch. From format 2 on a log may begin with a
+/// checkpoint, and from format 3 on any segment may have been removed. Earlier releases would take
+/// such logs for damaged.
 pub(in crate::server) const FORMAT: u16 = 3;
 /// The newest format that this release opens.
 pub(in crate::server) const NEWEST_FORMAT: u16 = format_for(PROTOCOL_MAX);
 
-/// The format of a directory that needs this protocol. Each switch has a format of its own, because every release
-/// refuses a later format before it reads anything else.
+/// The format of a directory that needs this protocol. Each protocol switch raises the format,
+/// because every release refuses a later format before it reads anything else.
 pub(in crate::server) const fn format_for(protocol: u16) -> u16 {
     FORMAT + protocol.saturating_sub(PROTOCOL_UNSWITCHED)
 }
@@ -31,27 +34,29 @@ pub(in crate::server) const fn format_for(protocol: u16) -> u16 {
 pub(in crate::server) struct NodeNote {
     /// The directory's format.
     pub(in crate::server) format: u16,
-    /// How many shards it has.
+    /// The number of shards.
     pub(in crate::server) shards: u16,
-    /// The random bits of the last start's actor.
+    /// The nonce (random part) of the last process's actor ID.
     #[serde(rename = "life")]
     pub(in crate::server) actor_nonce: u64,
-    /// How often it was started.
+    /// How often a node was started on the directory.
     pub(in crate::server) starts: u64,
-    /// Tells this directory from all others except its copies; zeros in directories that are older than
-    /// restore-detection files.
+    /// The directory ID, which only copies of this directory share. Zeros in directories from
+    /// before restore detection.
     #[serde(default)]
     pub(in crate::server) directory: [u64; 2],
-    /// The ends of earlier actor IDs' processes: a restore-detection file that names one of them is merely old.
+    /// How the runs under earlier actor IDs ended. A restore-detection file that names one of them
+    /// is only stale, and shows no loss.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::server) ended: Vec<RunEnd>,
-    /// The node ID under which the last process began; zeros in those made by earlier releases.
+    /// The node ID under which the last process started. Zeros in directories of earlier releases.
     #[serde(default)]
     pub(in crate::server) used_by: [u64; 2],
     /// The address that the last process advertised; `None` in directories of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::server) addr: Option<SocketAddr>,
-    /// The last synced batch of each log when the node last started or stopped. A copy whose logs end before is incomplete.
+    /// The last durable batch of each log when the node last started or stopped. A copy whose logs
+    /// end earlier is incomplete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::server) reached: Vec<u64>,
     /// Whether the directory is a backup, which is complete only with its manifest.
@@ -66,13 +71,13 @@ pub(in crate::server) struct NodeNote {
 }
 
 impl NodeNote {
-    /// The batch up to which a shard's log is known to be synced; 0 if the note does not say.
+    /// The last batch of a shard's log that is known to be durable. 0 if that is unknown.
     pub(in crate::server) fn synced(&self, shard: u16) -> Batch {
         Batch(self.reached.get(usize::from(shard)).copied().unwrap_or(0))
     }
 }
 
-/// A node ID as [`NodeNote::used_by`] has it.
+/// A node ID in the form of [`NodeNote::used_by`].
 pub(in crate::server) fn halves(id: u128) -> [u64; 2] {
     [(id >> 64) as u64, id as u64]
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Further settings of a node, for [`Node::start_with`](crate::server::Node::start_with). Later releases add fields.
+/// Further settings of a node, for [`Node::start_with`](crate::server::Node::start_with). Later
+/// releases add fields.
 ///
 /// ```
 /// use ringdove::server::NodeOptions;
@@ -13,16 +14,16 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct NodeOptions {
-    /// The `host:port` from which `NodeConfig::advertise` was resolved. The node looks it up again every few seconds,
-    /// and tells the other members when its address has changed.
+    /// The `host:port` from which `NodeConfig::advertise` was resolved. The node resolves it again
+    /// every few seconds, and informs the other members when the address has changed.
     pub advertised_name: Option<String>,
-    /// Whether this node keeps its cluster from switching to a newer protocol, so that members can go back to the
-    /// release that they ran before.
+    /// Whether this node keeps its cluster from switching to a newer protocol, so that members can
+    /// go back to the release that they ran before.
     pub hold_protocol: bool,
-    /// Whether a node with restored or copied data joins its cluster although the member that the data came from may
-    /// still run. Meant for a single start.
+    /// Whether a node with restored or copied data joins its cluster although the member that the
+    /// data came from may still be running. Meant for a single start.
     pub rejoin: bool,
-    /// How long a start with a damaged log waits for the other replicas to answer before it fails. With their answer it
-    /// salvages the log by itself. `None` means 3 s.
+    /// How long a start with a damaged log waits for the other replicas to answer before it fails.
+    /// If they answer, the node salvages the log automatically. `None` means 3 s.
     pub replica_wait: Option<Duration>,
 }

@@ -1,4 +1,4 @@
-//! The revoked tokens that a backup knows of. Those revoked later are in no file of it.
+//! The revoked tokens that a backup lists. Tokens that were revoked later are in none of its files.
 
 use std::io;
 use std::path::Path;

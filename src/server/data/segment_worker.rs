@@ -1,10 +1,11 @@
-//! The thread that makes a shard's segments ahead of need, so that no append waits for zeros, and removes old ones.
+//! The thread that preallocates a shard's log segments, so that no append waits for zero-filling,
+//! and that removes old ones.
 //!
-//! This is not the syncer's thread, because filling a segment takes as long as many syncs. When a segment cannot be
-//! made because the disk is full, the thread retries at growing intervals until it works.
+//! This is not the syncer's thread, because filling a segment takes as long as many fsyncs. When a
+//! segment cannot be created because the disk is full, the job is retried with exponential backoff.
 //!
-//! Invariant: one change is under way at a time. Not here: when a segment is needed, and which requests are refused
-//! while there is none (`storage`, `shard`).
+//! Invariant: one job is in flight at a time. Not here: when a segment is needed, and which
+//! requests are refused while there is none (`storage`, `shard`).
 
 use std::io;
 use std::thread::JoinHandle;
@@ -16,10 +17,11 @@ use crate::storage::{MakeHandle, SegmentJob, SegmentJobResult};
 
 /// The pause after the first failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
-/// Each try on a full disk writes to the remaining space and frees it again, so tries must not be too frequent.
+/// The longest pause. Each attempt on a full disk fills the remaining space and frees it again, so
+/// attempts must not be too frequent.
 const RETRY_MAX: Duration = Duration::from_secs(16);
 
-/// The driver's end of a maker.
+/// The driver's handle to the worker thread.
 #[derive(Debug)]
 pub(in crate::server) struct SegmentWorker<M> {
     jobs: Sender<SegmentJob<M>>,
@@ -29,7 +31,7 @@ pub(in crate::server) struct SegmentWorker<M> {
 }
 
 impl<M: MakeHandle> SegmentWorker<M> {
-    /// Starts a maker that passes the outcome for each segment to `done`.
+    /// Starts a worker that passes the result of each job to `done`.
     pub(in crate::server) fn start(
         name: String,
         done: impl Fn(SegmentJobResult) + Send + 'static,
@@ -48,32 +50,33 @@ impl<M: MakeHandle> SegmentWorker<M> {
         self.retry_at.is_none()
     }
 
-    /// The time of the next try after a failure.
+    /// The time of the next attempt after a failure.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
         self.retry_at
     }
 
-    /// Has a segment made.
+    /// Hands a job to the worker thread.
     pub(in crate::server) fn submit(&mut self, job: SegmentJob<M>) {
-        // Only one job exists at a time, so there is room; and the thread lives as long as this handle.
+        // This cannot fail: only one job exists at a time, and the thread lives as long as this
+        // handle.
         if self.jobs.try_send(job).is_err() {
             log::error!("the thread that makes segments is gone");
         }
     }
 
-    /// There may be room again: the next try need not wait.
+    /// Cancels the backoff, because space may have become free.
     pub(in crate::server) fn try_now(&mut self) {
         self.retry_at = None;
     }
 
-    /// The last one was made.
+    /// Records that the last job succeeded.
     pub(in crate::server) fn succeeded(&mut self) {
         if std::mem::take(&mut self.failures) > 0 {
             log::info!("there is space on the disk again; writes resumed");
         }
     }
 
-    /// The last one could not be made. Returns the pause before the next try.
+    /// Records that the last job failed. Returns the pause before the next attempt.
     pub(in crate::server) fn failed(&mut self, now: Duration) -> Duration {
         let wait = RETRY_MAX.min(RETRY_MIN * 2_u32.saturating_pow(self.failures));
         self.failures += 1;
@@ -81,15 +84,15 @@ impl<M: MakeHandle> SegmentWorker<M> {
         wait
     }
 
-    /// There is too little room. A look costs next to nothing, so the pause before the next one stays short. Returns whether
-    /// this is news.
+    /// Records that the disk has too little free space. Checking that is cheap, so there is no
+    /// backoff. Returns whether this is the first failure in a row.
     pub(in crate::server) fn found_no_room(&mut self, now: Duration) -> bool {
         self.retry_at = Some(now + RETRY_MIN);
         self.failures += 1;
         self.failures == 1
     }
 
-    /// Ends the thread. Blocks while a segment is being made.
+    /// Stops the thread. Blocks while a job is running.
     pub(in crate::server) fn end(self) {
         drop(self.jobs);
         if self.thread.join().is_err() {

@@ -1,7 +1,7 @@
 //! Tells whether a data directory belongs to a node that ran alone.
 //!
-//! The values of such a node can be written to another cluster. Those of a member of a larger cluster cannot: it may
-//! lack deletes that the others have, and would bring deleted values back.
+//! The values of such a node can be written to another cluster. Those of a member of a larger
+//! cluster cannot: it may lack deletes that the others have, and would bring deleted values back.
 
 use std::io;
 

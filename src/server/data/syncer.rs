@@ -1,9 +1,11 @@
-//! The thread that waits for the disk, so that the shard's thread never does.
+//! The thread that calls fsync, so that the shard's thread never waits for the disk.
 //!
-//! While one sync runs, all new jobs merge into one. That is group commit, and it bounds the waiting jobs at any rate.
-//! Invariant: a batch is reported durable only after a sync that began after the batch was appended; after a failure
-//! nothing is ever reported durable again. Not here: batches (`storage`), and the requests that wait for them
-//! (`shard`).
+//! While one fsync runs, all new jobs merge into one. That is group commit, and it keeps the queue
+//! at one job whatever the write rate.
+//!
+//! Invariant: a batch is reported durable only after an fsync that began after the batch was
+//! appended. After a failure nothing is ever reported durable again. Not here: batches (`storage`),
+//! and the requests that wait for them (`shard`).
 
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,24 +15,25 @@ use std::time::{Duration, Instant};
 use crate::server::metrics::metrics::Counters;
 use crate::storage::{Batch, SyncHandle, SyncJob};
 
-/// When written data are made durable.
+/// When written data is made durable with fsync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SyncMode {
     /// Before a write is acknowledged. Acknowledged writes survive a loss of power.
     #[default]
     Always,
-    /// At this interval. Acknowledged means *written*: a killed process loses nothing, a machine that loses power loses
-    /// at most the writes of one interval.
+    /// At this interval. Acknowledged means *written to the operating system*: a killed process
+    /// loses nothing, and a machine that loses power loses at most the writes of one interval.
     Interval(Duration),
-    /// As seldom as the operating system does by itself. Acknowledged means *written*, as above.
+    /// As seldom as the operating system writes data back by itself. Acknowledged means *written to
+    /// the operating system*, as with [`SyncMode::Interval`].
     Os,
 }
 
-/// The time after which Linux by itself writes file data to the disk.
+/// The time after which Linux writes dirty file data back to the disk by itself.
 const OS_WRITEBACK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl SyncMode {
-    /// The time between two syncs, unless something waits for the disk.
+    /// The time between two fsyncs, unless an urgent one is requested.
     fn pace(self) -> Duration {
         match self {
             SyncMode::Always => Duration::ZERO,
@@ -40,7 +43,7 @@ impl SyncMode {
     }
 }
 
-/// The driver's end of a syncer.
+/// The driver's handle to the syncer thread.
 #[derive(Debug)]
 pub(in crate::server) struct Syncer<S: SyncHandle> {
     queue: Arc<JobQueue<S>>,
@@ -56,16 +59,16 @@ struct JobQueue<S> {
 #[derive(Debug)]
 struct State<S> {
     waiting: Option<SyncJob<S>>,
-    /// Whether waiting jobs are synced at once, whatever the interval.
+    /// Whether the waiting job runs at once, whatever the interval.
     urgent: bool,
     end: Option<End>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// Sync the waiting jobs, then end.
+    /// Run the waiting job, then stop.
     Finish,
-    /// End without another sync.
+    /// Stop without another fsync.
     Abandon,
 }
 
@@ -76,7 +79,8 @@ impl<S: SyncHandle> JobQueue<S> {
 }
 
 impl<S: SyncHandle> Syncer<S> {
-    /// Starts a syncer that tells `done` which batch has become durable, or why no more will.
+    /// Starts a syncer that passes to `done` the last batch that has become durable, or the error
+    /// that ends it.
     pub(in crate::server) fn start(
         name: String,
         mode: SyncMode,
@@ -91,7 +95,7 @@ impl<S: SyncHandle> Syncer<S> {
         Ok(Syncer { queue, thread })
     }
 
-    /// Hands over a job, which merges with a waiting one.
+    /// Queues a job, and merges it with the waiting one, if there is one.
     pub(in crate::server) fn submit(&self, job: SyncJob<S>) {
         let mut state = self.queue.lock();
         let waiting = state.waiting.take();
@@ -101,25 +105,27 @@ impl<S: SyncHandle> Syncer<S> {
             Some(waiting) => merge(waiting, job),
         });
         drop(state);
-        // Otherwise the thread knows of a job already, and when to begin. To wake it would cost more than an append.
+        // Otherwise the thread already knows of a job and of when to run it. Waking it would cost
+        // more than an append.
         if is_first {
             self.queue.changed.notify_one();
         }
     }
 
-    /// A request waits for the disk: all waiting data are synced now.
+    /// Has the waiting data fsynced now, whatever the interval, because a request waits for
+    /// durability.
     pub(in crate::server) fn sync_now(&self) {
         if !std::mem::replace(&mut self.queue.lock().urgent, true) {
             self.queue.changed.notify_one();
         }
     }
 
-    /// Syncs the waiting jobs, then ends the thread. Blocks until then.
+    /// Runs the waiting job, then stops the thread. Blocks until then.
     pub(in crate::server) fn finish(self) {
         self.end(End::Finish);
     }
 
-    /// Ends the thread without another sync. Blocks while one is running.
+    /// Stops the thread without another fsync. Blocks while one is running.
     pub(in crate::server) fn abandon(self) {
         self.end(End::Abandon);
     }
@@ -135,6 +141,7 @@ impl<S: SyncHandle> Syncer<S> {
 
 fn merge<S: SyncHandle>(mut waiting: SyncJob<S>, job: SyncJob<S>) -> SyncJob<S> {
     waiting.upto = waiting.upto.max(job.upto);
+    // One fsync per file is enough.
     waiting.handles.retain(|earlier| !job.handles.iter().any(|later| later.covers(earlier)));
     waiting.handles.extend(job.handles);
     waiting
@@ -151,14 +158,15 @@ fn work<S: SyncHandle>(
         last = Instant::now();
         counters.syncs.add(job.handles.len() as u64);
         if let Err(error) = job.run() {
-            // No sync follows a failed one, because the state of the disk is unknown after it.
+            // A failed fsync is never retried, because the state of the file is unknown after it.
             return done(Err(error.to_string()));
         }
         done(Ok(job.upto));
     }
 }
 
-/// The next job, not before `due`; `None` when it is time to end.
+/// Waits for the next job, which runs no earlier than `due` unless it is urgent. `None` means that
+/// the thread must stop.
 fn next<S: SyncHandle>(queue: &JobQueue<S>, due: Instant) -> Option<SyncJob<S>> {
     let mut state = queue.lock();
     loop {
@@ -186,7 +194,7 @@ mod tests {
     use super::*;
     use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 
-    /// A mock file that reports when a sync begins, and ends it on command.
+    /// A mock file that reports when an fsync begins, and completes it on command.
     struct File {
         name: u8,
         begun: Sender<u8>,
@@ -217,7 +225,7 @@ mod tests {
             let tell = move |synced| told.send(synced).unwrap();
             let counters = Arc::new(Counters::default());
             let syncer = Syncer::start("s".to_owned(), mode, counters, tell).unwrap();
-            // No room in the channel: a sync begins only when the test receives.
+            // The channel has no capacity, so an fsync begins only when the test receives.
             Bench { syncer, begun: bounded(0), end: unbounded(), done }
         }
 
@@ -286,7 +294,7 @@ mod tests {
             bench.end.0.send(Ok(())).unwrap();
             let Bench { syncer, begun, done, .. } = bench;
             let ended = std::thread::spawn(move || syncer.finish());
-            // Both senders are dropped with the syncer, so this ends even without a sync.
+            // Both senders are dropped with the syncer, so this returns even without an fsync.
             drop(begun.0);
             assert_eq!(begun.1.recv(), Ok(7), "{mode:?}");
             ended.join().unwrap();

@@ -1,6 +1,7 @@
 //! The memory limit of this process's cgroup, in versions 1 and 2.
 //!
-//! `/proc/self/cgroup` names the cgroup, and `/proc/self/mountinfo` says where which part of its hierarchy is mounted:
+//! `/proc/self/cgroup` names the cgroup, and `/proc/self/mountinfo` says where which part of its
+//! hierarchy is mounted:
 //!
 //! | where the node runs | its cgroup | root of the mount | its directory |
 //! |---|---|---|---|
@@ -8,8 +9,9 @@
 //! | a container with a cgroup namespace | `/` | `/` | the mount point |
 //! | a container without one | `/docker/1f` | `/docker/1f` | the mount point |
 //!
-//! Invariant: the result is the lowest limit of the cgroup and its ancestors, and never that of another cgroup. Version 2
-//! does not tell the limits of ancestors above the mount. Not here: CPU quotas, which `available_parallelism` reads.
+//! Invariant: the result is the lowest limit of the cgroup and its ancestors, and never that of
+//! another cgroup. Version 2 does not tell the limits of ancestors above the mount. Not here: CPU
+//! quotas, which `available_parallelism` reads.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -22,7 +24,7 @@ enum Version {
     V2,
 }
 
-/// A part of a hierarchy in the file system.
+/// A mounted part of a cgroup hierarchy.
 #[derive(Debug)]
 struct Mount {
     version: Version,
@@ -62,7 +64,8 @@ fn has_memory(list: &str) -> bool {
 }
 
 impl Mount {
-    /// Reads a line such as `40 36 0:36 / /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory`.
+    /// Reads a line such as `40 36 0:36 / /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup
+    /// rw,memory`.
     fn parse(line: &str) -> Option<Mount> {
         let (mount, filesystem) = line.split_once(" - ")?;
         let mut filesystem = filesystem.split(' ');
@@ -83,10 +86,12 @@ impl Mount {
         Mount { version, root: "/".into(), point: point.into() }
     }
 
-    /// The lowest limit of a cgroup and its ancestors in this mount. `None` if the mount has no files of theirs.
+    /// The lowest limit of a cgroup and its ancestors in this mount. `None` if the mount has no
+    /// limit files for them.
     fn lowest_limit(&self, cgroup: &Path, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
         let below = cgroup.strip_prefix(&self.root).ok()?;
-        // A cgroup outside of the namespace has `..` in its path, and the mount shows none of its ancestors.
+        // A cgroup outside of the namespace has `..` in its path, and the mount shows none of its
+        // ancestors.
         if below.components().any(|part| part == Component::ParentDir) {
             return None;
         }
@@ -191,7 +196,7 @@ mod tests {
         let mount = "9 8 0:3 /docker/1f /sys/fs/cgroup/both ro - cgroup cgroup rw,cpu,memory";
         let files = [
             ("both/memory.limit_in_bytes", "500\n"),
-            // That of a container inside of this one.
+            // The cgroup of a container inside this one.
             ("both/docker/memory.limit_in_bytes", "1\n"),
             ("both/memory.stat", "cache 0\nhierarchical_memory_limit 300\n"),
         ];

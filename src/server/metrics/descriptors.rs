@@ -1,7 +1,7 @@
 //! File descriptors: how many this process may have, and how many of them clients may take.
 //!
-//! Invariant: clients never take the descriptors that the node needs for its logs and its connections to other members.
-//! Not here: the handling when descriptors run out all the same (`storage`).
+//! Invariant: clients never take the descriptors that the node needs for its logs and its
+//! connections to other members. Not here: what happens if descriptors run out anyway (`storage`).
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -9,16 +9,20 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const CLIENTS_MAX: usize = 10_000;
 /// The most connections that may be in their handshake.
 const HANDSHAKES_MAX: usize = 512;
-/// The needs of a node besides its shards: sockets, threads, notes, members.
+/// The descriptors that a node needs besides its shards: sockets, threads, metadata files and
+/// members.
 const NODE_DESCRIPTORS: usize = 32;
-/// The needs of a shard: its poll, its lanes, files that are being made.
+/// The descriptors that a shard needs for its poll, its lanes and files that are being created.
 const SHARD_DESCRIPTORS: usize = 16;
-/// The files that a shard keeps open, if there are descriptors for them: the segments of a log of 64 GiB.
+/// The most log files that a shard keeps open, if there are enough descriptors: the segments of a
+/// 64 GiB log.
 const LOG_FILES_MAX: usize = 1024;
 
-/// Raises the limit of open files to the most that the system allows this process. Returns the limit.
+/// Raises the limit of open files to the most that the system allows this process. Returns the
+/// limit.
 ///
-/// The usual soft limit of 1024 is for programs that use `select`, and small for a server.
+/// The common soft limit of 1024 protects programs that use `select`, and is too small for a
+/// server.
 pub(crate) fn raise_limit() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum
@@ -42,14 +46,14 @@ fn reserved_descriptors(limit: usize, shards: u16) -> usize {
 /// The number of connections that a node accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) struct ConnectionLimits {
-    /// Of clients.
+    /// The most client connections.
     pub(in crate::server) clients: usize,
-    /// In their handshake.
+    /// The most connections in their handshake.
     pub(in crate::server) handshakes: usize,
 }
 
 impl ConnectionLimits {
-    /// The places in a node with this many shards, in a process that may open `limit` files.
+    /// The limits for a node with this many shards, in a process that may open `limit` files.
     pub(in crate::server) fn of(limit: usize, shards: u16) -> Self {
         let own = reserved_descriptors(limit, shards);
         let free = limit.saturating_sub(own).max(limit / 4);

@@ -1,21 +1,23 @@
-//! The figures of one shard, which its driver tells when it is asked. An answer also shows that the driver works.
+//! The gauges of one shard, which its driver reports on request. A report also shows that the
+//! driver is responsive.
 //!
-//! Not here: counts that are published each round (`inbox::Books`), because those must cost next to nothing.
+//! Not here: the counts that are published in every round (`inbox::ShardStats`), which must be very
+//! cheap.
 
 use crate::shard::Metrics;
 use crate::wire::gossip::DiskState;
 
-/// The figures of one shard.
+/// The gauges of one shard.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct ShardGauges {
     /// The shard's own counters.
     pub(in crate::server) shard: Metrics,
-    /// How many keys it has.
+    /// The number of keys.
     pub(in crate::server) keys: u64,
-    /// The memory that its keys take, in bytes.
+    /// The memory that the keys take, in bytes.
     pub(in crate::server) key_memory: u64,
-    /// The memory that they may take.
+    /// The memory that the keys may take, in bytes.
     pub(in crate::server) key_memory_max: u64,
-    /// Whether its disk takes writes.
+    /// Whether the disk accepts writes.
     pub(in crate::server) disk: DiskState,
 }

@@ -1,6 +1,6 @@
 //! How much memory the machine has for this process.
 //!
-//! Not here: what a node does with it (`node`).
+//! Not here: how a node divides the memory among its shards (`node`).
 
 use std::path::Path;
 
@@ -8,8 +8,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::cgroup;
 
-/// The memory of the machine, or less if the process's cgroup or resource limits allow less. `None` when the system does
-/// not say.
+/// The memory of the machine, or less if the process's cgroup or resource limits allow less. `None`
+/// when the system does not say.
 pub(in crate::server) fn of_machine() -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| in_bytes(&text, "MemTotal:"));
     // Beyond `ulimit -v` and `ulimit -d` an allocation fails, which ends the process.
@@ -23,7 +23,8 @@ pub(in crate::server) fn of_process() -> u64 {
     in_bytes(&text, "VmRSS:").unwrap_or_default()
 }
 
-/// The text of a file of the kernel. One name in it that is not UTF-8 must not hide the other lines.
+/// The text of a kernel file. It is decoded lossily, so that one name that is not UTF-8 does not
+/// hide the other lines.
 fn read(path: &Path) -> Option<String> {
     std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }

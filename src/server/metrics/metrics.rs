@@ -1,11 +1,11 @@
 //! Counters of a node's drivers: they show the cost of an operation in system calls and hand-offs.
 //!
-//! Invariant: every count only grows. Nearly all are raised by one thread, so that raising is cheap; any thread may
-//! read them.
+//! Invariant: every counter only grows. Nearly all are written by a single thread, which keeps them
+//! cheap. Any thread may read them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Counter(AtomicU64);
 
@@ -18,7 +18,8 @@ impl Counter {
         self.add(1);
     }
 
-    /// The same as [`Counter::add`] where only one thread raises the counter: then no other processor must be asked.
+    /// Like [`Counter::add`], for a counter that only one thread writes. It avoids an atomic
+    /// read-modify-write.
     pub(in crate::server) fn add_single_writer(&self, more: u64) {
         self.0.store(self.get() + more, Ordering::Relaxed);
     }
@@ -49,7 +50,7 @@ macro_rules! counters {
         }
 
         impl Metrics {
-            /// Each counter with its name and meaning.
+            /// Calls `visit` with the name, help text and value of each counter.
             #[cfg(feature = "http")]
             pub(in crate::server) fn each(&self, mut tell: impl FnMut(&'static str, &'static str, u64)) {
                 $(tell(stringify!($name), concat!($($doc),+).trim_ascii(), self.$name);)+
@@ -80,9 +81,10 @@ counters! {
     lane_frames,
     /// Frames for clients and members.
     frames_out,
-    /// Bytes of slot sync for members: fingerprints, clocks, pages of slots.
+    /// Bytes of anti-entropy for members: fingerprints, clocks, pages of slots.
     sync_bytes_out,
-    /// Frames for members that were lost here: no lane, a full one, one with no room for more bulk, or a cut link.
+    /// Frames for members that were lost here: no lane, a full one, one with no room for more bulk,
+    /// or a cut link.
     frames_lost,
     /// Batches appended to the logs.
     appends,

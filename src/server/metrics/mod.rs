@@ -1,6 +1,4 @@
-//! What a node measures of itself: counters, times, memory, file descriptors.
-//!
-//! `timings` → `metrics`.
+//! What a node measures about itself: counters, latencies, memory and file descriptors.
 
 pub(super) mod cgroup;
 pub(super) mod descriptors;

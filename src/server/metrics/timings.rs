@@ -1,18 +1,20 @@
-//! How many requests clients made, how they ended, and how long they took.
+//! The counts, outcomes and latency histograms of client requests.
 //!
-//! Invariant: a request costs three additions. Not here: the work that requests cause among the nodes (`metrics`).
+//! Invariant: recording a request costs three additions. Not here: the work that requests cause
+//! among the nodes (`metrics`).
 
 use std::time::Duration;
 
 use super::metrics::Counter;
 use crate::wire::{MetricLabel, RequestOutcome};
 
-/// The upper bounds of the classes of times, in seconds; one more class has all that took longer.
+/// The upper bounds of the histogram buckets, in seconds. One more bucket holds all slower
+/// requests.
 pub(in crate::server) const BUCKET_BOUNDS: [f64; 14] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 const BUCKET_COUNT: usize = BUCKET_BOUNDS.len() + 1;
 
-/// The requests of one front, or of one driver.
+/// The request statistics of one front, or of one driver.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Timings {
     outcomes: [[Counter; RequestOutcome::ALL.len()]; MetricLabel::ALL.len()],
@@ -20,25 +22,25 @@ pub(in crate::server) struct Timings {
     microseconds: [Counter; MetricLabel::ALL.len()],
 }
 
-/// The sums of the timings of one kind of requests.
+/// The summed statistics of one kind of request.
 #[cfg(feature = "http")]
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(in crate::server) struct Sums {
-    /// How many ended in each way.
+    /// The number of requests with each outcome.
     pub(in crate::server) outcomes: [u64; RequestOutcome::ALL.len()],
-    /// How many are in each class of times.
+    /// The number of requests in each histogram bucket.
     pub(in crate::server) buckets: [u64; BUCKET_COUNT],
-    /// The time that all took together, in seconds.
+    /// The total latency of all requests, in seconds.
     pub(in crate::server) seconds: f64,
 }
 
 impl Timings {
-    /// Counts a request that has ended.
+    /// Records a finished request.
     pub(in crate::server) fn record(&self, kind: MetricLabel, end: RequestOutcome, took: Duration) {
         self.counters(kind, end, took).into_iter().for_each(|(counter, more)| counter.add(more));
     }
 
-    /// The same where only one thread counts.
+    /// Like [`Timings::record`], for timings that only one thread writes.
     pub(in crate::server) fn record_single_writer(
         &self,
         kind: MetricLabel,

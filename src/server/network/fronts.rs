@@ -1,4 +1,5 @@
-//! The protocols that clients speak, told apart by a connection's first bytes, all on one port.
+//! Protocol detection: clients speak all protocols on one port, and a connection's first bytes tell
+//! them apart.
 //!
 //! | first bytes | front |
 //! |---|---|
@@ -9,35 +10,35 @@
 //! | other text | Redis |
 //! | a TLS record: 22, 3 and a number from 1 to 4 | TLS, and within it one of these |
 //!
-//! Invariant: the bytes stay unread. A request line of HTTP never reaches the Redis front, whatever follows,
-//! so no web page can write commands to it. Not here: what the fronts do.
+//! Invariant: the bytes stay unread. An HTTP request line never reaches the Redis front, whatever
+//! follows it, so no web page can send Redis commands. Not here: what the fronts do.
 
 use std::io;
 use std::time::Duration;
 
 use crate::rt::{self, TcpStream};
 
-/// How many bytes tell most callers apart.
+/// The number of bytes that identify most callers.
 const SNIFF_BYTES: usize = 4;
-/// The most bytes that are looked at: enough for `GET` with the longest key.
+/// The most bytes that are examined: enough for `GET` with the longest key.
 const MAX_SNIFF_BYTES: usize = 8 << 10;
-/// The pause before looking again when a connection's first bytes are not there yet.
+/// The pause before peeking again when too few bytes have arrived.
 const SNIFF_RETRY_DELAY: Duration = Duration::from_millis(2);
-/// How often it looks before it stops waiting for more bytes.
+/// How often to peek before giving up on more bytes.
 const MAX_SNIFF_ATTEMPTS: usize = 2_000;
 /// The first four bytes of every method that HTTP knows.
 const METHODS: [&[u8; SNIFF_BYTES]; 10] =
     [b"GET ", b"PUT ", b"POST", b"HEAD", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"QUER"];
 
-/// The protocols that a node speaks with clients. Its port is the same for all of them.
+/// The protocols that a node speaks with clients, all on the same port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fronts {
-    /// The protocol of [`Client`](crate::client::Client) and the `ringdove` command. Members use it among themselves even when it is
-    /// closed to clients.
+    /// The protocol of [`Client`](crate::client::Client) and the `ringdove` command. Members use it
+    /// among themselves even when it is closed to clients.
     pub native: bool,
     /// HTTP/1.1.
     pub http: bool,
-    /// The protocol of Redis, versions 2 and 3.
+    /// The Redis protocol, RESP2 and RESP3.
     pub redis: bool,
 }
 
@@ -50,17 +51,17 @@ impl Default for Fronts {
 /// The protocol that a caller speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum Front {
-    /// Ringdove's own, which members speak, too.
+    /// Ringdove's own protocol, which members speak, too.
     Native,
     /// HTTP/1.1.
     Http,
-    /// That of Redis.
+    /// The Redis protocol.
     Redis,
-    /// TLS, with one of these below.
+    /// TLS, which carries one of the other protocols.
     Tls,
 }
 
-/// Waits for a connection's first bytes and tells what the caller speaks. Leaves the bytes unread.
+/// Waits for a connection's first bytes and detects its protocol. Leaves the bytes unread.
 pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front> {
     let (mut first, mut len) = (vec![0; MAX_SNIFF_BYTES], 0);
     for _ in 0..MAX_SNIFF_ATTEMPTS {
@@ -70,30 +71,32 @@ pub(in crate::server) async fn recognise(stream: &TcpStream) -> io::Result<Front
         }
         match front_of(&first[..len]) {
             Some(front) => return Ok(front),
-            // `peek` returns at once with what there is.
+            // `peek` returns at once while any bytes are there, so it cannot wait for more.
             None => rt::sleep(SNIFF_RETRY_DELAY).await,
         }
     }
     likely_front(&first[..len]).ok_or_else(|| io::ErrorKind::TimedOut.into())
 }
 
-/// The protocol of a caller whose first bytes are these. `None` if it takes more to tell.
+/// The protocol of a caller whose first bytes are `first`. `None` if more bytes are needed.
 pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
     let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     match first {
         [22, 3, 1..=4, _, ..] => return Some(Front::Tls),
         [letter, _, 1..=u8::MAX, _, ..] if letter.is_ascii_alphabetic() => {}
         _ if first.iter().take(SNIFF_BYTES).all(is_text) => {}
-        // Whatever it is, a native greeting explains best why it is refused.
+        // This is neither text nor TLS. If it is not native either, the native handshake gives the
+        // best error message.
         _ => return (first.len() >= SNIFF_BYTES).then_some(Front::Native),
     }
-    // Both protocols skip empty lines.
+    // HTTP and Redis both skip empty lines.
     let text = first.trim_ascii_start();
     let line = text.iter().position(|byte| *byte == b'\n').map(|end| &text[..end]);
     let names_http = |line: &[u8]| {
         let mut after_target = line.split(u8::is_ascii_whitespace).skip(2);
         after_target.any(|word| word.to_ascii_uppercase().starts_with(b"HTTP"))
     };
+    // `GET` is both an HTTP method and a Redis command, so only the rest of the line can decide.
     let front = match (text.first_chunk(), line) {
         (Some(b"GET "), Some(line)) if names_http(line) => Some(Front::Http),
         (Some(b"GET "), None) | (None, None) => None,
@@ -108,7 +111,8 @@ pub(in crate::server) fn front_of(first: &[u8]) -> Option<Front> {
     }
 }
 
-/// Whether a line is exactly a method, a path and a version of HTTP. A client with an unknown method gets HTTP's refusal.
+/// Whether a line is exactly a method, a path and an HTTP version. That way a client with an
+/// unknown method gets an HTTP error.
 fn is_request_line(line: &[u8]) -> bool {
     let words = Vec::from_iter(line.trim_ascii_end().split(|byte| *byte == b' '));
     matches!(words[..], [_, [b'/', ..], b"HTTP/1.0" | b"HTTP/1.1"])

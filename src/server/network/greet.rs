@@ -1,6 +1,8 @@
-//! Greetings over a socket: the only frames that are read and written outside a driver.
+//! Reads and writes the greetings of the native handshake. They come before a driver has the
+//! socket.
 //!
-//! Invariant: not one byte beyond a greeting is read, so that the driver finds the first message intact.
+//! Invariant: not one byte beyond a greeting is read, so that the driver finds the first message
+//! intact.
 
 use std::io;
 
@@ -10,10 +12,11 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use crate::security::Stream;
 use crate::wire::{self, Greeting, HEADER_BYTES};
 
-/// No greeting is longer.
+/// The maximum size of a greeting.
 const GREETING_BYTES_MAX: usize = 4096;
 
-/// Reads a greeting. An invalid one is an error of the kind `InvalidData`, with a text for the other end.
+/// Reads a greeting. An invalid one is an error of the kind `InvalidData`, with a text for the
+/// other end.
 pub(in crate::server) async fn read(stream: &mut Stream) -> io::Result<Greeting> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let mut bytes = BytesMut::zeroed(HEADER_BYTES);

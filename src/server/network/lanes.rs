@@ -1,12 +1,13 @@
-//! A driver's lanes: the connections to the shards of other members that hold the same slots.
+//! A driver's lanes: its connections to the shards of other members that hold the same slots.
 //!
-//! Between two nodes of S and P shards there are max(S, P) lanes, numbered; slot s travels in lane
-//! `s mod max(S, P)`, which ends at shard `lane mod S` here and `lane mod P` there. So a pair of
-//! shards has at most one lane, whatever the two counts, and everything about a slot stays in order.
-//! The member with the lower node id dials; both send over the one connection.
+//! Between two nodes with S and P shards there are max(S, P) numbered lanes. Slot s travels in lane
+//! `s mod max(S, P)`, which ends at shard `lane mod S` here and at shard `lane mod P` there. So a
+//! pair of shards has at most one lane, whatever the two counts, and all frames about a slot stay
+//! in order. The member with the lower node ID dials, and both send over that one connection.
 //!
-//! Invariant: the shard is told that a member is up only while all lanes between the two are open. Not here: frames in
-//! lanes (`members.rs`), dialling (`dial.rs`) and handshakes (`accept.rs`).
+//! Invariant: the shard is told that a member is up only while all of the shard's lanes to it are
+//! open. Not here: the frames in lanes (`drivers/members.rs`), dialling (`cluster/dial.rs`) and
+//! handshakes (`listener`).
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,8 @@ pub(in crate::server) struct Lanes {
 struct PeerLanes {
     /// How many lanes there are between the two nodes.
     count: u16,
-    /// The connections, by `lane / shards` of this node.
+    /// The index of each lane's connection, by the lane's number divided by this node's number of
+    /// shards.
     open: Vec<Option<usize>>,
 }
 
@@ -55,17 +57,17 @@ impl Lanes {
         Lanes { shard, shards, view: None, peers: BTreeMap::new() }
     }
 
-    /// The view last published.
+    /// The view that was published last.
     pub(in crate::server) fn view(&self) -> Option<&View> {
         self.view.as_ref()
     }
 
-    /// How many lanes there are to a member, once one was open.
+    /// The number of lanes between this node and a member. `None` until one has been open.
     pub(in crate::server) fn count(&self, member: MemberNumber) -> Option<u16> {
         self.peers.get(&member).map(|peer| peer.count)
     }
 
-    /// The connection for this member and slot.
+    /// The connection that carries the frames about `slot` to `member`.
     pub(in crate::server) fn connection_for(
         &self,
         member: MemberNumber,
@@ -75,12 +77,13 @@ impl Lanes {
         peer.open[self.index_of(slot.shard(peer.count))]
     }
 
-    /// The connection of this member's lane.
+    /// The connection of one lane to `member`, if it is open.
     pub(in crate::server) fn open(&self, member: MemberNumber, lane: u16) -> Option<usize> {
         self.peers.get(&member)?.open[self.index_of(lane)]
     }
 
-    /// The place of a lane among this shard's lanes to one member. The number of shards is a power of two.
+    /// The index of a lane among this shard's lanes to one member. The number of shards is a power
+    /// of two.
     fn index_of(&self, lane: u16) -> usize {
         assert_eq!(lane & (self.shards - 1), self.shard, "the lane is one of this shard's");
         usize::from(lane >> self.shards.trailing_zeros())
@@ -92,7 +95,7 @@ impl Lanes {
         peer.is_some_and(|peer| peer.open.iter().all(Option::is_some))
     }
 
-    /// Notes a lane, one of `count` between the two nodes.
+    /// Records that the connection `at` carries a lane, one of `count` between the two nodes.
     pub(in crate::server) fn opened(
         &mut self,
         member: MemberNumber,
@@ -107,7 +110,8 @@ impl Lanes {
         assert_eq!(replaced, None, "closed before");
     }
 
-    /// Notes that a connection is gone. `false` when another one had already replaced it.
+    /// Records that a connection has closed. Returns `false` if another one had already replaced
+    /// it.
     pub(in crate::server) fn remove_closed(
         &mut self,
         at: usize,
@@ -125,14 +129,15 @@ impl Lanes {
         peer.map(|peer| peer.open.iter().flatten().copied().collect()).unwrap_or_default()
     }
 
-    /// Members in the new view that were up in the old one and are not any more.
+    /// The members that were up in the current view and are not up in `new`.
     pub(in crate::server) fn newly_down(&self, new: &View) -> Vec<MemberNumber> {
         let Some(old) = &self.view else { return Vec::new() };
         let peers = old.peers.keys().filter(|member| old.is_up(**member) && !new.is_up(**member));
         peers.copied().collect()
     }
 
-    /// The view for the shard: a member without all its lanes is down.
+    /// The view to give to the shard. In it, a member counts as down unless all lanes to it are
+    /// open.
     pub(in crate::server) fn view_for_shard(&self) -> Option<View> {
         let mut view = self.view.clone()?;
         for (member, peer) in &mut view.peers {
@@ -143,7 +148,7 @@ impl Lanes {
         Some(view)
     }
 
-    /// Whether the links let frames to or from a member through.
+    /// Whether the simulated [`Links`] let frames to or from a member through.
     pub(in crate::server) fn is_link_open(
         &self,
         links: &Links,
@@ -163,7 +168,7 @@ impl Lanes {
     }
 }
 
-/// The direction of a frame, seen from here.
+/// The direction of a frame, relative to the other member.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) enum Direction {
     To,

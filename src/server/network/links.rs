@@ -1,18 +1,19 @@
-//! A switch between the nodes of one process: it decides which of them can hear each other.
+//! Simulated network partitions between the nodes of one process.
 //!
-//! A demonstration or a test gives clones of one [`Links`] to several nodes and cuts links between them. Sockets stay
-//! real; datagrams and frames that would cross a cut are lost without an error. So a cut looks like a network that
-//! drops everything.
+//! A demo or a test gives clones of one [`Links`] to several nodes and cuts links between them. The
+//! sockets stay real, but datagrams and frames that would cross a cut are dropped without an error,
+//! as in a real network partition.
 //!
-//! Invariant: with nothing cut (always, outside demonstrations and tests) a check costs one load of a flag. Not here:
-//! clients, which are never cut off from any node.
+//! Invariant: while nothing is cut, which is always so outside demos and tests, a check costs one
+//! atomic load. Not here: clients, which are never cut off from any node.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The links between the nodes of this process, by their advertised addresses. All are open at first.
+/// The links between the nodes of this process, by their advertised addresses. All are open at
+/// first.
 #[derive(Debug, Clone, Default)]
 pub struct Links(Arc<Switch>);
 
@@ -24,7 +25,7 @@ struct Switch {
 }
 
 impl Links {
-    /// All links open.
+    /// Creates a set of links that are all open.
     pub fn new() -> Self {
         Links::default()
     }

@@ -1,6 +1,5 @@
-//! What is known of connections before anything serves them: protocols, greetings, lanes, and who can hear whom.
-//!
-//! `lanes` → `links`.
+//! Building blocks for connections: the listening port, protocol detection, greetings, the table of
+//! lanes, and simulated network partitions.
 
 pub(super) mod fronts;
 pub(super) mod greet;

@@ -1,10 +1,11 @@
-//! The connections that tasks serve, so that they end with the node. Those of drivers end with their threads.
+//! Tracks the connections that async tasks serve, so that they close when the node stops. The
+//! connections of drivers close with the drivers' threads.
 //!
 //! ```text
-//! join ── serve ──▶ finish: idle ones close, others after their request ──▶ end: all close ──▶ gone
+//! join ─▶ serve ─▶ finish: idle ones close, others after their request ─▶ end: all close
 //! ```
 //!
-//! Invariant: none joins once the node finishes, and each holds its guard until it has ended.
+//! Invariant: no connection joins after `finish`, and each holds its guard until it has closed.
 
 use std::convert::Infallible;
 use std::sync::{Mutex, PoisonError};
@@ -14,17 +15,17 @@ use async_channel::{Receiver, Sender, bounded};
 
 use crate::rt;
 
-/// The open connections of a node.
+/// The open connections of a node that async tasks serve.
 #[derive(Debug)]
 pub(in crate::server) struct TaskConnections {
-    /// Each connection has a clone; gone once the node finishes.
+    /// The guard of which each connection holds a clone. `None` once the node is stopping.
     guard: Mutex<Option<Sender<Infallible>>>,
     gone: Receiver<Infallible>,
     finishing: Signal,
     aborted: Signal,
 }
 
-/// Something that happens once, and that many tasks wait for.
+/// A one-time event that many tasks can wait for.
 #[derive(Debug)]
 struct Signal(Receiver<Infallible>, Sender<Infallible>);
 
@@ -44,14 +45,14 @@ impl Signal {
 }
 
 impl TaskConnections {
-    /// No connections yet.
+    /// Starts without connections.
     pub(in crate::server) fn new() -> Self {
         let (guard, gone) = bounded(1);
         let guard = Mutex::new(Some(guard));
         TaskConnections { guard, gone, finishing: Signal::new(), aborted: Signal::new() }
     }
 
-    /// A guard for a connection, unless the node finishes.
+    /// A guard for a new connection. `None` if the node is stopping.
     pub(in crate::server) fn join(&self) -> Option<Sender<Infallible>> {
         self.guard.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -62,12 +63,13 @@ impl TaskConnections {
         self.finishing.fire();
     }
 
-    /// Whether a connection is left.
+    /// Whether any connection is still open.
     pub(in crate::server) fn is_busy(&self) -> bool {
         !self.gone.is_closed()
     }
 
-    /// Ends all connections, and waits until they have ended. They have this long to send their last answers.
+    /// Closes all connections, and waits until they have closed. They have `grace` to send their
+    /// last responses.
     pub(in crate::server) async fn end(&self, patience: Duration) {
         self.finish();
         let _ = rt::timeout(patience, self.gone.recv()).await;
@@ -75,12 +77,12 @@ impl TaskConnections {
         let _ = self.gone.recv().await;
     }
 
-    /// Returns once the node finishes.
+    /// Waits until the node begins to stop.
     pub(in crate::server) async fn finishing(&self) {
         self.finishing.wait().await;
     }
 
-    /// Returns once the connections must end.
+    /// Waits until the connections must close, finished or not.
     #[cfg(any(feature = "http", test))]
     pub(in crate::server) async fn aborted(&self) {
         self.aborted.wait().await;

@@ -1,7 +1,8 @@
 //! Starting and stopping a node.
 //!
-//! Invariant: nothing is served before the directory is locked by this process, its actor ID is on the disk, and every
-//! shard's log is read. However a node ends, its next start resumes its place in the cluster.
+//! Invariant: nothing is served before this process has locked the directory, made its actor ID
+//! durable and replayed every shard's log. However a node stops, its next start resumes its place
+//! in the cluster.
 
 mod peers;
 mod salvage;
@@ -50,13 +51,13 @@ use salvage::report_kept;
 use startup::{Startup, log_ends};
 use threads::{ThreadGuard, spawn_drivers};
 
-/// The time that clients' requests have to finish once the node is told to stop.
+/// How long requests in flight have to finish once the node is told to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time that HTTP clients have to get the last answers, once nothing works on them any more.
+/// How long HTTP clients have to receive the last responses after the drivers have stopped.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(250);
-/// The pause between two looks whether requests from inside the node are done.
+/// How often a stopping node checks whether its in-process requests are done.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The time that a starting member has to reach the others before it lets clients in.
+/// How long a starting member holds clients back while it tries to reach the other members.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A running node. Stops when it is dropped.
@@ -76,13 +77,13 @@ pub struct Node {
     failed: async_channel::Receiver<String>,
 }
 
-/// The parts of a running node that must be ended.
+/// The parts of a running node that must be stopped.
 struct Running {
     drivers: Vec<JoinHandle<()>>,
     control: JoinHandle<()>,
     accepting: rt::Task<()>,
     directory: Arc<DataDirectory>,
-    /// The synced end of each shard's log.
+    /// The last durable batch of each shard's log.
     positions: Vec<Arc<AtomicU64>>,
 }
 
@@ -96,8 +97,9 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    /// Starts a node. Blocks while it reads its logs; when this returns, the node listens. It takes requests once it
-    /// has a ring: at once for a cluster of one node, otherwise when it has heard from all founders.
+    /// Starts a node. Blocks while it replays its logs, and returns once it listens. The node
+    /// serves requests once it has a ring: at once in a one-node cluster, and otherwise when it has
+    /// heard from all founders.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
         Node::start_with(config, NodeOptions::default())
     }
@@ -108,6 +110,8 @@ impl Node {
         let secrets = Arc::new(NodeSecrets::open(&config, &notices)?);
         let (mut directory, mut state) = DataDirectory::open(&config.data, config.shards)?;
         let restore_file = directory.restore_file(config.pages.as_deref())?;
+        // The sockets are bound before the logs are opened, because the startup may have to query
+        // other members.
         let (tcp, udp, addr) = rt::block_on(listen(config.listen))
             .map_err(|why| StartError::Listen { addr: config.listen, why })?;
         let advertise = config.advertise.unwrap_or(addr);
@@ -121,7 +125,8 @@ impl Node {
             shards: directory.shards,
         };
         let is_restored = config.restored || directory.is_restored();
-        // A restored node that was alone replaces its ring at once, and that change must be noticed.
+        // A restored node that was alone replaces its ring during the startup. Loading the old
+        // ring's revocations first lets that change be noticed.
         if let Some(ring) = state.ring.as_ref().filter(|_| is_restored) {
             secrets.follow_ring(ring);
         }
@@ -143,7 +148,8 @@ impl Node {
         let (prepared, restore_file) = opening.run(restore_file)?;
         let id = state.id;
         let was_member = state.ring.is_some();
-        // A node that gave up its ID has no ring yet, but already answers clients.
+        // A node that gave up its ID has no ring yet, but already answers clients, so the
+        // revocations of its former ring apply.
         let former = state.former.as_ref().filter(|_| !was_member);
         if let Some(ring) = state.ring.as_ref().or(former.and_then(|it| it.ring.as_ref())) {
             secrets.follow_ring(ring);
@@ -221,55 +227,57 @@ impl Node {
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
         let name = advertised::follow(Arc::clone(&context), options.advertised_name.clone(), addr);
         let secrets = async move { watched.secrets.watch().await };
+        // The background tasks share one handle, so that a stop cancels all of them at once.
         let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets));
         let running = Some(Running { drivers, control, accepting, directory, positions });
         Ok(Node { context, counters, running, failed })
     }
 
-    /// The address at which others reach it.
+    /// The address at which other nodes reach this one.
     pub fn addr(&self) -> SocketAddr {
         self.context.addr()
     }
 
-    /// Its name for people.
+    /// The node's display name.
     pub fn name(&self) -> &str {
         &self.context.name
     }
 
-    /// The name of its data directory.
+    /// The node ID, which is stored in the data directory.
     pub fn id(&self) -> NodeId {
         self.context.id()
     }
 
-    /// Whether it has a ring, and so takes requests.
+    /// Whether the node has a ring, and so serves requests.
     pub fn is_serving(&self) -> bool {
         self.context.ring().is_some()
     }
 
-    /// The counters of its drivers since it started.
+    /// The counters of the node's drivers since it started.
     pub fn metrics(&self) -> Metrics {
         let mut sum = Metrics::default();
         self.counters.iter().for_each(|counters| counters.add_to(&mut sum));
         sum
     }
 
-    /// The counts of the hints that it has kept for others since it started.
+    /// The counts of the hints that the node has kept for other members since it started.
     pub fn hints(&self) -> HintStats {
         self.context.drivers.iter().map(|driver| driver.stats().hints).sum()
     }
 
-    /// Stops in order: it refuses new requests, finishes those under way (for two seconds at most), and makes all
-    /// written data durable. Blocks until it is done.
+    /// Stops the node gracefully: it refuses new requests, finishes those in flight (for two
+    /// seconds at most), and makes all written data durable. Blocks until it is done.
     pub fn stop(mut self) {
         self.end(true);
     }
 
-    /// Ends as if the process were killed: nothing more is answered, written or made durable.
+    /// Stops as if the process were killed: nothing more is answered, written or made durable.
     pub fn kill(mut self) {
         self.end(false);
     }
 
-    /// A function that gives the credentials with which this process can ask its node at any time.
+    /// A function that returns the current credentials with which this process can query its own
+    /// node.
     #[cfg(feature = "cli")]
     pub(crate) fn own_credentials(
         &self,
@@ -278,16 +286,16 @@ impl Node {
         move || secrets.current().map(|protection| protection.secrets().clone().into())
     }
 
-    /// Has the files of the secrets and the certificate read now, and returns at once. Without
-    /// this, a change takes effect within a few seconds.
+    /// Triggers a reload of the secret and certificate files, and returns at once. Without this
+    /// call, a change takes effect within a few seconds.
     pub fn reload(&self) {
         self.context.secrets.reload();
     }
 
-    /// Waits until the process receives SIGINT or SIGTERM, then stops the node. Blocks. SIGHUP calls
-    /// [`Node::reload`].
+    /// Waits until the process receives SIGINT or SIGTERM, then stops the node. Blocks. SIGHUP
+    /// calls [`Node::reload`].
     ///
-    /// An error says which part of the node failed; acknowledged writes are on the disk.
+    /// An error says which part of the node failed. Acknowledged writes are on the disk even then.
     pub fn run_until_signal(mut self) -> io::Result<()> {
         let failed = self.failed.clone();
         let ended = rt::block_on(async {
@@ -331,6 +339,8 @@ impl Node {
         };
         self.context.closed.store(true, Ordering::Release);
         rt::block_on(accepting.cancel());
+        // Requests drain while the drivers and the control thread still run, because they need
+        // both.
         if orderly {
             self.context.connections.finish();
             self.wait_for_clients();
@@ -346,20 +356,24 @@ impl Node {
                 log::error!("a thread of node {} panicked", self.context.name);
             }
         }
+        // The drivers have made their last fsync, so the positions are final.
         if orderly {
             directory
                 .record_stop(positions.iter().map(|end| end.load(Ordering::Acquire)).collect());
         }
+        // No driver is left to answer, so tasks that still wait for a reply must be woken.
         self.context.local_client.close();
         rt::block_on(self.context.connections.end(LAST_REPLIES_TIMEOUT));
     }
 
-    /// Whether requests from inside the node are under way, or their answers are being sent.
+    /// Whether in-process requests are in flight, or their responses are being sent.
     fn is_busy(&self) -> bool {
         self.context.connections.is_busy() || self.context.local_client.is_busy()
     }
 
     fn wait_for_clients(&self) {
+        // Nothing is sent on this channel. It disconnects when every driver has drained and dropped
+        // its sender.
         let (quiet, all_quiet) = crossbeam_channel::bounded(0);
         for driver in self.context.drivers.iter() {
             driver.complete(Completion::Stop(quiet.clone()));

@@ -1,6 +1,6 @@
-//! Questions to the other members while a node starts, before its control machine runs.
+//! Queries to the other members while a node starts, before its control machine runs.
 //!
-//! Not here: what is asked, and what the answers mean (`control`).
+//! Not here: the content of the queries, and what the answers mean (`control`).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,11 +15,12 @@ use crate::server::auth::secrets::NodeSecrets;
 use crate::server::cluster::datagrams::Datagrams;
 use crate::server::network::links::Links;
 
-/// How often the names of the seeds are looked up, and how long all look-ups may take together.
+/// How often the names of the seeds are resolved.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the lookups of all seeds may take together.
 const LOOKUP_TIME: Duration = Duration::from_secs(2);
 
-/// The way from a starting node to the other members.
+/// What a starting node needs to reach the other members.
 pub(super) struct Peers<'a> {
     pub(super) datagrams: &'a mut Datagrams,
     pub(super) secrets: &'a NodeSecrets,
@@ -30,8 +31,8 @@ pub(super) struct Peers<'a> {
 }
 
 impl Peers<'_> {
-    /// Calls the roll until `verdict` has one; it is also given the time since the first question. Returns `None` at once
-    /// if the node belongs to no cluster. Blocks.
+    /// Repeats a roll call until `verdict` returns a result. `verdict` is also given the time since
+    /// the first query. Returns `None` at once if the node belongs to no cluster. Blocks.
     pub(super) fn ask<T>(
         &mut self,
         state: &ControlState,
@@ -61,7 +62,7 @@ impl Peers<'_> {
                         }
                     }
                 }
-                // An error says that nothing listens where an earlier question went.
+                // A receive error only means that nothing listens where an earlier query went.
                 if let Ok(Ok(packet)) =
                     rt::timeout(next_round - now, self.datagrams.receive()).await
                     && self.links.open(packet.from, me)
@@ -74,7 +75,7 @@ impl Peers<'_> {
         })
     }
 
-    /// The addresses of the seeds, as far as they can be found soon. Members may have moved there.
+    /// The addresses of the seeds that resolve in time. Members may have moved to these addresses.
     async fn seeds(&self) -> BTreeSet<SocketAddr> {
         let mut addrs = BTreeSet::new();
         let look_up = async {

@@ -1,10 +1,12 @@
-//! Replacing a damaged log by its readable part while a node starts, and reporting the damaged logs that are kept.
+//! Replacing a damaged log by its readable part while a node starts, and reporting the damaged logs
+//! that are kept.
 //!
-//! A node salvages by itself once another replica of each of its partitions has answered as a member. A replica with a
-//! damaged log of its own answers nothing, so if all are damaged, all wait for a person.
+//! A node salvages automatically once another replica of each of its partitions has answered as a
+//! member. A replica whose own log is damaged does not answer, so if all are damaged, all wait for
+//! an operator.
 //!
-//! Invariant: a damaged log is replaced only by a complete and durable new one, and stays beside it. Not here: what is
-//! saved (`storage`), and catching up afterwards (`opening`, `shard`).
+//! Invariant: a damaged log is replaced only by a complete and durable new one, and is kept beside
+//! it. Not here: what can be salvaged (`storage`), and catching up afterwards (`startup`, `shard`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,23 +24,25 @@ use crate::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, s
 pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// After this time a start logs which replicas it waits for.
 const LOG_WAIT_AFTER: Duration = Duration::from_secs(1);
-/// The most damaged logs of a shard that an automatic salvage leaves, so that a failing disk does not fill up with them.
+/// The most damaged logs per shard that an automatic salvage keeps, so that a failing disk does not
+/// fill up with them.
 const MAX_KEPT_LOGS: usize = 3;
-/// How often a running node looks whether the kept logs are still there.
+/// How often a running node checks whether the kept logs still exist.
 const KEPT_LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The code of the notice about a kept log.
 const SALVAGED: &str = "log-salvaged";
 
-/// Who decided on a salvage.
+/// Whether an operator or the node itself decided on a salvage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SalvageDecision {
-    /// An operator, perhaps for the last copy. Nothing is removed.
+    /// An operator decided, perhaps for the last copy of the data. No damaged log is removed.
     ByOperator,
-    /// The node, after other replicas have answered. Older damaged logs may be removed.
+    /// The node decided, after other replicas had answered. Older damaged logs may be removed.
     ByNode,
 }
 
-/// Waits until other replicas of all this node's data have answered. The error says why a person must decide.
+/// Waits until other replicas of all of this node's data have answered. The error says why an
+/// operator must decide.
 pub(super) fn await_replicas(
     peers: &mut Peers<'_>,
     state: &ControlState,
@@ -70,7 +74,8 @@ pub(super) fn await_replicas(
     }
 }
 
-/// Replaces a damaged log by the data that can be salvaged from it, and keeps the damaged log beside it.
+/// Replaces a damaged log by the data that can be salvaged from it, and keeps the damaged log
+/// beside it.
 pub(super) fn salvage_shard(
     directory: &mut DataDirectory,
     shard: u16,
@@ -89,6 +94,7 @@ pub(super) fn salvage_shard(
         if decided == SalvageDecision::ByOperator || !is_out_of_space(&why) {
             return Err(why);
         }
+        // Other replicas have the data, so older damaged logs can give way, one per attempt.
         match RealDisk::kept(&dir).map_err(failed)?.first() {
             Some((_, oldest)) => remove_kept(oldest, "the disk is full").map_err(failed)?,
             None => {
@@ -101,6 +107,8 @@ pub(super) fn salvage_shard(
             }
         }
     };
+    // The mark comes first. After a crash between the two steps the next start would otherwise find
+    // an intact log, and not know that data is missing.
     directory.mark_salvaged(shard)?;
     let kept = RealDisk::replace(&dir).map_err(failed)?;
     log::warn!(
@@ -116,7 +124,7 @@ pub(super) fn salvage_shard(
     Ok(())
 }
 
-/// Copies what is readable of the log in `dir` to its spare.
+/// Copies the readable part of the log in `dir` into its spare directory.
 fn copy_readable(dir: &Path, shard: u16, options: Options) -> Result<SalvageReport, StartError> {
     let (mut damaged, spare) = (RealDisk::open(dir)?, RealDisk::open_spare(dir)?);
     salvage(&mut damaged, spare, options).map_err(|why| StartError::Store { shard, why })
@@ -133,8 +141,8 @@ fn remove_kept(log: &Path, why: &str) -> std::io::Result<()> {
     std::fs::remove_dir_all(log)
 }
 
-/// Reports each damaged log that is kept in a data directory. The returned future withdraws the notices of those that an
-/// operator removes, and never ends.
+/// Sets a notice for each damaged log that is kept in a data directory. The returned future never
+/// ends, and clears the notice of each log that an operator removes.
 pub(super) fn report_kept(
     directory: &DataDirectory,
     notices: Notices,

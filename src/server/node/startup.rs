@@ -1,4 +1,5 @@
-//! Opening a node's shards, and giving up its old ID when synced data are missing or the directory is a copy.
+//! Opens a node's shards, and gives up its node ID if durable data is missing or the directory is a
+//! copy.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,8 +43,8 @@ pub(super) struct Startup<'a> {
 }
 
 impl Startup<'_> {
-    /// Opens the shards, and brings the control state in line with what they hold. Returns them with the
-    /// restore-detection file that the node goes on with.
+    /// Opens the shards, and brings the control state in line with what they hold. Returns them
+    /// with the restore-detection file that the node uses from now on.
     pub(super) fn run(
         mut self,
         mut restore_file: Option<RestoreFile>,
@@ -55,12 +56,15 @@ impl Startup<'_> {
         }
         let advertise = self.peers.config.advertise;
         let predecessor = self.handle_lost_data(restore_file.as_ref(), &mut prepared)?;
+        // A copy at another address may run on the same machine as its original, so the two must
+        // not share a restore-detection file.
         if predecessor.is_some_and(|predecessor| predecessor.addr != advertise)
             && self.state.ring.is_none()
         {
             restore_file =
                 self.directory.detach_from_original(restore_file, self.config.pages.as_deref())?;
         }
+        // The operator has said not to wait for the original to be gone.
         if self.options.rejoin {
             self.state.set_predecessor(None);
         }
@@ -84,6 +88,8 @@ impl Startup<'_> {
             };
             let damaged = |why| StoreError::Damaged { file: file.clone(), offset, why };
             log::warn!("shard {shard}: {}", damaged(why.clone()));
+            // Salvaging loses writes. Without an operator's decision, that is allowed only if other
+            // replicas can supply them.
             if decided.is_none() {
                 let patience = self.options.replica_wait.unwrap_or(REPLICA_WAIT);
                 await_replicas(&mut self.peers, self.state, patience).map_err(|reason| {
@@ -101,8 +107,9 @@ impl Startup<'_> {
         Ok(prepared)
     }
 
-    /// Finds out whether synced data are missing, because the directory is a copy or a log was damaged, and makes the node
-    /// continue safely with the data it has. Returns the predecessor if this start has found the directory to be a copy.
+    /// Detects whether durable data is missing, because the directory is a copy or a log was
+    /// damaged, and lets the node continue safely with the data that it has. Returns the
+    /// predecessor if the directory is a copy of a member.
     fn handle_lost_data(
         &mut self,
         restore_file: Option<&RestoreFile>,
@@ -112,21 +119,27 @@ impl Startup<'_> {
         let restored = self.config.restored || self.directory.is_restored();
         let went_back =
             restored || self.directory.is_missing_synced_data(restore_file, &log_ends(prepared))?;
-        // A salvaged log is shorter than the restore-detection file says, but it is still the original.
+        // A salvaged log is shorter than the restore-detection file says, but the directory is
+        // still the original.
         let is_copy = restored || went_back && !salvaged;
+        // Ask the cluster only where the answer matters: nothing has marked the directory as a
+        // copy, or the operator wants to keep its ID.
         let original_runs = (!is_copy || self.config.keep_id) && self.original_runs();
         let lacks = went_back || original_runs;
         let (directory, state) = (&*self.directory, &mut *self.state);
-        // A node that began to catch up under its present ID has already given up the ID before it.
+        // A node that began to catch up under its current ID has already given up the ID before it.
         let anew =
             |one: &PreparedDriver| one.store.recovering() && !directory.was_used_by(state.id);
         if !lacks && !salvaged && !state.forgot && !prepared.iter().any(anew) {
             return Ok(None);
         }
-        // This comes first, because a new ID alone would not tell the shards that they must catch up.
+        // This comes first, because a new node ID alone would not tell the shards that they must
+        // catch up.
         begin_recovering(prepared)?;
         // A copy from before the node joined knows no ring, but the node may have joined since.
         let member = state.ring.is_some() || lacks && state.bound.is_some();
+        // A node that never was a member has no votes to lose. `keep_id` is ignored while the
+        // original runs, because two processes must never share a node ID.
         if !member || self.config.keep_id && !original_runs {
             if std::mem::take(&mut state.forgot) {
                 save(directory, state)?;
@@ -134,7 +147,8 @@ impl Startup<'_> {
             return Ok(None);
         }
         let mut last = directory.last_state(restore_file)?;
-        // A damaged log leaves the control state intact. Votes that only other members miss are in no file here.
+        // A damaged log leaves the control state intact. But if other members remember more than
+        // this node (`forgot`), no local file has the newest state.
         last.is_newest = (last.is_newest || !lacks) && !state.forgot;
         let advertise = self.peers.config.advertise;
         last.alone = self.config.seeds.iter().all(|seed| *seed == advertise.to_string());
@@ -150,7 +164,8 @@ impl Startup<'_> {
         Ok(predecessor)
     }
 
-    /// Whether another process runs under this member's ID, so that this directory is a copy that nothing has marked.
+    /// Whether another process runs under this member's ID, which shows that this directory is an
+    /// unmarked copy.
     fn original_runs(&mut self) -> bool {
         let Peers { config, listens, .. } = self.peers;
         let is_reachable = self.state.has_others() || !config.seeds.is_empty();
@@ -166,7 +181,7 @@ impl Startup<'_> {
     }
 }
 
-/// Opens the shards, all at once: each reads its whole log.
+/// Opens all shards in parallel, because each one reads its whole log.
 fn open_all(
     directory: &DataDirectory,
     options: Options,
@@ -193,8 +208,10 @@ fn open_shard(
     let started = Instant::now();
     let dir = directory.shard(shard);
     let files = log_files(raise_limit(), directory.shards);
+    // A crash may have interrupted a salvage between its renames.
     RealDisk::finish_replacing(&dir)?;
-    // A copy that was made while its node ran may have a torn tail, and a node note from a later time.
+    // A copy that was made while its node ran may have a torn tail, and a `node.note` from a later
+    // time.
     let synced = if config.restored { Default::default() } else { directory.synced(shard) };
     let opened = Store::open_synced_to(open_disk(&dir, config.sync, files)?, options, synced);
     let (store, opened) = opened.map_err(|why| StartError::Store { shard, why })?;
@@ -217,19 +234,20 @@ fn open_shard(
     Ok(PreparedDriver { poll, inbox, mailbox, counters, store, position })
 }
 
-/// Opens a shard's directory for a node that syncs it in this way, and may keep so many of its files open.
+/// Opens a shard's directory for a node with this fsync mode, which may keep `files` of its files
+/// open.
 fn open_disk(dir: &Path, sync: SyncMode, files: usize) -> Result<RealDisk, DirectoryError> {
     let disk = RealDisk::open(dir)?.keeping_open(files);
     Ok(if sync == SyncMode::Always { disk } else { disk.reserving() })
 }
 
-/// Where the logs end.
+/// The end of each shard's log.
 pub(super) fn log_ends(prepared: &[PreparedDriver]) -> Vec<LogEnd> {
     prepared.iter().map(|one| one.store.end()).collect()
 }
 
-/// Handles the loss of synced data, which may include this node's votes: the node continues under a new ID, and replaces
-/// the old member with the data that it has.
+/// Handles the loss of durable data, which may include this node's Paxos votes. The node continues
+/// under a new ID, and replaces the old member with the data that it has.
 fn give_up_id(
     state: &mut ControlState,
     prepared: &[PreparedDriver],
@@ -258,7 +276,8 @@ fn save(directory: &DataDirectory, state: &ControlState) -> Result<(), StartErro
     saved.map_err(|why| StartError::Notes { dir: directory.path().to_owned(), why })
 }
 
-/// Records that synced data are missing, before the restore-detection file says that the directory is complete.
+/// Records in each log that durable data is missing. This must happen before the restore-detection
+/// file is reset and says that the directory is complete.
 fn begin_recovering(prepared: &mut [PreparedDriver]) -> Result<(), StartError> {
     for (shard, one) in (0..).zip(prepared) {
         one.store.begin_recovering().map_err(|why| StartError::Store { shard, why })?;

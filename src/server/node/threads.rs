@@ -1,4 +1,4 @@
-//! The threads of a node's drivers, and the report of one that ends before it should.
+//! Spawns the threads of a node's drivers, and reports any thread that ends unexpectedly.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -14,7 +14,7 @@ use crate::server::state::driver_context::{Clock, DriverContext};
 use crate::shard::ShardConfig;
 use crate::storage::RestoreFile;
 
-/// Reports a thread that ends before it should.
+/// Reports a failure when it is dropped, unless it was disarmed. That also covers a panic.
 pub(super) struct ThreadGuard {
     what: String,
     failing: async_channel::Sender<String>,
@@ -26,7 +26,7 @@ impl ThreadGuard {
         ThreadGuard { what, failing, ended: false }
     }
 
-    /// The thread ends as it should.
+    /// Marks the end of the thread as expected.
     pub(super) fn disarm(mut self) {
         self.ended = true;
     }
