@@ -1,10 +1,11 @@
 //! Notices: problems of this node that any part of the server can report to the operator.
 //!
-//! A notice appears in `status` and `doctor` until it is cleared or the process ends, and `/metrics` counts it in
-//! `ringdove_notices` under its code. Other members show the code, and the command that prints the details.
+//! A notice appears in `status` and `doctor` until it is cleared or the process ends, and
+//! `/metrics` counts it in `ringdove_notices` under its code. Other members show the code, and the
+//! command that prints the details.
 //!
 //! ```text
-//! // `context.notices`, or the handle that `Node::start_with` makes before it opens anything. Clones share their state.
+//! // `notices` is `context.notices`, or any clone of it. Clones share their state.
 //! notices.set(
 //!     Notice::new("secret-unreadable", Severity::Bad, format!("{path} cannot be read: {why}."))
 //!         .about(path) // only if several notices have this code
@@ -12,19 +13,21 @@
 //!         .remedy(format!("Correct the file, for example with `chmod 600 {path}`.")),
 //! );
 //! notices.clear("secret-unreadable", path);
-//! notices.replace("certificate-expires", current); // all notices of a code at once; none clears them
+//! notices.replace("certificate-expires", current); // sets all of a code; an empty list clears it
 //! ```
 //!
-//! Every call is cheap and never waits for I/O, and setting an unchanged notice does nothing. Nothing is logged here.
+//! Every call is cheap and never waits for I/O, and setting an unchanged notice does nothing.
+//! Nothing is logged here.
 //!
-//! Invariant: at most [`MAX_PER_CODE`] notices have one code.
+//! Invariant: at most [`MAX_PER_CODE`] notices have the same code.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::control::Notice;
 
-/// Further notices of a code are dropped, so that a failing disk cannot fill the memory or the output of `doctor`.
+/// Further notices of a code are dropped, so that a failing disk cannot fill the memory or the
+/// output of `doctor`.
 const MAX_PER_CODE: usize = 32;
 
 /// The notices of one node.
@@ -60,7 +63,7 @@ impl Notices {
         lock.changed |= lock.notices.get_mut(code).and_then(|all| all.remove(about)).is_some();
     }
 
-    /// Makes `notices`, which all have this code, the only ones that have it.
+    /// Replaces all notices with this code by `notices`, which must all have that code.
     pub(in crate::server) fn replace(
         &self,
         code: &'static str,

@@ -1,22 +1,24 @@
-//! Callers that do not have the node's secret: counted, and named in the log once in a while.
+//! A rate-limited log of callers that do not have the node's secret.
 //!
-//! A few are normal while the secret of a cluster changes, so the first ones of an address are not worth a line.
+//! A few failures are normal during a secret rotation, so the first ones from an address are not
+//! logged.
 //!
-//! Invariant: however many there are, the memory and the log that they take are bounded. Nothing is told to the callers.
+//! Invariant: the memory and the log output are bounded, however many callers fail. Nothing is sent
+//! to the callers.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The least time between two lines of the log.
+/// The least time between two log lines.
 const MIN_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// The packets and connections of an address before it is named.
+/// The number of refused packets and connections from one address before it is logged.
 const MIN_FAILURES_TO_LOG: u64 = 20;
-/// The addresses that are counted at a time.
+/// The most addresses that are counted at a time.
 const MAX_TRACKED_ADDRESSES: usize = 64;
 
-/// The callers since the last line of the log.
+/// The authentication failures since the last log line, by address.
 #[derive(Debug, Default)]
 pub(in crate::server) struct AuthFailureLog(Mutex<FailureCounts>);
 
@@ -27,7 +29,7 @@ struct FailureCounts {
 }
 
 impl AuthFailureLog {
-    /// One more packet or connection came from there.
+    /// Counts a refused packet or connection from `from`.
     pub(in crate::server) fn record(&self, from: SocketAddr) {
         let sentence =
             self.0.lock().unwrap_or_else(PoisonError::into_inner).record(from.ip(), Instant::now());
@@ -36,14 +38,15 @@ impl AuthFailureLog {
         }
     }
 
-    /// A member came from there: it tries each of its secrets, so it may have failed before.
+    /// Forgets the failures of an address from which a member has connected. A member tries each of
+    /// its secrets, so it may have failed before.
     pub(in crate::server) fn reset(&self, from: SocketAddr) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).counts.remove(&from.ip());
     }
 }
 
 impl FailureCounts {
-    /// What to log, if it is time for that.
+    /// Counts a failure, and returns the line to log if one is due.
     fn record(&mut self, from: IpAddr, now: Instant) -> Option<String> {
         if self.counts.len() >= MAX_TRACKED_ADDRESSES && !self.counts.contains_key(&from) {
             return None;

@@ -1,7 +1,7 @@
-//! The files with a node's secrets and its certificate: what is in force of each, and what the
-//! operator must know about them.
+//! The files with a node's secrets and its certificate: their active content, and the problems that
+//! the operator must know about.
 //!
-//! Invariant: while a file cannot be used, its last valid content stays in force, and changes of
+//! Invariant: while one file cannot be used, its last valid content stays active, and changes to
 //! the other file still take effect. Not here: when the files are read (`secrets`).
 
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use crate::control::{Notice, Severity};
 use crate::security::{FileProblem, HostCertificate, Secrets, is_readable_by_all};
 
-/// A certificate is reported from this many seconds before it expires. Clients of ACME renew
-/// certificates of 90 days when 30 are left, so this means that a renewal is overdue.
+/// A certificate is reported from this many seconds before it expires. ACME clients renew 90-day
+/// certificates when 30 days are left, so this means that a renewal is overdue.
 const EXPIRY_WARNING_S: i64 = 21 * 24 * 3600;
 
 const SECRET_UNREADABLE: &str = "secret-unreadable";
@@ -29,7 +29,7 @@ pub(super) const CODES: [&str; 6] = [
     CERTIFICATE_EARLY,
 ];
 
-/// The state of the files after one reading.
+/// The state of the files after one read.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct CredentialFiles {
     secrets: Watched<SecretFile>,
@@ -39,7 +39,7 @@ pub(super) struct CredentialFiles {
 #[derive(Debug, Clone, PartialEq)]
 struct Watched<T> {
     active: T,
-    /// Why the last reading failed, if it did.
+    /// Why the last read failed, if it did.
     failure: Option<FileProblem>,
     /// A pipe gives its content only once, and opening it again could block for ever.
     is_pipe: bool,
@@ -126,8 +126,9 @@ impl CredentialFiles {
 
     /// Reads the files again. Blocks.
     ///
-    /// Sizes and times cannot tell whether that is needed: all secrets have one length, tools keep
-    /// times, and a remedy may be a change of permissions or of a directory above.
+    /// File sizes and modification times cannot tell whether that is needed: all secrets have the
+    /// same length, some tools preserve times, and a fix may change only the permissions of the
+    /// file or of a parent directory.
     pub(super) fn read_again(&self) -> Self {
         let host = self.host.as_ref();
         CredentialFiles {
@@ -136,17 +137,17 @@ impl CredentialFiles {
         }
     }
 
-    /// The secrets in force.
+    /// The active secrets.
     pub(super) fn secrets(&self) -> &Secrets {
         &self.secrets.active.secrets
     }
 
-    /// The certificate in force, if the node has one of its own.
+    /// The active host certificate, if the node has one.
     pub(super) fn certificate(&self) -> Option<&HostCertificate> {
         self.host.as_ref().map(|host| &host.active.certificate)
     }
 
-    /// What is wrong with the files at this time, in seconds since 1970.
+    /// The problems of the files at `now_s`, in seconds since 1970.
     pub(super) fn notices(&self, now_s: i64) -> Vec<Notice> {
         let secrets = &self.secrets.active;
         let mut notices = Vec::from_iter(self.secrets.notice(SECRET_UNREADABLE, "secrets"));
@@ -171,13 +172,14 @@ impl CredentialFiles {
     }
 }
 
-/// The state of the files as numbers. Those of the certificate are `None` if the node has none.
+/// The state of the files as gauges. The certificate's gauges are `None` if the node has no host
+/// certificate.
 #[cfg(feature = "http")]
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct FileGauges {
     pub(in crate::server) secrets_load: bool,
     pub(in crate::server) certificate_loads: Option<bool>,
-    /// When the certificate in force expires, in seconds since 1970.
+    /// When the active certificate expires, in seconds since 1970.
     pub(in crate::server) certificate_expiry_s: Option<i64>,
 }
 
@@ -188,7 +190,7 @@ fn exposed(path: &Path) -> Notice {
     )
 }
 
-/// A notice if a certificate of the chain is not valid now, or will not be for long.
+/// A notice if a certificate of the chain is not valid now, or expires soon.
 fn validity(host: &HostFiles, now_s: i64) -> Option<Notice> {
     const RENEW: &str = "Renew it, and replace the file: the node reads it within seconds.";
     const REFUSED: &str = "Clients that check it cannot connect.";

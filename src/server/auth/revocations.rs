@@ -1,8 +1,9 @@
-//! The tokens that the ring lists as revoked, and the warning when that list may have gone back in
-//! time.
+//! The tokens that the ring lists as revoked, and the warning when that list may have been rolled
+//! back.
 //!
 //! Revocations are part of the ring. So a cluster that continues from an old ring, after a restore
-//! or a forced epoch, accepts the tokens that were revoked since. No node can know their numbers.
+//! or a forced epoch, accepts the tokens that were revoked since then. No node can know their
+//! numbers.
 
 use crate::control::{Notice, Severity};
 use crate::ring::Ring;
@@ -16,7 +17,7 @@ const LISTED_MAX: usize = 20;
 /// The revoked tokens.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
-    /// In ascending order.
+    /// The numbers of the revoked tokens, in ascending order.
     numbers: Vec<u32>,
     /// The lineage of the ring that lists them; `None` before the first ring.
     lineage: Option<u16>,
@@ -25,11 +26,12 @@ pub(super) struct Revocations {
 /// What a new ring means for the revocations.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Update {
-    /// They are as they were.
+    /// The revocations have not changed.
     Same,
-    /// An operator has changed them.
+    /// An operator has changed the revocations.
     Changed,
-    /// The ring was made without a quorum of the one before, so later revocations may be missing.
+    /// The ring was created without a quorum of the previous one, so later revocations may be
+    /// missing.
     MaybeUndone,
 }
 
@@ -38,12 +40,12 @@ impl Revocations {
         self.numbers.binary_search(&number).is_ok()
     }
 
-    /// Does not count the lineage of this ring as a new one.
+    /// Accepts the lineage of `ring`, so that it does not cause [`Update::MaybeUndone`].
     pub(super) fn trust_lineage(&mut self, ring: &Ring) {
         self.lineage = Some(ring.lineage);
     }
 
-    /// Takes over what a ring lists.
+    /// Replaces the revocations by those that `ring` lists.
     pub(super) fn update_from_ring(&mut self, ring: &Ring) -> Update {
         let is_new_lineage =
             self.lineage.replace(ring.lineage).is_some_and(|it| it != ring.lineage);

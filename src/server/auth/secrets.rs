@@ -1,8 +1,8 @@
 //! The credentials that a running node accepts: its secrets, its certificate, and the tokens that
 //! are not revoked. The files are read at the start, every few seconds, and on request.
 //!
-//! Invariant: whoever waits in [`NodeSecrets::until`] learns of every change. Not here: what
-//! follows from secrets (`security`), and the state of the files (`credential_files`).
+//! Invariant: every task that waits in [`NodeSecrets::wait_until`] sees every change. Not here:
+//! what is derived from secrets (`security`), and the state of the files (`credential_files`).
 
 use std::convert::Infallible;
 use std::io;
@@ -31,22 +31,22 @@ const READ_INTERVAL: Duration = Duration::from_secs(2);
 /// written may lack its last line, and a certificate and its key are replaced one after the other.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 
-/// The secrets in force, if the node has any.
+/// The node's active secrets, if it has any, and the revoked tokens.
 #[derive(Debug)]
 pub(in crate::server) struct NodeSecrets {
     files: Mutex<Option<CredentialFiles>>,
-    /// Names and addresses for its certificates.
+    /// The DNS names and IP addresses for the node's certificates.
     hosts: Vec<String>,
-    /// One more address for them, after the advertised name has led to a new one.
+    /// One more address for the certificates, after the advertised name has resolved to a new one.
     extra_address: Mutex<Option<IpAddr>>,
     current: RwLock<Option<Arc<NodeSecurity>>>,
     revoked: RwLock<Revocations>,
-    /// Replaced with each change, which closes the channel and wakes all who wait on it.
+    /// Replaced on each change, which closes the channel and wakes every task that waits on it.
     changed: Mutex<(Sender<Infallible>, Receiver<Infallible>)>,
     /// Requests to read the files at once.
     reloads: (Sender<()>, Receiver<()>),
     notices: Notices,
-    /// The notices about the files that the log has already.
+    /// The notices about the files that have been logged already.
     logged: Mutex<Vec<Notice>>,
     /// Callers that have none of the secrets.
     pub(in crate::server) auth_failures: AuthFailureLog,
@@ -116,7 +116,7 @@ impl NodeSecrets {
         Ok(secrets)
     }
 
-    /// The secrets in force, ready for use; `None` if the node has none.
+    /// The active secrets, ready for use. `None` if the node has none.
     pub(in crate::server) fn current(&self) -> Option<Arc<NodeSecurity>> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -126,7 +126,8 @@ impl NodeSecrets {
         self.current()?.ids().first().copied()
     }
 
-    /// The rights that a token gives at this time, in milliseconds since 1970.
+    /// Verifies a token, and returns the rights that it grants at `now_ms` (milliseconds since
+    /// 1970).
     pub(in crate::server) fn grant(&self, token: &str, now_ms: u64) -> Result<Access, TokenError> {
         let token = Token::parse(token)?;
         let Some(protection) = self.current() else { return Ok(Access::Unrestricted) };
@@ -142,24 +143,24 @@ impl NodeSecrets {
         self.revoked.read().unwrap_or_else(PoisonError::into_inner).contains(number)
     }
 
-    /// Whether a secret is among those in force.
+    /// Whether `secret` is one of the active secrets.
     #[cfg(feature = "http")]
     pub(in crate::server) fn has(&self, secret: SecretId) -> bool {
         self.current().is_some_and(|protection| protection.ids().contains(&secret))
     }
 
-    /// Whether callers without TLS are let in now.
+    /// Whether callers without TLS are currently accepted.
     pub(in crate::server) fn accepts_plaintext(&self) -> bool {
         self.current().is_none_or(|protection| protection.accepts_plain())
     }
 
-    /// Whether a member's connection under this secret, or under none, would still be let in.
+    /// Whether a member's connection under this secret, or without one, would still be accepted.
     pub(in crate::server) fn accepts_member(&self, secret: Option<SecretId>) -> bool {
         self.current().is_none_or(|it| it.still_accepts(secret.is_some(), [secret, None]))
     }
 
-    /// Waits until `ended` returns a value. It is asked now, and after each change of the secrets
-    /// or the revoked tokens.
+    /// Waits until `ended` returns a value. `ended` is called now, and after each change of the
+    /// secrets or the revoked tokens.
     pub(in crate::server) async fn wait_until<T>(&self, ended: impl Fn(&Self) -> Option<T>) -> T {
         loop {
             // Taken before the check, so that a change right after the check is not missed.
@@ -175,12 +176,12 @@ impl NodeSecrets {
         *lock(&self.changed) = async_channel::bounded(1);
     }
 
-    /// Says that no revocation was lost when the lineage of this ring began.
+    /// Records that no revocation was lost when the lineage of `ring` began.
     pub(in crate::server) fn trust_lineage(&self, ring: &Ring) {
         self.revoked.write().unwrap_or_else(PoisonError::into_inner).trust_lineage(ring);
     }
 
-    /// Takes over the tokens that a ring lists as revoked.
+    /// Adopts the revoked tokens that `ring` lists.
     pub(in crate::server) fn follow_ring(&self, ring: &Ring) {
         let has_secret = self.current().is_some();
         let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
@@ -206,7 +207,7 @@ impl NodeSecrets {
         }
     }
 
-    /// Dials another node in the way that the secrets demand.
+    /// Dials another node, over TLS if this node has a secret.
     pub(in crate::server) async fn connect(
         &self,
         addr: SocketAddr,
@@ -224,19 +225,19 @@ impl NodeSecrets {
         lock(&self.files).as_ref().map(CredentialFiles::gauges)
     }
 
-    /// Has the files read now, without waiting for the result.
+    /// Triggers a reload of the files, without waiting for the result.
     pub(in crate::server) fn reload(&self) {
-        // A request that waits already covers this one.
+        // If the channel is full, a pending request already covers this one.
         let _ = self.reloads.0.try_send(());
     }
 
-    /// Has the node's certificates made anew, so that they name this address too.
+    /// Has the node's certificates reissued, so that they also cover `address`.
     pub(in crate::server) fn add_address(&self, address: IpAddr) {
         *lock(&self.extra_address) = Some(address);
         self.reload();
     }
 
-    /// Keeps reading the files, and puts their changes in force.
+    /// Keeps reading the files, and activates their changes. Never returns.
     pub(in crate::server) async fn watch(&self) {
         let Some(mut files) = lock(&self.files).clone() else {
             return std::future::pending().await;
@@ -244,7 +245,8 @@ impl NodeSecrets {
         let mut named = None;
         loop {
             if rt::timeout(READ_INTERVAL, self.reloads.1.recv()).await.is_ok() {
-                // An operator who asks for a reload expects to be told again what keeps it from working.
+                // An operator who asks for a reload expects any remaining problems to be logged
+                // again.
                 lock(&self.logged).clear();
             }
             let read = read_until_stable(&files).await;
@@ -302,7 +304,7 @@ fn log_notice(notice: &Notice) {
     log::warn!("{}", Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join(" "));
 }
 
-/// Reads the files until they are as before, or two readings in a row agree.
+/// Reads the files until they are unchanged from `before`, or two reads in a row agree.
 async fn read_until_stable(before: &CredentialFiles) -> CredentialFiles {
     let read = || {
         let before = before.clone();

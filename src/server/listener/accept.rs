@@ -1,7 +1,8 @@
-//! Accepting connections, and finding out what each caller speaks, and whether under TLS.
+//! Accepts connections, performs the TLS handshake if there is one, and detects each caller's
+//! protocol.
 //!
-//! Invariant: a handshake takes a few seconds at most, and their number is bounded; a client that disconnects frees its
-//! place. Not here: admission (`admit`).
+//! Invariant: a handshake takes a few seconds at most, and the number of handshakes is bounded. A
+//! client that disconnects frees its permit. Not here: admission (`admit`).
 
 use std::io;
 use std::sync::Arc;
@@ -21,14 +22,14 @@ use crate::server::state::context::NodeContext;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause when the system has no more sockets to give.
+/// The pause after `accept` has failed, for example for lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Accepts connections until it is dropped.
+/// Accepts connections until the future is dropped.
 pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeContext>) {
     let next_driver = Arc::new(AtomicUsize::new(0));
     let places = ConnectionLimits::of(raise_limit(), context.shards);
-    // Logs a lasting problem only once.
+    // These flags make sure that a lasting problem is logged only once.
     let (mut refused, mut crowded) = (false, false);
     loop {
         let stream = match listener.accept().await {
@@ -65,7 +66,7 @@ pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeConte
     }
 }
 
-/// Waits for a connection's first bytes, and then takes it in.
+/// Waits for a connection's first bytes, and then admits it.
 async fn receive(
     stream: TcpStream,
     context: &Arc<NodeContext>,
@@ -78,6 +79,8 @@ async fn receive(
     let (front, halfway) = match rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await {
         Ok(front) => (front?, halfway),
         Err(_) => {
+            // An idle connection must not hold a handshake permit, or a few connection pools could
+            // keep all other callers out.
             drop(halfway);
             match wait_for_first_bytes(&stream, context, places).await? {
                 Some(front) => front,
@@ -93,7 +96,7 @@ async fn receive(
     rt::timeout(HANDSHAKE_TIMEOUT, admitted).await?
 }
 
-/// Shakes hands with a caller that speaks TLS, and finds out what it speaks below that.
+/// Performs the TLS handshake if the caller speaks TLS, and detects the protocol inside it.
 async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io::Result<Caller> {
     let protection = context.secrets.current();
     let Some(protection) = protection.filter(|_| front == Front::Tls) else {
@@ -114,8 +117,8 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
     Ok(Caller { stream, front, access: Access::Unauthenticated })
 }
 
-/// Waits for a caller that says nothing yet: programs open connections ahead of need. Meanwhile it counts as a client. `None`
-/// when there is no place for it, or the node stops.
+/// Waits for a caller that has sent nothing yet, as connection pools do. Meanwhile it counts as a
+/// client. Returns `None` if there is no permit for it, or if the node stops.
 async fn wait_for_first_bytes(
     stream: &TcpStream,
     context: &NodeContext,

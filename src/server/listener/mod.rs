@@ -1,7 +1,7 @@
-//! Callers, from the port to the part that serves them: `accept` takes connections, `admit` lets callers in, and `http`
-//! serves those that speak HTTP.
+//! Incoming connections, from the port to the part that serves them.
 //!
-//! `accept` → `admit` → `http`.
+//! `accept` accepts connections and detects their protocol, `admit` authenticates callers and hands
+//! them over, and `http` serves those that speak HTTP.
 
 pub(super) mod accept;
 pub(super) mod admit;

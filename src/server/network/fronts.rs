@@ -1,13 +1,13 @@
 //! Protocol detection: clients speak all protocols on one port, and a connection's first bytes tell
 //! them apart.
-//!
-//! | first bytes | front |
-//! |---|---|
-//! | a length of at most 64 KiB: the third and fourth are 0 | native: a greeting begins with its length |
-//! | `GET `, after any empty lines | HTTP if the line names a version of HTTP, and otherwise Redis |
-//! | the beginning of another HTTP method, after any empty lines | HTTP |
-//! | a whole line such as `PROPFIND /a HTTP/1.1` | HTTP |
-//! | other text | Redis |
+//! - A length of at most 64 KiB, so the third and fourth bytes are 0: native, because a greeting
+//!   begins with its length.
+//! - `GET `, after any empty lines: HTTP if the line names an HTTP version, and otherwise Redis.
+//! - The beginning of another HTTP method, after any empty lines: HTTP.
+//! - A whole line such as `PROPFIND /a HTTP/1.1`: HTTP.
+//! - Other text: Redis.
+//! - A TLS record, which begins with 22, 3 and a number from 1 to 4: TLS, and inside it one of the
+//!   above.
 //! | a TLS record: 22, 3 and a number from 1 to 4 | TLS, and within it one of these |
 //!
 //! Invariant: the bytes stay unread. An HTTP request line never reaches the Redis front, whatever

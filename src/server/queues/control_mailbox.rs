@@ -1,6 +1,7 @@
-//! The channel to the control machine, for questions and news from the rest of the node.
+//! The queues to the control machine, for questions and events from the rest of the node.
 //!
-//! Invariant: waiting questions are bounded; news is never refused. Not here: the thread that reads them (`control`).
+//! Invariant: the queue of questions is bounded, and an event is never refused. Not here: the
+//! thread that reads the queues (`cluster/control.rs`).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,9 +15,9 @@ use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
 use crate::wire::{Question, RecoveryState};
 
-/// Questions that may wait.
+/// The most questions that may be queued.
 const MAX_QUEUED_QUESTIONS: usize = 1024;
-/// Messages of other control machines that may wait.
+/// The most messages from other control machines that may be queued.
 const MAX_QUEUED_MESSAGES: usize = 64;
 
 /// A message from another control machine, with the ID of its node.
@@ -26,8 +27,9 @@ pub(in crate::server) type ReceivedMessage = (NodeId, Box<ControlMessage>);
 #[derive(Debug, Clone)]
 pub(in crate::server) struct ControlMailbox {
     questions: async_channel::Sender<PendingQuestion>,
-    /// Unbounded, because few messages come: lanes are few, each seed is looked up once at a time, and a shard reports
-    /// each step of a partition once, sends its observations now and then, and answers questions.
+    /// Unbounded, because few events arrive. There are few lanes, and each seed has one lookup at a
+    /// time. A shard reports each step of a partition once, reports its actors only periodically,
+    /// and otherwise only answers questions.
     events: async_channel::Sender<ControlEvent>,
 }
 
@@ -47,7 +49,8 @@ pub(in crate::server) struct PendingQuestion {
     pub(in crate::server) recovering: Option<BTreeMap<MemberNumber, RecoveryState>>,
 }
 
-/// News for the control machine from the rest of the node.
+/// An event for the control machine from the rest of the node. The methods of [`ControlMailbox`]
+/// describe the variants.
 #[derive(Debug)]
 pub(in crate::server) enum ControlEvent {
     LaneOpened { member: MemberNumber, number: u16, shards: u16 },
@@ -62,7 +65,8 @@ pub(in crate::server) enum ControlEvent {
     Stop { orderly: bool },
 }
 
-/// A channel to the control machine, its receiving end, and the sender for messages of other control machines.
+/// Creates the control machine's queues. Returns the sending end, the receiving end, and the sender
+/// for messages from other control machines.
 pub(in crate::server) fn control_channel()
 -> (ControlMailbox, ControlInbox, async_channel::Sender<ReceivedMessage>) {
     let (questions, asks_in) = async_channel::bounded(MAX_QUEUED_QUESTIONS);
@@ -73,13 +77,15 @@ pub(in crate::server) fn control_channel()
 }
 
 impl ControlMailbox {
-    /// Asks a question; the answer goes to the driver that the origin names. `false` when too many questions wait.
+    /// Asks a question, whose answer goes to the driver that `origin` names. Returns `false` if the
+    /// queue is full.
     #[must_use]
     pub(in crate::server) fn ask(&self, origin: Origin, question: Question) -> bool {
         self.questions.try_send(PendingQuestion { origin, question, recovering: None }).is_ok()
     }
 
-    /// The same for questions about the state of the cluster. Only the shards know which members are catching up.
+    /// Like [`ControlMailbox::ask`], for questions about the state of the cluster. `recovering`
+    /// comes from the shards, because only they know which members are catching up.
     #[must_use]
     pub(in crate::server) fn ask_with_recovering(
         &self,
@@ -92,17 +98,17 @@ impl ControlMailbox {
             .is_ok()
     }
 
-    /// A lane to a member with this many shards is open.
+    /// Reports that a lane has opened to a member that has `shards` shards.
     pub(in crate::server) fn lane_opened(&self, member: MemberNumber, number: u16, shards: u16) {
         self.send_event(ControlEvent::LaneOpened { member, number, shards });
     }
 
-    /// A lane to a member broke.
+    /// Reports that a lane to a member has broken.
     pub(in crate::server) fn lane_lost(&self, member: MemberNumber, number: u16) {
         self.send_event(ControlEvent::LaneLost { member, number });
     }
 
-    /// Another node's control machine dialled, and speaks this protocol.
+    /// Hands over a control link that another node has dialled, with the protocol that both speak.
     pub(in crate::server) fn control_link_opened(
         &self,
         from: NodeId,
@@ -112,37 +118,37 @@ impl ControlMailbox {
         self.send_event(ControlEvent::ControlLinkOpened { from, protocol, stream });
     }
 
-    /// The name that this node advertises leads to another address now.
+    /// Reports that this node's advertised name resolves to a new address.
     pub(in crate::server) fn address_changed(&self, addr: SocketAddr) {
         self.send_event(ControlEvent::AddressChanged(addr));
     }
 
-    /// A seed was looked up: these are its addresses, none when the lookup failed.
+    /// Reports the addresses of a seed. They are empty if the lookup failed.
     pub(in crate::server) fn seed_resolved(&self, seed: String, addrs: Vec<SocketAddr>) {
         self.send_event(ControlEvent::SeedResolved(seed, addrs));
     }
 
-    /// A shard has taken a step in a partition that changes.
+    /// Reports a shard's progress in a replica set change.
     pub(in crate::server) fn transition_reported(&self, shard: u16, report: Report) {
         self.send_event(ControlEvent::TransitionReported(shard, report));
     }
 
-    /// A shard's clocks name these actors.
+    /// Reports the actor IDs that occur in a shard's clocks.
     pub(in crate::server) fn actors_seen(&self, shard: u16, actors: Vec<Actor>) {
         self.send_event(ControlEvent::ActorsSeen(shard, actors));
     }
 
-    /// A shard confirms or denies that actors may be listed as retired.
+    /// Reports a shard's votes on whether these actor IDs may be retired.
     pub(in crate::server) fn retirement_votes(&self, shard: u16, messages: Vec<(Actor, Verdict)>) {
         self.send_event(ControlEvent::RetirementVotes(shard, messages));
     }
 
-    /// A shard's disk has changed between writable, full and failed.
+    /// Reports that a shard's disk has become writable, full or failed.
     pub(in crate::server) fn disk_state_changed(&self, shard: u16, disk_state_changed: DiskState) {
         self.send_event(ControlEvent::DiskStateChanged(shard, disk_state_changed));
     }
 
-    /// Ends the control thread. If `orderly`, it tells the other members first.
+    /// Stops the control thread. If `orderly`, it informs the other members first.
     pub(in crate::server) fn stop(&self, orderly: bool) {
         self.send_event(ControlEvent::Stop { orderly });
     }

@@ -1,21 +1,21 @@
-//! Requests from inside the node: what a client of the native protocol can ask for, without a connection.
+//! In-process requests: everything that a native client can ask for, without a connection.
 //!
-//! The parts of the node that wait use it to serve their own callers. A request goes to the shard of its key, or to the
-//! first driver, and the answer comes back to the task that asked.
+//! Async tasks, such as those of the HTTP front, use it to serve their callers. A request goes to
+//! the shard of its key, or to the first driver, and the reply comes back to the task that sent it.
 //!
-//! Invariant: each request is answered once, at the latest when the node has stopped. A write whose answer is lost then
-//! has an unknown outcome. Not here: where requests go (`asking`), and how callers are
-//! limited.
+//! Invariant: each request is answered once, at the latest when the node has stopped. A write that
+//! ends in that way has an unknown outcome. Not here: routing (`listener/http/local_dispatch.rs`),
+//! and limits on callers.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::wire::Response;
 
-/// The connection number that marks requests from the desk; no real connection has it.
+/// The connection ID that marks in-process requests. No real connection has it.
 pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;
 
-/// The requests from inside the node that are under way.
+/// The in-process requests that are in flight.
 #[derive(Debug, Default)]
 pub(in crate::server) struct LocalClient(Mutex<PendingRequests>);
 
@@ -26,23 +26,24 @@ struct PendingRequests {
     closed: bool,
 }
 
-/// A request under way.
+/// The future reply to a request in flight.
 #[derive(Debug)]
 pub(in crate::server) struct PendingReply(async_channel::Receiver<Response>);
 
 impl PendingReply {
-    /// Waits for the reply. A call that is given up loses nothing; the next one gets the reply.
+    /// Waits for the reply. If the call is cancelled, the next call still gets the reply.
     pub(in crate::server) async fn reply(&self) -> Result<Response, Stopped> {
         self.0.recv().await.map_err(|_| Stopped)
     }
 }
 
-/// The node stopped before it could answer: a write may have happened.
+/// The node stopped before it could answer. A write may or may not have happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) struct Stopped;
 
 impl LocalClient {
-    /// Opens a request: its number, and its reply once there is one. `None` when the node has stopped.
+    /// Registers a request, and returns its ID and its future reply. `None` if the node has
+    /// stopped.
     pub(in crate::server) fn begin(&self) -> Option<(u64, PendingReply)> {
         let mut open = self.lock();
         if open.closed {
@@ -55,19 +56,19 @@ impl LocalClient {
         Some((request, PendingReply(answer)))
     }
 
-    /// Hands an answer to the task that waits for it, if it still does.
+    /// Hands a reply to the task that waits for it, if that task is still waiting.
     pub(in crate::server) fn answer(&self, request: u64, message: Response) {
         if let Some(reply_to) = self.lock().waiting.remove(&request) {
             let _ = reply_to.try_send(message);
         }
     }
 
-    /// Whether any request is under way.
+    /// Whether any request is in flight.
     pub(in crate::server) fn is_busy(&self) -> bool {
         !self.lock().waiting.is_empty()
     }
 
-    /// Ends all requests, because no driver will answer any more.
+    /// Fails all requests with [`Stopped`], because no driver will answer any more.
     pub(in crate::server) fn close(&self) {
         let mut open = self.lock();
         open.closed = true;

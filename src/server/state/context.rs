@@ -1,6 +1,8 @@
-//! The state that all tasks and threads of one node share: its identity, and the ways to its parts.
+//! The state that all tasks and threads of one node share: its identity, and the handles to its
+//! parts.
 //!
-//! Invariant: the ID is the one that was synced to disk, the ring the one last published.
+//! Invariant: the node ID is the one that is durable on the disk, and the ring is the one that was
+//! last published.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,48 +26,53 @@ use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 /// The state that all parts of one node share.
 #[derive(Debug)]
 pub(in crate::server) struct NodeContext {
-    /// The node's name for people.
+    /// The node's display name.
     pub(in crate::server) name: String,
-    /// The address that it advertised at its start, by which `links` know it. See [`NodeContext::addr`].
+    /// The address that the node advertised at its start, by which `links` know it.
+    /// [`NodeContext::addr`] has the current one.
     pub(in crate::server) advertise: SocketAddr,
-    /// The number of its shards.
+    /// The number of shards.
     pub(in crate::server) shards: u16,
-    /// The links between the nodes of this process.
+    /// The simulated network links between the nodes of this process.
     pub(in crate::server) links: Links,
-    /// Its drivers' inboxes.
+    /// The mailbox of each driver.
     pub(in crate::server) drivers: Arc<[Mailbox]>,
-    /// Requests from inside the node.
+    /// The in-process requests in flight.
     pub(in crate::server) local_client: Arc<LocalClient>,
-    /// Its secrets, if it has any.
+    /// The node's secrets, if it has any.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
-    /// Its problems, for `status` and `doctor`.
+    /// The node's problems, for `status` and `doctor`.
     pub(in crate::server) notices: Notices,
-    /// The protocols that it speaks with clients.
+    /// The protocols that the node speaks with clients.
     pub(in crate::server) fronts: Fronts,
     /// The state of the HTTP front.
     #[cfg(feature = "http")]
     pub(in crate::server) http: super::http_state::HttpState,
-    /// The connections that tasks serve.
+    /// The connections that async tasks serve.
     pub(in crate::server) connections: TaskConnections,
-    /// The inbox of its control machine.
+    /// The mailbox of the control machine.
     pub(in crate::server) control: ControlMailbox,
-    /// Clients connected.
+    /// The number of connected clients.
     pub(in crate::server) clients: Arc<AtomicUsize>,
-    /// Handshakes under way.
+    /// The number of handshakes in progress.
     pub(in crate::server) handshakes_in_flight: Arc<AtomicUsize>,
-    /// Whether it accepts no more connections.
+    /// Whether the node is stopping, and accepts no more connections.
     pub(in crate::server) closed: AtomicBool,
     /// Clients wait here right after a start.
     pub(in crate::server) startup_gate: StartupGate,
-    /// How many milliseconds the clocks of members were ahead of its own, when the members were last listed.
+    /// By how many milliseconds each member's clock was ahead of this node's, when the members were
+    /// last listed.
     pub(in crate::server) clock_offsets: Mutex<BTreeMap<NodeId, i64>>,
-    /// Its ID, ring and address.
+    /// The node's ID, ring and address.
     pub(in crate::server) identity: Mutex<Identity>,
 }
 
-/// Clients that connect right after a start wait here until every key has a reachable quorum, or a time limit passes. A
-/// node that knows its ring and has no lanes yet, or whose partitions have moved, could only refuse their requests. A
-/// client with less time is let in earlier, so that it learns in time which requests work without the other members.
+/// Holds back clients that connect right after a start, until every key has a reachable quorum or a
+/// time limit passes.
+///
+/// A node that has no lanes yet, or whose partitions have moved, could only refuse their requests.
+/// A client with a short timeout is admitted earlier, so that it still has time for requests that
+/// work without the other members.
 #[derive(Debug)]
 pub(in crate::server) struct StartupGate {
     until: Instant,
@@ -74,7 +81,7 @@ pub(in crate::server) struct StartupGate {
 }
 
 impl StartupGate {
-    /// A gate that opens after `latest` at the latest.
+    /// A gate that opens by itself after `latest`.
     pub(in crate::server) fn new(latest: Duration) -> Self {
         let (shut, opened) = async_channel::bounded(1);
         StartupGate { until: Instant::now() + latest, _closed: shut, opened }
@@ -85,7 +92,7 @@ impl StartupGate {
         self.opened.close();
     }
 
-    /// Returns once the gate is open, or half of the client's time has passed.
+    /// Waits until the gate is open, or until half of the client's timeout has passed.
     pub(in crate::server) async fn wait(&self, patience_ms: Option<u32>) {
         let left = self.until.saturating_duration_since(Instant::now());
         let half = patience_ms.map(|ms| Duration::from_millis(ms.into()) / 2);
@@ -96,11 +103,11 @@ impl StartupGate {
 /// The identity of a node.
 #[derive(Debug, Clone)]
 pub(in crate::server) struct Identity {
-    /// Its ID. It may change until its first cluster is founded.
+    /// The node ID. It may change until the node's first cluster is founded.
     pub(in crate::server) id: NodeId,
-    /// Its ring, once there is one.
+    /// The ring, once there is one.
     pub(in crate::server) ring: Option<Arc<Ring>>,
-    /// The address at which others reach it. It changes with the advertised name.
+    /// The address at which others reach the node. It follows the advertised name.
     pub(in crate::server) addr: SocketAddr,
 }
 
@@ -140,7 +147,7 @@ impl NodeContext {
         self.clock_offsets.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The node's id.
+    /// The node ID.
     pub(in crate::server) fn id(&self) -> NodeId {
         self.identity().id
     }
@@ -150,7 +157,7 @@ impl NodeContext {
         self.identity().ring.clone()
     }
 
-    /// The hello with which it dials another node.
+    /// The hello with which this node dials another.
     pub(in crate::server) fn hello(&self, purpose: Purpose) -> Hello {
         Hello::to_node(purpose, self.ring().as_deref())
     }
@@ -167,7 +174,7 @@ impl NodeContext {
         }
     }
 
-    /// Whether it takes requests: it does until it stops.
+    /// Whether the node accepts requests, which it does until it begins to stop.
     #[cfg(feature = "http")]
     pub(in crate::server) fn is_open(&self) -> bool {
         !self.closed.load(Ordering::Acquire)
@@ -186,7 +193,7 @@ impl NodeContext {
         host.answer(hello)
     }
 
-    /// Whether the links let messages from a member through to this node.
+    /// Whether the simulated links let messages from a member through to this node.
     pub(in crate::server) fn is_link_open(&self, from: NodeId) -> bool {
         let ring = self.ring();
         let member = ring.as_ref().and_then(|ring| ring.member_by_id(from));

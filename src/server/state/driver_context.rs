@@ -1,4 +1,4 @@
-//! The node around one driver.
+//! The handles that a driver shares with the rest of its node, and the node's clock.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::server::queues::local_client::LocalClient;
 use crate::shard::event::Now;
 use crate::storage::RestoreFile;
 
-/// Milliseconds since 1970; 0 if the clock says that it is earlier.
+/// The wall-clock time in milliseconds since 1970. 0 if the clock is set earlier than that.
 pub(in crate::server) fn wall_ms() -> u64 {
     let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     wall.map_or(0, |wall| wall.as_millis() as u64)
 }
 
-/// The clock of one process.
+/// The clock of one process: monotonic time since the start, and wall-clock time.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct Clock {
     start: Instant,
@@ -37,7 +37,7 @@ impl Clock {
     }
 }
 
-/// The driver's connections to the node around it.
+/// A driver's handles to the rest of its node.
 #[derive(Debug, Clone)]
 pub(in crate::server) struct DriverContext {
     /// The driver's number; its shard has the same one.
@@ -46,26 +46,27 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) drivers: Arc<[Mailbox]>,
     /// The inbox of the control machine.
     pub(in crate::server) control: ControlMailbox,
-    /// The requests from inside the node.
+    /// The in-process requests in flight.
     pub(in crate::server) local_client: Arc<LocalClient>,
     /// The node's secrets.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
-    /// Which nodes can hear which.
+    /// The simulated network links between the nodes of this process.
     pub(in crate::server) links: Links,
-    /// When written data are made durable.
+    /// When written data is made durable with fsync.
     pub(in crate::server) sync: SyncMode,
     /// The node's clock.
     pub(in crate::server) clock: Clock,
     /// This driver's counters.
     pub(in crate::server) counters: Arc<Counters>,
-    /// The synced end of the shard's log.
+    /// The last durable batch of the shard's log.
     pub(in crate::server) synced_position: Arc<AtomicU64>,
-    /// The restore-detection file, which records the end of the shard's log; `None` if there is none.
+    /// The restore-detection file, which records the end of the shard's log; `None` if there is
+    /// none.
     pub(in crate::server) restore_file: Option<RestoreFile>,
     /// The node's data directory.
     pub(in crate::server) data: Arc<Path>,
-    /// The node's clients.
+    /// The number of clients connected to the node.
     pub(in crate::server) clients: Arc<AtomicUsize>,
-    /// The memory that the buffers of all its clients together may use.
+    /// The memory that the buffers of all of this driver's clients together may use.
     pub(in crate::server) client_bytes: usize,
 }

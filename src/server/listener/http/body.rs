@@ -1,7 +1,7 @@
 //! The bodies of requests and responses, and the memory that they take.
 //!
-//! Invariant: memory is taken as bytes arrive, whatever a length promises, and given back once they are written. All
-//! connections together have a limit.
+//! Invariant: memory is reserved as bytes arrive, whatever `Content-Length` announces, and released
+//! once they are written. All connections share one budget.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
 /// The body of a response.
 pub(super) type Content = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Bytes that hold their room until they are written.
+/// Bytes that hold their reservation until they are written.
 struct Counted(Bytes, #[allow(dead_code, reason = "it is only dropped")] Reservation);
 
 impl AsRef<[u8]> for Counted {
@@ -37,13 +37,14 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
-/// The same bytes, with their room.
+/// Reserves memory for `bytes`, and returns bytes that release it when they are dropped.
 pub(super) fn counted(room: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem> {
     let held = room.try_reserve(bytes.len())?;
     Ok(if held.is_uncounted() { bytes } else { Bytes::from_owner(Counted(bytes, held)) })
 }
 
-/// The response, whose body takes its room; or an error if there is none.
+/// Charges a response's body to the budget. Returns an error response instead if the budget is used
+/// up.
 pub(super) fn sized(room: &BodyBudget, response: FullResponse) -> Response<Content> {
     let (head, body) = response.into_parts();
     let response = match counted(room, body) {
@@ -57,7 +58,8 @@ pub(super) fn sized(room: &BodyBudget, response: FullResponse) -> Response<Conte
 pub(super) struct Upload {
     /// `None` once a batch has taken it.
     body: Option<Incoming>,
-    /// Whether the client still waits for `100 Continue`, which hyper sends when the body is first polled.
+    /// Whether the client still waits for `100 Continue`, which hyper sends when the body is first
+    /// polled.
     waits: bool,
 }
 
@@ -78,7 +80,8 @@ impl Upload {
         self.body.take()
     }
 
-    /// Reads the whole body. One that is too long is refused before it is read.
+    /// Reads the whole body. A body that announces more than `most` bytes is refused before it is
+    /// read.
     pub(super) async fn read(
         &mut self,
         room: &BodyBudget,
@@ -104,7 +107,8 @@ impl Upload {
         })
     }
 
-    /// Discards a short unread rest of the body. Returns whether the connection can take another request.
+    /// Discards a short unread rest of the body. Returns whether the connection can take another
+    /// request.
     pub(super) async fn finish(self) -> bool {
         let Some(mut body) = self.body.filter(|body| !body.is_end_stream()) else { return true };
         if self.waits || body.size_hint().lower() > DISCARD_BYTES as u64 {
@@ -142,7 +146,7 @@ async fn collect(
         if all.len() + data.len() > most {
             return Err(too_large());
         }
-        // The buffer doubles, and its room with it.
+        // The buffer grows by doubling, and the reservation must cover its capacity.
         if all.len() + data.len() > all.capacity() {
             let wanted = (all.len() + data.len()).max(2 * all.capacity()).min(most);
             let more = room.try_reserve(wanted)?;

@@ -1,7 +1,7 @@
 //! Health checks for probes and people.
 //!
-//! Invariant: `live` and `ready` look at this node alone. If they looked at others, one failure could have every node
-//! restarted, or taken out of service.
+//! Invariant: `live` and `ready` depend on this node alone. If they depended on others, one failure
+//! could get every node restarted, or taken out of service.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ use crate::wire::{Answer, Question, Status};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The width of the text of `GET /`, in characters.
 const WIDTH: usize = 100;
-/// Where to go on from `GET /`.
+/// The list of further paths at the end of `GET /`.
 const PATHS: &str = "
 /v1/kv/BUCKET/KEY    a key: GET, PUT, DELETE
 /v1/status           this page as JSON; also members, ring, doctor, siblings
@@ -79,7 +79,8 @@ fn unhealthy(message: String) -> Problem {
     Problem { retryable: true, ..problem }
 }
 
-/// The figures of all shards; `None` for one whose driver does not answer within `patience`.
+/// The gauges of all shards. An entry is `None` if that shard's driver does not answer within
+/// `timeout`.
 pub(super) async fn shard_gauges(
     context: &NodeContext,
     patience: Duration,
@@ -91,7 +92,8 @@ pub(super) async fn shard_gauges(
     });
     let asked: Vec<_> = asked.collect();
     let mut shard_gauges = Vec::with_capacity(asked.len());
-    // One deadline for all, so that a hanging disk under many shards does not outlast a probe's timeout.
+    // One deadline for all, so that a hanging disk under many shards does not outlast a probe's
+    // timeout.
     let deadline = Instant::now() + patience;
     for answer in asked {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -144,7 +146,8 @@ async fn status(context: &RequestContext) -> Result<Status, Problem> {
     }
 }
 
-/// The health of the cluster as the status has it. A degraded one still serves every key at quorum.
+/// The health of the cluster according to its status. A degraded cluster counts as healthy, because
+/// it still serves every key at quorum.
 async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse, Problem> {
     let status = status(context).await?;
     let unavailable = status.health == "unavailable";
@@ -161,7 +164,7 @@ async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse
     Ok(text(format!("{}\n", status.health)))
 }
 
-/// Which node this is, how the cluster is, and where the rest is.
+/// The page of `GET /`: this node's name, the cluster's status, and the other paths.
 pub(super) async fn front(context: &RequestContext) -> Result<FullResponse, Problem> {
     let status = status_text(&status(context).await?, WIDTH, Paint::Plain);
     let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());

@@ -1,9 +1,11 @@
-//! Lists of keys: a response is filled from several pages of the node.
+//! Key listing: one response is filled from several of the node's pages.
 //!
-//! A page of the node ends after a bounded number of steps, so it may have few of the wanted keys, or none, where others lie
-//! between them. A client that asks for the keys of one bucket expects them all the same.
+//! A page ends after a bounded number of steps. So it may contain few of the wanted keys, or none,
+//! if keys of other buckets lie between them. A client that lists one bucket still expects to get
+//! keys.
 //!
-//! Invariant: however few keys are wanted, the time of a response is bounded. Not here: what a page has (`shard`).
+//! Invariant: the time for a response is bounded, however sparse the wanted keys are. Not here: the
+//! content of a page (`shard`).
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +14,7 @@ use crate::http::problem::Problem;
 use crate::http::reads;
 use crate::wire::{Answer, KeyPage, Question};
 
-/// After this time a response goes as it is.
+/// After this time the keys found so far are returned.
 const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
 
 /// The keys that a client asks for, from as many pages as it takes.
@@ -22,7 +24,8 @@ pub(super) async fn list(context: &RequestContext, asked: Question) -> Result<Ke
     while began.elapsed() < LIST_TIME_BUDGET
         && let Some(rest) = reads::next_page(&asked, &list)
     {
-        // What there is so far is a page, too. The client is told of a lasting problem when it asks for the next one.
+        // The keys so far are a valid page, too. If the problem lasts, the client sees it when it
+        // asks for the next page.
         let Ok(more) = page(context, rest).await else { break };
         list.append(more);
     }

@@ -1,7 +1,7 @@
 //! The page that Prometheus reads: counters of this node, and the cluster as this node sees it.
 //!
-//! Invariant: no other node is asked, so that a page costs the same in a cluster of any size. A figure that is not known has
-//! no sample.
+//! Invariant: no other node is asked, so a scrape costs the same in a cluster of any size. A value
+//! that is not known has no sample.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,12 +26,14 @@ use crate::wire::{
     Status,
 };
 
-/// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so that a stall shows in the
-/// metrics before it makes `/health/live` fail.
+/// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so
+/// that a stall shows in the metrics before it makes `/health/live` fail.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long the control thread and the disk have to answer. Prometheus gives a scrape 10 s by default.
+/// How long the control thread and the disk have to answer. Prometheus gives a scrape 10 s by
+/// default.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many threads may wait for a hanging disk. Without a limit each scrape would leave one more behind.
+/// How many threads may wait for a hanging disk. Without a limit each scrape would leave one more
+/// behind.
 const MAX_DISK_PROBES: usize = 16;
 
 /// Answers with the page.
@@ -40,13 +42,14 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     let version: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION"))];
     page.gauge("ringdove_build_info", "The release of this node.", &[(version, 1)]);
     requests(&mut page, context);
-    // At the same time, because a hanging disk stalls all of them and the scrape has a timeout.
+    // These run concurrently, because a hanging disk stalls all of them and the scrape has a
+    // timeout.
     let control =
         zip(ask_control(context, Question::Status), ask_control(context, Question::Members));
     let ((figures, disk), (status, all)) =
         zip(zip(shard_gauges(context, SHARD_TIMEOUT), measure_disk(context)), control).await;
     shards(&mut page, &figures);
-    // A silent shard's last published counts may be of any age.
+    // The counts that a stalled shard published last may be arbitrarily old.
     let books: Option<Vec<ShardStats>> = figures
         .iter()
         .all(Option::is_some)
@@ -85,12 +88,12 @@ async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, u64)> {
     rt::timeout(SCRAPE_TIMEOUT, measured).await.ok()
 }
 
-/// The sample of a figure, if it is known.
+/// The sample of a value, if it is known.
 fn known(value: Option<u64>) -> Vec<(Labels<'static>, u64)> {
     value.map(|value| (&[][..], value)).into_iter().collect()
 }
 
-/// Requests by front, kind and end, and their times.
+/// Requests by front, kind and outcome, and their latencies.
 fn requests(page: &mut Page, context: &NodeContext) {
     let native = context.drivers.iter().map(Mailbox::timings);
     let redis = context.drivers.iter().map(Mailbox::redis_timings);
@@ -128,8 +131,8 @@ fn requests(page: &mut Page, context: &NodeContext) {
     page.gauge("ringdove_clients", "Clients connected to this node.", &[(&[], clients)]);
 }
 
-/// The sums over the shards. A sum has no sample unless all shards answered: it would be too small, and Prometheus would
-/// take a counter that falls for a restart.
+/// The sums over the shards. A sum has no sample unless all shards answered: it would be too small,
+/// and Prometheus would take a counter that falls for a restart.
 fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
     let silent = figures.iter().filter(|it| it.is_none()).count();
     page.gauge("ringdove_shards", "Shards of this node.", &[(&[], figures.len())]);
@@ -138,7 +141,7 @@ fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
     let sum = |of: &dyn Fn(&ShardGauges) -> u64| {
         figures.iter().try_fold(0u64, |sum, it| Some(sum.saturating_add(of(it.as_ref()?))))
     };
-    // One disk that refuses writes settles this, whatever the silent shards would say.
+    // One disk that refuses writes decides this, whatever the stalled shards would report.
     let refuses = figures.iter().flatten().any(|it| it.disk != DiskState::Fine);
     let writable = (refuses || silent == 0).then_some(u64::from(!refuses));
     let gauges: [(&str, &str, Option<u64>); 8] = [
@@ -194,7 +197,7 @@ fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
     }
 }
 
-/// Writes kept for other members.
+/// Hinted handoff: the writes kept for other members.
 fn hints(page: &mut Page, books: Option<&[ShardStats]>) {
     let hints = books.map(|books| books.iter().map(|books| books.hints).sum::<HintStats>());
     let of = |field: fn(HintStats) -> u64| known(hints.map(field));
@@ -258,7 +261,7 @@ fn cluster(page: &mut Page, context: &NodeContext, status: &Status) {
     }
 }
 
-/// Members by state, and when each was heard last.
+/// Members by state, and the time since the last message from each.
 fn members(page: &mut Page, members: &[MemberInfo]) {
     let mut states: BTreeMap<[(&str, &str); 2], u32> = BTreeMap::new();
     for reachable in ["up", "down"] {

@@ -1,23 +1,29 @@
-//! The HTTP front of a node: its sockets, its limits, and the requests that it passes to the node's desk.
+//! The HTTP front of a node: its sockets, its limits, and the passing of requests to the node's
+//! local client.
 //!
-//! | limit | | beyond it |
-//! |---|---|---|
-//! | head of a request | 64 KiB, 100 headers | 431 |
-//! | time for a head, and time between two requests | 60 s | the connection closes |
-//! | body of a PUT | a value's 8 MiB | 413, before it is read |
-//! | time for a body | 120 s; in a batch, 60 s without a byte | 408 |
-//! | time for the node's own threads | the request's `timeout` and 10 s; 120 s without one | 503, or 504 for a change |
-//! | requests on one connection | one after the other | the next one waits |
-//! | bodies of all connections together | as much as a shard holds of requests | 503 |
+//! The limits, and what happens beyond them:
 //!
-//! A client that vanishes, or does not read its answer, loses its connection after half a minute; the system sees to that
-//! ([`rt::end_when_gone`]).
+//! - The head of a request may have 64 KiB and 100 headers (431).
+//! - A head, and the pause between two requests, may take 60 s (the connection closes).
+//! - The body of a PUT may have the 8 MiB of a value (413, before it is read).
+//! - A body may take 120 s, and a batch may pause for 60 s (408).
+//! - The node's own threads have the request's `timeout` plus 10 s, or 120 s without one (503, or
+//!   504 for a change).
+//! - The requests on one connection run one after the other (the next one waits).
+//! - The bodies of all connections together may be as large as the requests that one shard holds
+//!   (503).
 //!
-//! hyper reads the requests, and decides where each one ends. It refuses differing lengths, lengths that are no numbers,
-//! and a last transfer coding other than chunked; where a length and chunks are given, the chunks count and the connection closes after
-//! the answer (RFC 9112, section 6.3). So a proxy in front and this node cannot take different bytes for a request.
+//! A client that vanishes, or does not read its response, loses its connection after half a minute
+//! through TCP timeouts ([`rt::end_when_gone`]).
 //!
-//! Invariant: no task of this front outlives its node. Not here: what requests mean ([`crate::http`]).
+//! hyper parses the requests, and decides where each one ends. It refuses differing or non-numeric
+//! lengths, and a last transfer coding other than chunked. If both a length and chunks are given,
+//! the chunks count and the connection closes after the response (RFC 9112, section 6.3). So a
+//! proxy and this node cannot disagree about where a request ends, which prevents request
+//! smuggling.
+//!
+//! Invariant: no task of this front outlives its node. Not here: what requests mean
+//! ([`crate::http`]).
 
 mod ask;
 mod batch;
@@ -70,7 +76,7 @@ pub(in crate::server) async fn serve(
     let connection = http1::Builder::new()
         .timer(SmolTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
-        // A client may close its side after its last request, and still waits for the answers.
+        // A client may half-close after its last request, and still wait for the responses.
         .half_close(true)
         .max_buf_size(HEAD_BYTES)
         .serve_connection(FuturesIo::new(stream), service);
@@ -98,8 +104,8 @@ pub(in crate::server) async fn serve(
     ended.map_err(io::Error::other)
 }
 
-/// Waits until the other end closes, too. To close with unread bytes would reset the connection, and the client might never
-/// read why its request was refused.
+/// Waits until the other end closes, too. Closing with unread bytes would reset the connection, and
+/// the client might never read why its request was refused.
 async fn linger(mut socket: TcpStream) {
     if socket.shutdown(Shutdown::Write).is_err() {
         return;

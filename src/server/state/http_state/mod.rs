@@ -1,6 +1,6 @@
 //! The state that all connections of the HTTP front share.
 //!
-//! Not here: serving them (`http`).
+//! Not here: serving the connections (`listener/http`).
 
 mod body_budget;
 
@@ -13,7 +13,7 @@ use crate::server::metrics::timings::Timings;
 
 pub(in crate::server) use body_budget::{BodyBudget, Reservation};
 
-/// The state of the front.
+/// The shared state of the HTTP front.
 #[derive(Debug)]
 pub(in crate::server) struct HttpState {
     /// The names by which clients may call the node, beside its addresses and `localhost`.
@@ -22,14 +22,14 @@ pub(in crate::server) struct HttpState {
     data: PathBuf,
     /// How many threads are measuring the data directory for `/metrics`.
     pub(in crate::server) disk_probes: Arc<AtomicUsize>,
-    /// The memory for bodies.
+    /// The memory budget for bodies.
     pub(in crate::server) body_budget: BodyBudget,
-    /// The requests so far.
+    /// The counts and latencies of HTTP requests.
     pub(in crate::server) timings: Timings,
 }
 
 impl HttpState {
-    /// The state of a front that starts.
+    /// The initial state for a node with this configuration.
     pub(in crate::server) fn of(config: &NodeConfig) -> Self {
         HttpState {
             names: config.hosts.clone(),
