@@ -141,7 +141,18 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem
 /// The question for the rest of a list that has fewer keys than its client asked for; `None` if it is complete or long
 /// enough.
 pub(crate) fn next_page(asked: &Question, list: &KeyPage) -> Option<Question> {
-    let Question::Keys { bucket, prefix, limit, .. } = asked else { return None };
+    let (bucket, prefix, limit) = match asked {
+        Question::Keys { bucket, prefix, limit, .. } => (bucket, prefix, limit),
+        Question::Explain { .. }
+        | Question::Siblings { .. }
+        | Question::Status
+        | Question::Members
+        | Question::Ring
+        | Question::Plan { .. }
+        | Question::Change { .. }
+        | Question::Force { .. }
+        | Question::Doctor => return None,
+    };
     let count = u32::try_from(list.keys.len()).unwrap_or(u32::MAX);
     let limit = (*limit).min(MAX_KEYS_PER_RESPONSE).saturating_sub(count);
     let bytes: usize = list.keys.iter().map(|line| line.key.len()).sum();

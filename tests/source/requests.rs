@@ -1,8 +1,8 @@
 //! Checks that a new kind of request or peer message cannot be forgotten anywhere.
 //!
 //! The compiler reports a forgotten variant only where a match has no catch-all arm, and it never
-//! reports one in `matches!`, `if let` or `let else`. So code that names one variant of these enums in
-//! a pattern must name all of them, or read the table in `wire/table.rs` instead.
+//! reports one in `matches!`, `if let` or `let else`. So code that names one variant of these enums
+//! in a pattern must name all of them, or read the table in `wire/table.rs` instead.
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -10,18 +10,13 @@ use std::path::Path;
 use super::layers::{code, files, source};
 
 /// The enums of requests and peer messages, and the files in `src/core/wire` that define them.
-const ENUMS: [(&str, &str); 6] = [
+const ENUMS: [(&str, &str); 5] = [
     ("Request", "payload.rs"),
     ("Payload", "payload.rs"),
     ("Action", "operation.rs"),
     ("Question", "question.rs"),
     ("PeerMessage", "peer.rs"),
-    ("Message", "message.rs"),
 ];
-
-/// The variants of `Message` that are responses. Code that waits for one response may treat all others
-/// as an error.
-const RESPONSES: [&str; 4] = ["PutReply", "GetReply", "Answer", "Failure"];
 
 /// The places that must name every `Action`, although they would compile without it.
 const PLACES: [&str; 5] = [
@@ -85,21 +80,27 @@ fn patterns(code: &str) -> Vec<String> {
     found
 }
 
-/// The patterns that name some variants of an enum but not all, each with a variant that it leaves out.
+/// The patterns that name some variants of an enum but not all, each with a variant that it leaves
+/// out.
 fn incomplete(code: &str, enums: &[(&str, Vec<String>)]) -> Vec<String> {
     let mut found = Vec::new();
     for pattern in patterns(code) {
         for (name, variants) in enums {
             let (named, missing): (Vec<&String>, Vec<&String>) =
                 variants.iter().partition(|variant| names(&pattern, &format!("{name}::{variant}")));
-            let is_response = |variant: &&String| RESPONSES.contains(&variant.as_str());
-            if let Some(missing) = missing.first().filter(|_| !named.iter().all(is_response)) {
+            if let Some(missing) = missing.first().filter(|_| !named.is_empty()) {
                 let pattern = pattern.split_whitespace().collect::<Vec<_>>().join(" ");
                 found.push(format!("`{pattern}` leaves out {name}::{missing}"));
             }
         }
     }
     found
+}
+
+/// Whether a name in a file means the enum of `wire`. The command line has a `Request` of its own.
+fn is_from_wire(file: &Path, code: &str, name: &str) -> bool {
+    let mut paths = code.split("wire::").skip(1).filter_map(|rest| rest.split(';').next());
+    file.starts_with(source().join("core/wire")) || paths.any(|path| names(path, name))
 }
 
 fn is_test(file: &Path) -> bool {
@@ -114,9 +115,25 @@ fn no_pattern_classifies_a_request_or_peer_message_by_default() {
     for file in files(&source()).into_iter().filter(|file| !is_test(file)) {
         let code = code(&file);
         let code = code.split("\nmod tests {").next().unwrap_or_default();
+        let mut enums = enums.to_vec();
+        enums.retain(|(name, _)| is_from_wire(&file, code, name));
         found.extend(incomplete(code, &enums).iter().map(|it| format!("{}: {it}", file.display())));
     }
     assert!(found.is_empty(), "name every variant, or read the table:\n{}", found.join("\n"));
+}
+
+#[test]
+fn nodes_do_not_use_the_released_enum_that_lacks_operations() {
+    let parts = ["core/shard", "core/resp", "http", "server"];
+    let files = parts.iter().flat_map(|part| files(&source().join(part)));
+    for file in files.filter(|file| !is_test(file)) {
+        let code = code(&file);
+        assert!(
+            !is_from_wire(&file, &code, "Message"),
+            "{}: use Request or Response",
+            file.display()
+        );
+    }
 }
 
 #[test]
