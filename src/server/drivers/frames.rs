@@ -9,11 +9,12 @@ use super::driver::Driver;
 use crate::storage::Disk;
 use crate::wire;
 
-/// The most reads of one connection in one round, so that the others get their turn.
+/// The most reads of one connection in one round, so that other connections get their turn.
 pub(in crate::server) const MAX_READS_PER_ROUND: usize = 4;
 
 impl<D: Disk> Driver<D> {
-    /// Reads a connection: once, or with `dry` until nothing is left (in either case a limited number of times).
+    /// Reads a connection until a short read or, with `until_empty`, until a read finds nothing. In
+    /// both cases the number of reads is limited.
     pub(in crate::server) fn on_readable(&mut self, at: usize, dry: bool) {
         if self.sockets.connections.get_mut(at).is_some_and(|it| it.as_redis().is_some()) {
             return self.read_commands(at, dry);
@@ -26,7 +27,8 @@ impl<D: Disk> Driver<D> {
                 connection.stalled = true;
                 break;
             }
-            // What is only refused must not hold up what was accepted.
+            // During an overload one read is enough: requests that will only be shed must not delay
+            // those that were accepted.
             if turn == if pressure.overloaded { 1 } else { MAX_READS_PER_ROUND } {
                 self.sockets.schedule_read(at);
                 break;
@@ -59,13 +61,15 @@ impl<D: Disk> Driver<D> {
         self.sockets.account_memory(at);
     }
 
-    /// Takes the frames that are complete, as many as may be under way, and keeps the rest.
+    /// Handles the complete frames in `bytes` until backpressure stops it, and keeps the rest.
     fn handle_frames(&mut self, at: usize, mut bytes: &[u8]) {
         let mut unprepared = bytes.len();
         while !bytes.is_empty() {
             if self.sockets.overloaded {
                 bytes = self.shed_excess_requests(at, bytes);
             }
+            // Prefetch the index entries for several frames at once, so that the cache misses
+            // overlap.
             if bytes.len() <= unprepared {
                 unprepared = bytes.len().saturating_sub(self.shard.prefetch(bytes).max(1));
             }
@@ -75,7 +79,8 @@ impl<D: Disk> Driver<D> {
                 return;
             }
             if connection.paused(pressure) {
-                // The socket may report nothing more: the kept bytes are parsed once there is room.
+                // The socket may report no further event, so `stalled` makes sure that the kept
+                // bytes are parsed once there is room.
                 connection.stalled = true;
                 self.sockets.has_unread_requests |= connection.is_at_request_limit();
                 return connection.keep(bytes);
@@ -100,12 +105,12 @@ impl<D: Disk> Driver<D> {
                 let member = lane.member;
                 self.lane_frame(at, member, handle_frame);
             }
-            // Its bytes are no frames.
+            // A Redis connection carries no frames.
             Some(Role::Redis(_)) | None => {}
         }
     }
 
-    /// Disconnects the clients that hold most memory until the total is within its limit.
+    /// Disconnects the clients that use the most memory until the total is within its limit.
     pub(in crate::server) fn evict_largest_clients(&mut self) {
         while let Some(at) = self.sockets.largest_client() {
             self.context.counters.clients_refused.increment();
@@ -113,7 +118,7 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Closes a connection. Answers to its requests are dropped.
+    /// Closes a connection. Replies to its requests in flight will be dropped.
     pub(in crate::server) fn close(&mut self, at: usize, why: &str) {
         let Some(connection) = self.sockets.remove(at) else { return };
         match &connection.role {

@@ -1,4 +1,5 @@
-//! The requests of one client that are under way, and when no more of them are read.
+//! The requests that one client has in flight, and the limits at which backpressure stops reading
+//! more.
 
 use std::collections::hash_map::Entry;
 use std::time::Duration;
@@ -8,29 +9,31 @@ use foldhash::HashMap;
 use crate::server::queues::inbox::Permit;
 use crate::wire::MetricLabel;
 
-/// Requests of one client that may be under way; with more, the node stops reading from it.
+/// The most requests that one client may have in flight. At this limit the node stops reading from
+/// it.
 const MAX_CLIENT_REQUESTS: usize = 256;
-/// Bytes of one client's requests under way, or of its unread replies; with more, the node stops reading from it.
+/// The most bytes of one client's requests in flight, or of its unsent replies. At this limit the
+/// node stops reading from it.
 const MAX_CLIENT_BYTES: usize = 16 << 20;
 
-/// The requests of one client that are under way.
+/// The requests that one client has in flight.
 #[derive(Debug)]
 pub(in crate::server) struct InFlightRequests {
-    /// By ID.
+    /// The requests, by their ID.
     requests: HashMap<u64, InFlight>,
     bytes: usize,
-    /// Its place among the node's clients.
+    /// Counts the client against the node's limit.
     _permit: Permit,
 }
 
-/// A request under way.
+/// A request in flight.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct InFlight {
-    /// Its size.
+    /// The size of the request.
     pub(in crate::server) bytes: usize,
-    /// Its kind.
+    /// The kind of the request, for the metrics.
     pub(in crate::server) kind: MetricLabel,
-    /// When it came, on the node's clock.
+    /// When the request arrived, on the node's clock.
     pub(in crate::server) at: Duration,
 }
 
@@ -39,7 +42,7 @@ impl InFlightRequests {
         InFlightRequests { requests: HashMap::default(), bytes: 0, _permit: permit }
     }
 
-    /// Counts a request. `false` when a request with this ID is already under way.
+    /// Registers a request. Returns `false` if a request with this ID is already in flight.
     pub(in crate::server) fn begin(&mut self, request: u64, begun: InFlight) -> bool {
         let Entry::Vacant(place) = self.requests.entry(request) else { return false };
         place.insert(begun);
@@ -47,45 +50,46 @@ impl InFlightRequests {
         true
     }
 
-    /// Discounts a request. `None` when it is not under way.
+    /// Removes a request. Returns `None` if it is not in flight.
     pub(in crate::server) fn end(&mut self, request: u64) -> Option<InFlight> {
         let begun = self.requests.remove(&request)?;
         self.bytes -= begun.bytes;
         Some(begun)
     }
 
-    /// Whether a request with this ID is under way.
+    /// Whether a request with this ID is in flight.
     pub(in crate::server) fn contains(&self, request: u64) -> bool {
         self.requests.contains_key(&request)
     }
 
-    /// Whether it has as many requests under way as it may.
+    /// Whether the client has reached [`MAX_CLIENT_REQUESTS`].
     pub(in crate::server) fn is_at_limit(&self) -> bool {
         self.requests.len() >= MAX_CLIENT_REQUESTS
     }
 
-    /// Whether no more of them are read. A node without time reads them to refuse them.
+    /// Whether reading from the client must pause. An overloaded node reads past the limit on the
+    /// count, in order to shed those requests.
     pub(in crate::server) fn is_full(&self, pressure: Pressure) -> bool {
         self.bytes >= MAX_CLIENT_BYTES || self.is_at_limit() && !pressure.overloaded
     }
 
-    /// How many requests are under way.
+    /// The number of requests in flight.
     pub(in crate::server) fn len(&self) -> usize {
         self.requests.len()
     }
 }
 
-/// What a driver has too little of for its clients.
+/// The resources that a driver is short of.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct Pressure {
-    /// Their buffers take most of their memory.
+    /// The clients' buffers use more than half of the memory that they may use.
     pub(in crate::server) low_memory: bool,
-    /// Requests are refused, because they would wait for too long.
+    /// Requests are shed, because they would wait for too long.
     pub(in crate::server) overloaded: bool,
 }
 
 impl Pressure {
-    /// With so many bytes of unsent replies, a client's next request waits.
+    /// The bytes of unsent replies at which a client's next request waits.
     pub(in crate::server) fn unsent_max(self) -> usize {
         if self.low_memory { 1 } else { MAX_CLIENT_BYTES }
     }

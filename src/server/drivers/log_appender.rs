@@ -1,10 +1,13 @@
-//! The part of a driver that looks after its shard's log: it appends once a round, has the data synced, updates the
-//! restore-detection file, reports the disk's state to the node, and has segments made and removed.
+//! The part of a driver that maintains its shard's log. It appends once per round, hands batches to
+//! the syncer, updates the restore-detection file, reports the disk's state, and schedules the
+//! creation and removal of segments.
 //!
-//! An append without room stays staged and is retried every second; the shard refuses writes and serves reads.
+//! An append that finds no space stays staged and is retried every second. Meanwhile the shard
+//! refuses writes and serves reads.
 //!
-//! Invariant: data that are reported as synced are on the disk; sync modes that do not wait for the disk report appended data
-//! as appended. Not here: the threads that wait for the disk (`syncer.rs`, `maker.rs`), and requests that do (`shard`).
+//! Invariant: data that is reported as synced is durable. The modes that do not wait for fsync
+//! report appended data with a separate event. Not here: the threads that wait for the disk
+//! (`data/syncer.rs`, `data/segment_worker.rs`), and the requests that do (`shard`).
 
 use std::io;
 use std::sync::Arc;
@@ -20,10 +23,10 @@ use crate::shard::event::Event;
 use crate::storage::{Batch, Disk, LogEnd, SegmentJobResult};
 use crate::wire::gossip::DiskState;
 
-/// The pause between two key files while the log grows: many segments are overwritten and removed before a start needs
-/// theirs.
+/// The least time between two key files while the log grows. Many segments are superseded and
+/// removed before any start would need their key files.
 const KEY_FILE_INTERVAL: Duration = Duration::from_secs(2);
-/// The pause before an append that found no room is retried.
+/// The pause before an append that found no space is retried.
 const APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The driver's work on its shard's log.
@@ -31,20 +34,21 @@ pub(in crate::server) struct LogAppender<D: Disk> {
     context: DriverContext,
     syncer: Syncer<D::Sync>,
     segment_worker: SegmentWorker<D::Make>,
-    /// The end of the log as the restore-detection file has it.
+    /// The end of the log as recorded in the restore-detection file.
     recorded_end: Option<LogEnd>,
-    /// The time of the next try to append staged data for which there was no room.
+    /// When to retry an append that found no space.
     retry_at: Option<Duration>,
-    /// The last disk state that the node was told.
+    /// The disk state that was last reported to the control thread.
     reported_disk: DiskState,
-    /// When the next key file may be written, ...
+    /// When the next key file may be written, if the log is still growing.
     next_key_file_at: Duration,
-    /// ... unless the log still ends where it ended at the last one.
+    /// The end of the log when the last key file was written. If it has not moved, the next one
+    /// need not wait.
     key_file_end: Option<LogEnd>,
 }
 
 impl<D: Disk> LogAppender<D> {
-    /// Starts the syncer and the maker of segments for a log that ends here.
+    /// Starts the syncer and the segment worker for a log that ends at `end`.
     pub(in crate::server) fn start(context: DriverContext, end: LogEnd) -> io::Result<Self> {
         let number = context.number;
         let mailbox = context.drivers[usize::from(number)].clone();
@@ -55,7 +59,7 @@ impl<D: Disk> LogAppender<D> {
                 mailbox.complete(Completion::Synced(upto));
             }
             Err(why) => {
-                // If the driver is already ending, only this log message reports the failure.
+                // If the driver is already stopping, only this log message reports the failure.
                 log::error!(
                     "shard {number}: sync failed: {why}; writes since the last sync may be lost"
                 );
@@ -81,7 +85,7 @@ impl<D: Disk> LogAppender<D> {
         })
     }
 
-    /// Ends both threads; with `sync`, after everything appended is synced.
+    /// Stops both threads. With `sync`, everything appended is made durable first.
     pub(in crate::server) fn end(self, sync: bool) {
         if sync {
             self.syncer.finish();
@@ -91,17 +95,18 @@ impl<D: Disk> LogAppender<D> {
         self.segment_worker.end();
     }
 
-    /// When there is something to do although nothing happens.
+    /// The time of the next retry, of an append or of a segment job.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
         self.segment_worker.next_deadline().into_iter().chain(self.retry_at).min()
     }
 
-    /// Whether staged data may be appended, or tried again.
+    /// Whether staged data may be appended now, or must wait for the next retry.
     pub(in crate::server) fn may_append(&self, now: Duration) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
     }
 
-    /// Appends the staged batch, and hands it to the syncer. The event must reach the shard, which may stage more data.
+    /// Appends the staged batch, and hands it to the syncer. The caller must pass the returned
+    /// event to the shard, which may stage more data.
     pub(in crate::server) fn append(&mut self, shard: &mut Shard<D>) -> Option<Event> {
         match shard.flush() {
             Ok(None) => None,
@@ -118,7 +123,8 @@ impl<D: Disk> LogAppender<D> {
         }
     }
 
-    /// Logs when an append finds no room in an existing segment, and when writing works again.
+    /// Logs when an append finds no space in an existing segment and when writing works again, and
+    /// schedules the retry.
     pub(in crate::server) fn log_space_change(&mut self, shard: &Shard<D>, now: Duration) {
         let number = self.context.number;
         let stuck = shard.store().append_blocked();
@@ -134,19 +140,23 @@ impl<D: Disk> LogAppender<D> {
         self.retry_at = stuck.map(|_| now + APPEND_RETRY_DELAY);
     }
 
-    /// Has the data synced at once on which something other than an acknowledgement waits. The sync interval is meant for
-    /// acknowledgements.
+    /// Requests an immediate fsync if something other than an acknowledgement waits for durability.
+    /// The configured fsync interval is meant only for acknowledgements.
     pub(in crate::server) fn request_urgent_fsync(&mut self, shard: &Shard<D>) {
         if self.context.sync != SyncMode::Always && shard.waits_for_disk() {
             self.syncer.sync_now();
         }
     }
 
-    /// Writes the end of the log to the restore-detection file before anything of this round leaves. So a dot that
-    /// another node may know is in the log, or the file says that it may be missing. An error ends the driver, so that
-    /// nothing leaves.
+    /// Writes the end of the log to the restore-detection file, before any output of this round
+    /// leaves.
+    ///
+    /// So every dot that another node may know is in the log, or the file says that it may be
+    /// missing. An error stops the driver, so that nothing leaves.
     pub(in crate::server) fn record_log_end(&mut self, shard: &Shard<D>) -> io::Result<()> {
         let store = shard.store();
+        // While staged data could not be written, dots may leave that are not in the log. No end is
+        // recorded then, so the next start draws a new actor ID.
         let whole = !store.unwritten() && store.poisoned().is_none();
         let end = whole.then(|| store.end());
         if let Some(restore_file) = &self.context.restore_file
@@ -160,10 +170,12 @@ impl<D: Disk> LogAppender<D> {
         Ok(())
     }
 
-    /// Tells the node when its disk stops taking writes, and when it takes them again.
+    /// Tells the control thread when the disk stops accepting writes, and when it accepts them
+    /// again.
     pub(in crate::server) fn report_disk_state(&mut self, shard: &Shard<D>) {
         let store = shard.store();
-        // At this point the reserve still takes deletes, and small values fit in front of it; soon neither will.
+        // Report early: at this point deletes still fit into the reserve and small values before
+        // it, but soon neither will.
         let small = 2 * store.reserve();
         let disk = if store.poisoned().is_some() {
             DiskState::Failed
@@ -178,18 +190,19 @@ impl<D: Disk> LogAppender<D> {
         }
     }
 
-    /// Whether the disk takes writes.
+    /// Whether the disk accepts writes.
     #[cfg(feature = "http")]
     pub(in crate::server) fn disk(&self) -> DiskState {
         self.reported_disk
     }
 
-    /// Has the next segment made, or old ones removed, when it is time for that.
+    /// Submits a job to create the next segment or to remove old ones, if one is due.
     pub(in crate::server) fn schedule_segment_work(&mut self, shard: &mut Shard<D>, now: Duration) {
         let store = shard.store_mut();
         let end = Some(store.end());
         store.write_keys(self.next_key_file_at <= now || self.key_file_end == end);
-        // Removing segments makes the room for which others wait.
+        // Compaction jobs ignore the backoff, because removing segments frees the space that the
+        // other jobs wait for.
         let job = if self.segment_worker.ready(now) {
             store.segment_job()
         } else {

@@ -1,9 +1,11 @@
-//! Frames between a shard and other members' shards.
+//! The frames between a shard and the shards of other members.
 //!
-//! Invariant: a lane delivers everything but bulk, or it is closed: once another frame is lost in it (too many bytes
-//! wait, or a link is cut), the lane is closed and the shard is told. Bulk ([`LaneSpec::is_bulk`](crate::wire::LaneSpec::is_bulk)) may fill half of a
-//! lane. Only the excess is lost, and the lane stays, because one step of a shard may send more bulk than any lane
-//! holds. Not here: which lanes are open (`lanes.rs`).
+//! Invariant: a lane delivers every frame except bulk frames, or it is closed. If another frame is
+//! lost, because too many bytes wait or a link is cut, the lane is closed and the shard is told.
+//!
+//! Bulk frames ([`LaneSpec::is_bulk`](crate::wire::LaneSpec::is_bulk)) may fill half of a lane. The
+//! excess is dropped and the lane stays open, because one step of a shard may send more bulk than
+//! any lane holds. Not here: which lanes are open (`network/lanes.rs`).
 
 use bytes::BytesMut;
 
@@ -21,10 +23,12 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn on_view(&mut self, view: View) {
         let fallen = self.lanes.newly_down(&view);
         self.lanes.view = Some(view);
+        // A new ring may list newly revoked tokens.
         self.close_unauthorised();
         for member in fallen {
-            // It does not answer heartbeats. Frames in its old connections may arrive in an hour or never, and would
-            // delay newer frames once it is back. A new connection is better.
+            // The member no longer answers heartbeats. Frames in its old connections may arrive in
+            // an hour or never, and would delay newer frames once it is back, so it gets new
+            // connections.
             for at in self.lanes.connections_to(member) {
                 self.close(at, "the member does not answer");
             }
@@ -44,7 +48,8 @@ impl<D: Disk> Driver<D> {
         let count = lane_count(self.shards, lane.shards);
         let known = self.lanes.count(member).unwrap_or(count);
         if number % self.shards != self.context.number || number >= count || known != count {
-            // A directory never changes its number of shards, so a node ID always has the same number.
+            // A directory never changes its number of shards, so a member that offers another count
+            // than before is faulty.
             log::warn!(
                 "member {member} offers an invalid lane, {number} of {count}; the connection is dropped"
             );
@@ -61,15 +66,18 @@ impl<D: Disk> Driver<D> {
         self.give_view_to_shard();
     }
 
-    /// Makes room for a new connection of a lane. If that one is under another secret, it was made while the old one worked, so
-    /// the member stays up: only frames under way are lost, and the shard is told. The old connection stays open for a moment
-    /// because its end would look like a loss to the other node, which may not have the new one yet.
+    /// Takes a lane's `old` connection out of use, so that `new` can replace it.
+    ///
+    /// If the new connection is under another secret, it was opened while the old one still worked.
+    /// So the member stays up: only the frames in flight are lost, and the shard is told.
     fn replace_lane(&mut self, old: usize, member: MemberNumber, new: &NewLane) {
         let connection = self.sockets.connections.get_mut(old);
         match connection.filter(|connection| connection.secret() != new.link.secret) {
             Some(Connection { role: Role::Lane(lane), .. }) => {
                 lane.state = LaneState::Replaced;
                 self.lanes.remove_closed(old, member, new.number);
+                // The old connection stays open for a moment. The other node may not have the new
+                // one yet, and would take a close for a broken lane.
                 self.sockets.start_linger(old, self.now.elapsed);
                 self.step(Event::LaneLost(member));
                 self.give_view_to_shard();
@@ -86,6 +94,7 @@ impl<D: Disk> Driver<D> {
         lane: u16,
         why: &str,
     ) {
+        // A connection that was already replaced is no loss.
         if !self.lanes.remove_closed(at, member, lane) {
             return;
         }
@@ -96,7 +105,7 @@ impl<D: Disk> Driver<D> {
         self.give_view_to_shard();
     }
 
-    /// The connection for a frame to a member's shard. `None` when the frame is lost.
+    /// The connection for a frame to a member's shard. `None` means that the frame must be dropped.
     pub(in crate::server) fn connection_to(
         &mut self,
         member: MemberNumber,
@@ -114,6 +123,8 @@ impl<D: Disk> Driver<D> {
                 return Some(at);
             }
             (Some(at), Some((true, _))) if !is_bulk => {
+                // Dropping the frame silently would leave a gap in the lane. Closing it tells the
+                // shard.
                 self.sockets.schedule_close(at, "too much waits to be sent");
             }
             _ => {}
@@ -169,8 +180,8 @@ impl<D: Disk> Driver<D> {
         self.step(Event::Peer(member, frame));
     }
 
-    /// Whether the links let a frame through. A lost frame marks its lane as lossy, and the lane is closed once the
-    /// link is open again. Until then neither side notices the cut.
+    /// Whether the simulated links let a frame through. A dropped frame marks its lane as lossy,
+    /// and the lane is closed once the link is open again. Until then neither side notices the cut.
     pub(in crate::server) fn link_allows(
         &mut self,
         at: usize,

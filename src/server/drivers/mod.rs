@@ -1,7 +1,11 @@
-//! Sockets and frames: the loop of each shard, and what it does with the bytes of clients and members.
+//! The event loop of each shard, and its handling of the bytes of clients and members.
 //!
-//! `redis` → `clients`; `clients`, `members`, `frames`, `posts`, `refusing`, `gather` and `outdated` → `driver` → `appending`, `sockets` →
-//! `connection` → `redis_client` → `under_way`.
+//! - `driver` is the loop, and `log_appender` maintains the shard's log.
+//! - `sockets`, `connection`, `redis_client`, `in_flight` and `slab` hold the state of connections.
+//! - `frames` parses input, which then goes to `fast_path`, `clients`, `members` or
+//!   `load_shedding`.
+//! - `redis` runs Redis commands, and `gather` answers questions to all shards.
+//! - `revocation` closes connections whose credentials are no longer valid.
 
 pub(super) mod clients;
 pub(super) mod connection;

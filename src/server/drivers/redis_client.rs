@@ -1,8 +1,8 @@
-//! What a driver keeps for one Redis client: its session, and the bytes that are not commands yet.
+//! A driver's state for one Redis client: its session, and its unparsed input.
 //!
 //! Many clients send a whole pipeline before they read a reply. While a client's replies are backed
-//! up, its commands wait. If the node stopped reading, too, both would wait for ever. So it *reads
-//! ahead*: it stores the rest of the pipeline, within the memory limit of `sockets.rs`.
+//! up, its commands wait. If the node also stopped reading, the two would deadlock. So the node
+//! *reads ahead*: it buffers the rest of the pipeline, within the memory limit of `sockets.rs`.
 //!
 //! Invariant: commands are parsed in the order of their bytes, and only bytes that have arrived
 //! take memory. Not here: the socket (`connection.rs`), and the requests of commands (`redis.rs`).
@@ -13,12 +13,12 @@ use std::time::Duration;
 use super::in_flight::{InFlightRequests, Pressure};
 use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Session};
 
-/// The node reads ahead once a client has taken no reply for this long. A client that reads while
-/// it sends is slowed down instead, so its pipeline may have any length.
+/// The node reads ahead once a client has read no reply for this long. A client that reads while it
+/// sends gets backpressure instead, so its pipeline may have any length.
 const READ_AHEAD_DELAY: Duration = Duration::from_millis(250);
-/// The bytes of a client's replies, unsent or expected, at which its next command waits, ...
+/// The bytes of a client's replies, unsent or expected, at which its next command waits.
 const WINDOW_BYTES: usize = 16 << 20;
-/// ... and the same while all clients together have many.
+/// The limit that replaces [`WINDOW_BYTES`] while the replies of all clients take much memory.
 const CROWDED_WINDOW_BYTES: usize = 1 << 20;
 /// Small reads are joined up to this size, so that the backlog has few parts.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -28,35 +28,35 @@ const SLACK_BYTES: usize = 256 << 10;
 /// A client that speaks the Redis protocol.
 #[derive(Debug)]
 pub(in crate::server) struct RedisClient {
-    /// Its commands in flight, ...
+    /// The client's commands in flight.
     pub(in crate::server) session: Session,
-    /// ... and their requests.
+    /// The requests in flight that those commands have caused.
     pub(in crate::server) in_flight: InFlightRequests,
-    /// The bytes that it has sent.
+    /// The bytes that the client has sent and that are not parsed yet.
     pub(in crate::server) input: Input,
-    /// A command that runs alone, and waits for those before it, with its length.
+    /// A command that must run alone and waits for the earlier ones, with its length in bytes.
     pub(in crate::server) deferred: Option<(Arguments, usize)>,
     /// The part of [`Session::expected`] that the driver has counted.
     pub(in crate::server) counted: usize,
     /// Whether the replies of all clients, unsent or expected, took much memory at the last count.
     pub(in crate::server) is_under_memory_pressure: bool,
-    /// When the node may read ahead, unless the unsent replies fall below this many bytes before.
+    /// When the node may read ahead, unless the unsent replies first fall below this many bytes.
     read_ahead_after: Option<(Duration, usize)>,
 }
 
 /// Whether to read from a client whose replies are backed up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum ReadAhead {
-    /// It has stopped reading replies.
+    /// Read, because the client has stopped reading replies.
     Now,
-    /// It has just read some. Look again at this time.
+    /// The client has just read some replies. Check again at this time.
     At(Duration),
-    /// That time has not come yet.
+    /// A check is already scheduled, and its time has not come yet.
     Later,
 }
 
 impl RedisClient {
-    /// A new client, and the bytes that were read to recognise its protocol.
+    /// A new client. `first` holds the bytes that were read to detect its protocol.
     pub(in crate::server) fn new(
         session: Session,
         in_flight: InFlightRequests,
@@ -74,25 +74,25 @@ impl RedisClient {
         }
     }
 
-    /// Whether its next command must wait for earlier ones.
+    /// Whether the client's next command must wait for earlier ones.
     pub(in crate::server) fn is_busy(&self) -> bool {
         self.session.is_busy() || self.deferred.is_some() && self.session.has_commands()
     }
 
-    /// With so many bytes of replies, unsent or expected, its next command waits.
+    /// The bytes of replies, unsent or expected, at which the client's next command waits.
     pub(in crate::server) fn window(&self, pressure: Pressure) -> usize {
         let window =
             if self.is_under_memory_pressure { CROWDED_WINDOW_BYTES } else { WINDOW_BYTES };
         window.min(pressure.unsent_max())
     }
 
-    /// The memory of its commands and replies, apart from the connection's output buffer.
+    /// The memory of the client's commands and replies, apart from the connection's output buffer.
     pub(in crate::server) fn buffer_memory(&self) -> usize {
         let deferred = self.deferred.as_ref().map_or(0, |(_, len)| *len);
         self.input.buffer_memory() + self.session.held() + deferred
     }
 
-    /// Decides by the time and by its unsent replies whether to read ahead.
+    /// Decides whether to read ahead, from how long the unsent replies have not shrunk.
     pub(in crate::server) fn read_ahead(&mut self, now: Duration, unsent: usize) -> ReadAhead {
         match &mut self.read_ahead_after {
             Some((due, before)) if unsent >= *before => {
@@ -105,7 +105,7 @@ impl RedisClient {
         }
     }
 
-    /// Its replies are not backed up.
+    /// Records that the client's replies are no longer backed up.
     pub(in crate::server) fn reset_read_ahead(&mut self) {
         self.read_ahead_after = None;
     }
@@ -118,7 +118,8 @@ pub(in crate::server) struct Input {
     /// The next commands begin at `start`.
     bytes: Vec<u8>,
     start: usize,
-    /// What came after `bytes`. It is in parts, so that it grows and shrinks without being copied.
+    /// The input after `bytes`. It is kept in parts, so that it grows and shrinks without being
+    /// copied.
     backlog: VecDeque<Vec<u8>>,
     /// The capacity of those parts.
     backlog_bytes: usize,
@@ -140,7 +141,7 @@ impl Input {
         }
     }
 
-    /// The bytes from the next command on, as far as they lie together.
+    /// The contiguous bytes from the next command on.
     pub(in crate::server) fn ahead(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
@@ -158,7 +159,7 @@ impl Input {
                 }
                 Parsed::Needs(needs) if self.take_from_backlog(needs) => continue,
                 Parsed::Needs(_) if self.start > 0 => {
-                    // A few bytes must not keep the buffer of a large command.
+                    // A few remaining bytes must not keep the buffer of a large command alive.
                     (self.bytes, self.start) = (self.ahead().to_vec(), 0);
                 }
                 Parsed::Needs(_) => {}
@@ -167,7 +168,7 @@ impl Input {
         }
     }
 
-    /// Drops all bytes: no more commands are taken.
+    /// Drops all input, because no more commands are accepted.
     pub(in crate::server) fn discard(&mut self) {
         *self = Input { ended: self.ended, ..Input::default() };
     }
@@ -176,7 +177,8 @@ impl Input {
         self.bytes.capacity() + self.backlog_bytes
     }
 
-    /// Appends the next part to a command that has at least `needs` bytes. False if there is none.
+    /// Appends the next part of the backlog to a command that needs at least `needs` bytes. Returns
+    /// `false` if the backlog is empty.
     fn take_from_backlog(&mut self, needs: usize) -> bool {
         let Some(part) = self.backlog.pop_front() else { return false };
         self.backlog_bytes -= part.capacity();
@@ -189,7 +191,8 @@ impl Input {
         }
         let (have, len) = (self.bytes.len(), self.bytes.len() + part.len());
         if len > self.bytes.capacity() {
-            // The buffer at most doubles, because a length alone does not justify megabytes.
+            // The buffer at most doubles, because an announced length alone must not make the node
+            // allocate megabytes.
             let room = (needs + SLACK_BYTES).min(have * 2).max(len);
             self.bytes.reserve_exact(room - have);
         }

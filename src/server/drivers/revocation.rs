@@ -1,8 +1,11 @@
-//! Closing connections that would not be let in any more: because a token was revoked, or a secret is gone.
+//! Closes connections that would no longer be accepted, because a token was revoked or a secret was
+//! removed.
 //!
-//! Clients connect again at once. Lanes get time, because the nodes that dialled them open them anew under the newest secret, and
-//! until then no replica may be out of reach. Invariant: whatever the other node does, an outdated connection ends in time. Not
-//! here: the new lanes (`dial`).
+//! Clients are disconnected at once, and can reconnect. Lanes get a grace period in which the nodes
+//! that dialled them reopen them under the newest secret, so that no replica becomes unreachable.
+//!
+//! Invariant: such a connection is closed in bounded time, whatever the other node does. Not here:
+//! opening the new lanes (`cluster/dial.rs`).
 
 use std::time::Duration;
 
@@ -10,12 +13,13 @@ use super::connection::{Connection, Role};
 use super::driver::Driver;
 use crate::storage::Disk;
 
-/// The time that the other node has to replace an outdated lane. `dial` tries that at least every five seconds.
-/// Meanwhile a removed secret still gives access, so this is no longer than two attempts.
+/// How long the other node has to replace a lane under a removed secret. `dial` tries that at least
+/// every five seconds. Meanwhile the removed secret still gives access, so this allows only two
+/// attempts.
 const LANE_REPLACEMENT_GRACE: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
-    /// Adds a connection, unless it has become outdated on its way here.
+    /// Adds a connection, unless its credentials have become invalid since its handshake.
     pub(in crate::server) fn add_if_authorised(&mut self, connection: Connection) -> Option<usize> {
         if !connection.is_valid(&self.context.secrets) {
             return None;
@@ -26,7 +30,8 @@ impl<D: Disk> Driver<D> {
         self.sockets.add(connection)
     }
 
-    /// Closes the connections that are outdated: those of clients now, and lanes once their time is over.
+    /// Closes the connections whose credentials are no longer valid: clients now, and lanes after
+    /// their grace period.
     pub(in crate::server) fn close_unauthorised(&mut self) {
         let all = self.sockets.connections.iter();
         let outdated = all.filter(|(_, connection)| !connection.is_valid(&self.context.secrets));

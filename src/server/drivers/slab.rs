@@ -1,9 +1,9 @@
-//! A collection with small numbers that are reused, and names that are not.
+//! A slab with generational IDs: indexes are reused, IDs are not.
 //!
-//! Invariant: a name ([`Slab::id`]) stands for one thing for ever; a late message for a removed thing finds nothing,
-//! never its successor. Not here: the kind of thing.
+//! Invariant: an ID ([`Slab::id`]) refers to only one value. A late message for a removed value
+//! finds nothing, and never the next value at that index.
 
-/// Things in numbered places.
+/// Values at reusable indexes.
 #[derive(Debug)]
 pub(in crate::server) struct Slab<T> {
     entries: Vec<Entry<T>>,
@@ -12,7 +12,7 @@ pub(in crate::server) struct Slab<T> {
 
 #[derive(Debug)]
 struct Entry<T> {
-    /// The number of things that were at this place before.
+    /// The number of values that were at this index before.
     generation: u32,
     value: Option<T>,
 }
@@ -24,12 +24,12 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// The place of the next thing that is inserted.
+    /// The index that the next inserted value will get.
     pub(in crate::server) fn next_index(&self) -> usize {
         self.free.last().copied().unwrap_or(self.entries.len())
     }
 
-    /// Inserts a thing, and returns its place.
+    /// Inserts a value, and returns its index.
     pub(in crate::server) fn insert(&mut self, value: T) -> usize {
         let index_of = self.free.pop().unwrap_or_else(|| {
             self.entries.push(Entry { generation: 0, value: None });
@@ -39,12 +39,12 @@ impl<T> Slab<T> {
         index_of
     }
 
-    /// The thing at this place.
+    /// The value at this index.
     pub(in crate::server) fn get_mut(&mut self, index_of: usize) -> Option<&mut T> {
         self.entries.get_mut(index_of)?.value.as_mut()
     }
 
-    /// Removes the thing at this place.
+    /// Removes the value at this index.
     pub(in crate::server) fn remove(&mut self, index_of: usize) -> Option<T> {
         let place = self.entries.get_mut(index_of)?;
         let value = place.value.take()?;
@@ -53,20 +53,20 @@ impl<T> Slab<T> {
         Some(value)
     }
 
-    /// The name of the thing at this place.
+    /// The ID of the value at this index.
     pub(in crate::server) fn id(&self, index_of: usize) -> u64 {
         assert!(index_of < u32::MAX as usize, "fewer connections than that");
         (u64::from(self.entries[index_of].generation) << 32) | index_of as u64
     }
 
-    /// The place of the thing with this name.
+    /// The index of the value with this ID, unless it has been removed.
     pub(in crate::server) fn index_of(&self, id: u64) -> Option<usize> {
         let index_of = (id & u64::from(u32::MAX)) as usize;
         let place = self.entries.get(index_of)?;
         (place.value.is_some() && u64::from(place.generation) == id >> 32).then_some(index_of)
     }
 
-    /// All things, each with its place.
+    /// All values, each with its index.
     pub(in crate::server) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
         let entries = self.entries.iter().enumerate();
         entries.filter_map(|(index_of, place)| Some((index_of, place.value.as_ref()?)))

@@ -1,10 +1,12 @@
-//! A driver's sockets: which ones will be read or written in this round, which ones will close, and the memory that they take.
+//! A driver's sockets: which ones will be read, written or closed, and the memory that they take.
 //!
-//! The memory of clients' buffers is bounded. One client may leave only so much unread. When all clients of a driver together
-//! hold too much, it stops reading from clients with unread answers, and then disconnects the one that holds most.
+//! The memory of clients' buffers is bounded. Each client has a limit on unsent replies. When all
+//! clients of a driver together use too much, the driver first stops reading from clients with
+//! unsent replies, and then disconnects the one that uses the most.
 //!
-//! Invariant: a connection that was left unread because there was no room is read again once there is some, whether or
-//! not its socket has news. Not here: one socket's buffers (`connection.rs`), and the frames in them (`frames.rs`).
+//! Invariant: a connection that backpressure left unread is read again once there is room, even if
+//! its socket reports no new event. Not here: one socket's buffers (`connection.rs`), and the
+//! frames in them (`frames.rs`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,10 +19,10 @@ use super::in_flight::Pressure;
 use super::slab::Slab;
 use crate::server::metrics::metrics::Counters;
 
-/// The time that the other end of a closing connection has to read the reason.
+/// How long the other end of a closing connection has to read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time that a client has to show a token.
+/// How long a Redis client has to log in with a token.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The sockets of one driver.
@@ -36,24 +38,25 @@ pub(in crate::server) struct Sockets {
     to_close: Vec<(u64, &'static str)>,
     /// Connections that are closing, and their deadlines.
     lingering: VecDeque<(Duration, u64)>,
-    /// Clients that have yet to show a token, and their deadlines.
+    /// Clients that have not logged in yet, and their deadlines.
     unauthenticated: VecDeque<(Duration, u64)>,
     /// Connections to be read again at a later time, the earliest first.
     postponed: VecDeque<(Duration, u64)>,
-    /// The memory that clients' buffers take ...
+    /// The memory that the clients' buffers take, in bytes.
     buffer_memory: usize,
-    /// ... and may take.
+    /// The memory that the clients' buffers may take, in bytes.
     limit: usize,
-    /// The bytes that the reads of Redis clients will probably bring.
+    /// The estimated size of the replies to the Redis reads in flight.
     expected: usize,
-    /// Whether the shard refuses requests because it has no time for them.
+    /// Whether the shard is shedding load.
     pub(in crate::server) overloaded: bool,
-    /// Whether requests were left unread in this round, because their clients have as many under way as they may.
+    /// Whether requests were left unread in this round, because their clients are at the in-flight
+    /// limit.
     pub(in crate::server) has_unread_requests: bool,
 }
 
 impl Sockets {
-    /// No sockets yet. The buffers of all clients together may take `limit` bytes.
+    /// Starts without sockets. The buffers of all clients together may take `limit` bytes.
     pub(in crate::server) fn new(poll: Poll, limit: usize, counters: Arc<Counters>) -> Self {
         Sockets {
             connections: Slab::default(),
@@ -73,7 +76,7 @@ impl Sockets {
         }
     }
 
-    /// Whether something can be done without news from a socket.
+    /// Whether there is work to do without waiting for a socket event.
     pub(in crate::server) fn busy(&self) -> bool {
         !(self.to_read.is_empty() && self.to_close.is_empty() && self.dirty.is_empty())
     }
@@ -84,7 +87,7 @@ impl Sockets {
         first.into_iter().flatten().map(|(until, _)| *until).min()
     }
 
-    /// The connections to be read again, whose sockets may have no news.
+    /// Takes the connections that must be read again, even without a socket event.
     pub(in crate::server) fn take_to_read(&mut self, now: Duration) -> Vec<usize> {
         while let Some(&(due, id)) = self.postponed.front()
             && due <= now
@@ -103,7 +106,7 @@ impl Sockets {
         to_read
     }
 
-    /// The connections that must be closed now, and the reasons.
+    /// Takes the connections that must be closed now, with the reasons.
     pub(in crate::server) fn take_to_close(&mut self, now: Duration) -> Vec<(u64, &'static str)> {
         while let Some(&(due, id)) = self.lingering.front()
             && due <= now
@@ -124,12 +127,13 @@ impl Sockets {
         std::mem::take(&mut self.to_close)
     }
 
-    /// Closes a connection soon, unless the client shows a token.
+    /// Closes a connection after [`LOGIN_TIMEOUT`], unless the client has logged in by then.
     pub(in crate::server) fn expect_login(&mut self, at: usize, now: Duration) {
         self.unauthenticated.push_back((now + LOGIN_TIMEOUT, self.connections.id(at)));
     }
 
-    /// The connection of the client that holds most, if all clients together hold more than they may.
+    /// The client whose buffers are largest, if all clients together exceed the limit. Logs a
+    /// warning.
     pub(in crate::server) fn largest_client(&self) -> Option<usize> {
         if self.buffer_memory <= self.limit {
             return None;
@@ -170,6 +174,7 @@ impl Sockets {
         }
         let placed = self.connections.insert(connection);
         assert_eq!(placed, at);
+        // Bytes may have been read ahead during the handshake, and the poll will not report those.
         self.schedule_read(at);
         Some(at)
     }
@@ -179,7 +184,7 @@ impl Sockets {
         self.to_close.push((self.connections.id(at), why));
     }
 
-    /// Has a connection read in the next round, whether or not its socket reports data.
+    /// Schedules a read of a connection in the next round, whether or not its socket reports data.
     pub(in crate::server) fn schedule_read(&mut self, at: usize) {
         if let Some(connection) = self.connections.get_mut(at)
             && !std::mem::replace(&mut connection.read_scheduled, true)
@@ -188,17 +193,19 @@ impl Sockets {
         }
     }
 
-    /// Has a connection read at a time that is not before any such time given so far.
+    /// Schedules a read of a connection at `due`, which must not be before that of any earlier
+    /// call.
     pub(in crate::server) fn read_at(&mut self, at: usize, due: Duration) {
         self.postponed.push_back((due, self.connections.id(at)));
     }
 
-    /// Closes a connection in a moment, unless the other end does so before.
+    /// Closes a connection after [`LINGER_TIMEOUT`], unless the other end closes it first.
     pub(in crate::server) fn start_linger(&mut self, at: usize, now: Duration) {
         self.lingering.push_back((now + LINGER_TIMEOUT, self.connections.id(at)));
     }
 
-    /// Takes no more frames from a connection. It closes when the queued replies have been read, or after a time limit.
+    /// Stops reading frames from a connection. It closes when the queued replies have been read, or
+    /// after a time limit.
     pub(in crate::server) fn close_after_replies(&mut self, at: usize, now: Duration) {
         let Some(connection) = self.connections.get_mut(at) else { return };
         connection.closing = true;
@@ -206,7 +213,7 @@ impl Sockets {
         self.mark_dirty(at);
     }
 
-    /// Has a connection written at the end of the round.
+    /// Schedules a write of a connection at the end of the round.
     pub(in crate::server) fn mark_dirty(&mut self, at: usize) {
         if let Some(connection) = self.connections.get_mut(at)
             && !std::mem::replace(&mut connection.dirty, true)
@@ -226,7 +233,8 @@ impl Sockets {
             let Some(connection) = self.connections.get_mut(at) else { continue };
             connection.dirty = false;
             if let Err(error) = connection.write(&self.counters) {
-                // Closing it steps the shard, whose effects must not leave in this round.
+                // Closing may step the shard. This round's append is done, so that must wait for
+                // the next round.
                 log::debug!("a connection cannot be written to: {error}");
                 self.schedule_close(at, "it could not be written to");
                 continue;
@@ -242,7 +250,7 @@ impl Sockets {
         }
     }
 
-    /// Reads a connection again if it was left unread and has room now.
+    /// Schedules a read of a connection that backpressure left unread, if it has room now.
     pub(in crate::server) fn resume(&mut self, at: usize) {
         let pressure = self.pressure();
         let Some(connection) = self.connections.get_mut(at) else { return };
@@ -260,8 +268,8 @@ impl Sockets {
         self.buffer_memory += buffer_memory;
     }
 
-    /// Updates the count of what a Redis client's reads will bring, and slows it down if needed.
-    /// Its replies cannot be refused, so they must fit before they are asked for.
+    /// Updates the estimate of a Redis client's pending replies, and narrows its window if needed.
+    /// Redis replies cannot be refused, so they must fit before they are requested.
     pub(in crate::server) fn account_expected_replies(&mut self, at: usize) {
         let connection = self.connections.get_mut(at);
         let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
@@ -271,7 +279,7 @@ impl Sockets {
         redis.is_under_memory_pressure = self.buffer_memory + self.expected > self.limit / 4;
     }
 
-    /// What there is too little of.
+    /// The resources that the driver is short of.
     pub(in crate::server) fn pressure(&self) -> Pressure {
         Pressure { low_memory: self.buffer_memory > self.limit / 2, overloaded: self.overloaded }
     }

@@ -1,14 +1,14 @@
-//! Checking clients' requests, whichever way they came, and where each one goes.
+//! Validates client requests from all fronts, and determines their destination.
 //!
-//! Invariant: nothing that a client could get wrong goes on unchecked: slot and token are computed from the key, and only a
-//! node may mark a request as forwarded.
+//! Invariant: no field that a client could get wrong is trusted. The slot and the ring token are
+//! computed from the key, and only a node may mark a request as forwarded.
 
 use super::gathers::Parts;
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
 use crate::wire::{Frame, Get, Operation, Put, Question, Request, legacy};
 
-/// A valid request, by where it goes.
+/// A valid request, classified by its destination.
 pub(in crate::server) enum Destination {
     /// To the shard of the frame's slot.
     Key(Frame<Request>),
@@ -18,8 +18,8 @@ pub(in crate::server) enum Destination {
     Control(Question),
 }
 
-/// Recomputes every field of a request that a client could get wrong, and finds its destination. `id`
-/// is the client's ID for the request.
+/// Recomputes every field of a request that a client could get wrong, and finds its destination.
+/// `id` is the client's ID for the request.
 pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destination, KeyError> {
     // The HTTP and Redis fronts pass contexts on as they got them, without the decoder of frames.
     let mut request = legacy::upgrade(request);
