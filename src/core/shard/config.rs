@@ -1,105 +1,119 @@
-//! The limits and intervals of a shard, one line each.
+//! The limits and intervals of a shard.
 //!
-//! Invariant: everything that can grow has a limit here. Not here: limits of keys and values
-//! (`key`), and of connections and lanes (`server`).
+//! Invariant: everything that can grow has a limit here. Not here: the limits on keys and values
+//! (`key`), and on connections (`server`).
 
 use std::time::Duration;
 
-/// The settings of a shard. `ShardConfig { life, seed, ..Default::default() }` is for the only shard of a node.
+/// The settings of a shard. For a node with one shard, `ShardConfig { actor_nonce, seed,
+/// ..Default::default() }` is enough.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardConfig {
     /// Which of the node's shards this is: it holds the slots with `slot mod shards == shard`.
     pub shard: u16,
     /// How many shards the node has, a power of two.
     pub shards: u16,
-    /// 48 random bits, drawn afresh at every start. With the member's number they form the actor ID of all dots that
-    /// this process mints.
+    /// 48 random bits that, together with the member number, form the actor ID under which this
+    /// process writes. They are drawn anew at each start, unless the node can prove that it has
+    /// lost no write.
     pub actor_nonce: u64,
-    /// The seed of all randomness. Mixed with `life`.
+    /// The seed of the shard's random numbers. It is mixed with `actor_nonce`.
     pub seed: u64,
 
     /// A request without a timeout waits this long.
     pub timeout_default: Duration,
     /// No request waits longer than this.
     pub timeout_max: Duration,
-    /// A late node is given up, and another asked, after the timeout divided by this.
+    /// A node that has not answered after the timeout divided by this number is late, and another
+    /// one is asked as well. Reads usually hedge sooner.
     pub hedge_divisor: u32,
     /// Questions about the cluster wait this long for members.
     pub question_timeout: Duration,
 
-    /// Requests under way, of all kinds. More are refused as overloaded.
+    /// The limit on requests in flight, of all kinds. Further ones are refused as overloaded.
     pub requests_max: usize,
-    /// Bytes of keys and values that requests under way hold. More are refused as overloaded.
+    /// The limit on the bytes of keys and values that requests in flight hold. Further requests are
+    /// refused as overloaded.
     pub request_bytes_max: u64,
-    /// Acknowledgements that wait for a sync. More are declined as overloaded.
+    /// The limit on acknowledgements that wait for an fsync. Further writes are declined as
+    /// overloaded.
     pub unsynced_max: usize,
-    /// Reads of the disk under way for requests of peers. More are declined as overloaded.
+    /// The limit on disk reads in flight. Beyond it, requests of peers are declined as overloaded.
     pub loads_max: usize,
 
-    /// Memory for keys, in bytes. Writes that would add a key beyond it are refused.
+    /// The limit on the memory for keys, in bytes. Writes that would add a key beyond it are
+    /// refused.
     pub key_memory_max: u64,
 
-    /// A key with this many values is worth a warning.
+    /// A warning is logged when a key gets more values than this.
     pub siblings_warn: usize,
     /// Client writes that would leave a key with more values than this are refused.
     pub siblings_max: usize,
-    /// Values in one frame have at most this many bytes together, unless it is a single value.
+    /// The limit on the bytes of all values in one frame. A single value may exceed it.
     pub frame_values_max: u64,
 
-    /// Writes remembered, so that a retry of one keeps its dot.
+    /// How many recent writes are cached, so that a retry keeps the dot of its first attempt.
     pub operations_max: usize,
-    /// Bytes of their keys and values.
+    /// The limit on the bytes of keys and values in the cache of recent writes.
     pub operation_bytes_max: u64,
 
-    /// Bytes of hints kept for unreachable replicas. More are declined as overloaded.
+    /// The limit on the bytes of hints. Further hints are declined as overloaded.
     pub hint_bytes_max: u64,
-    /// Hints on their way to one member at a time.
+    /// The limit on hints in flight to one member.
     pub hints_in_flight_max: usize,
     /// A hint that is not acknowledged in this time is sent again.
     pub hint_timeout: Duration,
-    /// A member that declined a hint is left alone for this long.
+    /// After a failed delivery, a member is sent no hints for this long.
     pub hint_retry: Duration,
-    /// A replica whose ring has another replica set than this node's is asked again after this long.
+    /// A replica that has another epoch of the replica set, or does not count yet, is asked again
+    /// after this long.
     pub replica_set_retry: Duration,
 
-    /// The mean time between two rounds of slot sync. Each is drawn between half and one and a half.
+    /// The mean time between two rounds of anti-entropy. Each interval is drawn at random from half
+    /// to one and a half times this.
     pub anti_entropy_interval: Duration,
-    /// The same while a ring step waits for this node to copy or drop data: such rounds go to the members that it waits
-    /// for.
+    /// The mean time between rounds of anti-entropy while a replica set change waits for this node
+    /// to copy or drop data. These rounds go to the members that the change depends on.
     pub transition_interval: Duration,
-    /// Clocks of slots compared in a round with one peer. Requests wait meanwhile, about two microseconds for each.
+    /// How many slot clocks are compared in one round with one peer. Each holds up requests for
+    /// about two microseconds.
     pub clocks_max: usize,
-    /// Deletes kept in the log for replicas that may not have heard of them. Beyond that the oldest slots are trimmed:
-    /// a replica that lacks one of their deletes is sent a full list.
+    /// The limit on the delete log, which serves replicas that missed a delete. Beyond it, the
+    /// oldest slots are trimmed, and a replica that lacks one of their deletes is sent the slot's
+    /// full key list.
     pub delete_log_max: u64,
-    /// Slots copied at a time.
+    /// How many slots are copied at a time.
     pub asks_max: usize,
-    /// An exchange about a slot that makes no progress in this time is given up until another round.
+    /// The copying of a slot is abandoned until a later round if it makes no progress for this
+    /// long.
     pub ask_timeout: Duration,
-    /// The aim for a page, in bytes. One entry may make it larger.
+    /// The target size of a page of anti-entropy, in bytes. A single entry may exceed it.
     pub page_bytes: u64,
-    /// Bytes per second that are copied from peers: at least, even if clients wait longer for it,
+    /// The lowest rate at which data is copied from peers, in bytes per second. It holds even if
+    /// that slows clients down.
     pub copy_rate_min: u64,
-    /// and at most.
+    /// The highest rate at which data is copied from peers, in bytes per second.
     pub copy_rate_max: u64,
-    /// Keys looked at per round for residual contexts that the clock has come to cover.
+    /// How many keys are checked in each round for a residual context that the clock now covers.
     pub strips_per_round: usize,
 
-    /// How often all stored values are read, to find what has rotted.
+    /// How often all stored values are read to detect corruption.
     pub scrub_interval: Duration,
-    /// Bytes of them read per round of slot sync.
+    /// How many bytes the scrubber reads in each round of anti-entropy.
     pub scrub_bytes: u64,
 
-    /// The time between two checks of a part of the clocks for actor IDs that the ring does not list.
+    /// The time between two steps of the scan for actor IDs that the ring has not retired.
     pub actor_gc_interval: Duration,
 
-    /// Keys listed in one answer.
+    /// The limit on keys in one page of a key list.
     pub list_max: u32,
-    /// Bytes of keys listed in one answer.
+    /// The limit on the bytes of keys in one page of a key list.
     pub list_bytes_max: usize,
-    /// Keys and slots looked at for one answer. A list of which few keys are wanted then goes on with another page.
+    /// How many keys and slots are examined for one page of a key list. If few of them match, the
+    /// list continues with another page.
     pub list_steps: usize,
-    /// Bytes of values read to explain one key. Values beyond that are shown by their dots alone.
+    /// How many bytes of values are read to explain one key. Further values are shown by their dots
+    /// alone.
     pub inspect_bytes_max: u64,
 }
 
@@ -151,7 +165,7 @@ impl Default for ShardConfig {
 }
 
 impl ShardConfig {
-    /// How long a request waits. A `timeout_ms` of 0 asks for the default.
+    /// Returns how long a request may wait. A `timeout_ms` of 0 selects the default.
     #[inline]
     pub(super) fn timeout(&self, timeout_ms: u32) -> Duration {
         match timeout_ms {
@@ -160,7 +174,7 @@ impl ShardConfig {
         }
     }
 
-    /// Panics when a setting makes no sense.
+    /// Panics if the settings are invalid.
     pub(super) fn check(&self) {
         assert!(self.shards.is_power_of_two(), "a node's shards are a power of two");
         assert!(self.shard < self.shards, "a shard is one of the node's shards");

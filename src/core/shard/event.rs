@@ -9,56 +9,61 @@ use crate::ring::{MemberNumber, View};
 use crate::storage::{Batch, ReadTicket};
 use crate::wire::{Frame, Payload, RecoveryState, Request, Response};
 
-/// The time, as the driver gives it.
+/// The current time, which the driver passes in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Now {
-    /// Time since some fixed moment of this process. Never goes back. All waits are measured by it.
+    /// Monotonic time since some fixed moment of this process. All timers use it.
     pub elapsed: Duration,
-    /// Milliseconds since 1970. May jump; only stamped on values, and compared with the times at which they expire.
+    /// The wall clock, in milliseconds since 1970. It may jump, so it is used only for the
+    /// timestamps and TTLs of values.
     pub wall_ms: u64,
 }
 
-/// Where a client's request came in, and so where its reply goes. Opaque to the shard.
+/// Where a client's request came from, and so where its reply goes. The shard does not interpret
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     /// The driver that owns the connection.
     pub driver: u16,
     /// The connection.
     pub connection: u64,
-    /// The client's request id, repeated in the reply's frame.
+    /// The client's request ID, which the reply repeats.
     pub request: u64,
 }
 
 /// Everything that can happen to a shard.
 #[derive(Debug)]
 pub enum Event {
-    /// The cluster has changed.
+    /// The ring has changed, or the set of members that are up.
     View(View),
-    /// A client of this node asks for something: `Put`, `Get`, or a `Question` that shards answer.
+    /// A client of this node has sent a request.
     ///
-    /// `Explain` goes to the shard of the key. `Siblings` and `Status` go to every shard of the
-    /// node, each answering for its own class of slots (`slot mod shards`) over all members: the
-    /// edge merges the `Answer::Siblings`, and builds the status from the [`Effect::Gathered`].
+    /// A request about a key, including `Explain`, goes to the shard of that key. `Siblings` and
+    /// `Status` go to every shard of the node, and each answers for its own class of slots (`slot
+    /// mod shards`) across all members. The server merges the `Answer::Siblings`, and builds the
+    /// status from the [`Effect::Gathered`].
     Client(Origin, Frame<Request>),
-    /// A member's frame came in on a data lane.
+    /// A member's frame has arrived on a data lane, which is the connection between two shards.
     Peer(MemberNumber, Frame<Payload>),
-    /// Frames sent to this member since it was last up may be lost: its lane broke.
+    /// The lane to this member has broken, so frames that were sent to it may be lost.
     LaneLost(MemberNumber),
-    /// All batches up to this one are in the log, not synced yet. Only acknowledgements go by that, where this node is
-    /// set so: the disk may still lose the batches.
+    /// All batches up to this one are written to the log, but not fsynced, so the disk may still
+    /// lose them. Sent only if the node is configured to acknowledge writes before the fsync.
     Appended(Batch),
     /// All batches up to this one are durable.
     Synced(Batch),
-    /// A sync, or the append in [`flush`](super::Shard::flush), failed. The store is poisoned.
+    /// An fsync, or the append in [`flush`](super::Shard::flush), has failed. The store is
+    /// poisoned: it takes no writes until a restart.
     SyncFailed(String),
-    /// The ring will list these actors as retired: no write of theirs may be accepted any more. Answered with
-    /// [`Effect::Refused`], each time, unless the disk fails.
+    /// The ring is about to retire these actors, so the shard must accept no more of their writes.
+    /// It answers each such event with [`Effect::Refused`], unless the disk fails.
     Refuse(Vec<Actor>),
-    /// Another shard of this node retired the first actor and uses the second: this shard must do the same.
+    /// Another shard of this node has given up the first actor for the second, and this shard must
+    /// do the same.
     Retire(Actor, Actor),
-    /// A read is done: the bytes, or the error.
+    /// A disk read has finished, with the bytes or an error.
     Read(ReadTicket, Result<Vec<u8>, String>),
-    /// Time has passed: deadlines may be due.
+    /// Time has passed, so timers may be due.
     Tick,
 }
 
@@ -67,36 +72,36 @@ pub enum Event {
 pub enum Effect {
     /// Answer a client of this node.
     Reply(Origin, Frame<Response>),
-    /// Send a frame to a member's shard (`slot mod shards` there). May be lost.
+    /// Send a frame to a member's shard (`slot mod shards` there). The frame may be lost.
     Send(MemberNumber, Frame<Payload>),
-    /// What all members hold in this shard's class of slots: the data part of a `Status`.
+    /// The totals over all members for this shard's class of slots, which are part of a `Status`.
     Gathered(Origin, Gathered),
-    /// This shard has reached a step of a replica change of this node. The node has when all its shards have. It is
-    /// durable.
+    /// This shard has durably completed a step of a replica set change. The node has completed it
+    /// when all its shards have.
     Report(Report),
-    /// The actors that this shard's clocks name and the ring does not list, without its own. Sent when they differ from
-    /// the last time.
+    /// The actors that this shard's clocks name and the ring has not retired, except its own. Sent
+    /// whenever that set changes.
     Seen(Vec<Actor>),
-    /// Whether the ring may list actors as retired, as far as this shard is concerned. It is durable.
+    /// This shard's vote on whether the ring may retire each actor. The vote is durable.
     Refused(Vec<(Actor, Verdict)>),
-    /// This shard retired the first actor and uses the second. The node's other shards must do the same, by
-    /// [`Event::Retire`]: as long as one of them writes as the first, it cannot be listed.
+    /// This shard has given up the first actor for the second. The node's other shards must follow,
+    /// by [`Event::Retire`], because the ring cannot retire an actor that any of them still uses.
     Retired(Actor, Actor),
 }
 
 /// Counts over all members, for one shard's class of slots.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Gathered {
-    /// Keys with a value, as the first live replica of each sees it.
+    /// The number of keys with a value, as the first live replica of each key sees it.
     pub keys: u64,
-    /// How many bytes their values take.
+    /// The bytes of the values of those keys.
     pub bytes: u64,
-    /// Of these, those with siblings.
+    /// The number of keys with siblings.
     pub conflicts: u64,
-    /// Hints not delivered yet.
+    /// The number of hints that are not delivered yet.
     pub hints: u64,
-    /// Members that lost synced data and have not caught up.
+    /// The members that lost durable data and have not caught up.
     pub recovering: BTreeMap<MemberNumber, RecoveryState>,
-    /// Members that did not answer: data that only they hold are missing.
+    /// The members that did not answer. Data that only they hold is missing from the counts.
     pub missing: Vec<MemberNumber>,
 }

@@ -2,76 +2,80 @@
 //!
 //! Invariant: `hints_created = hints_delivered + hints_superseded + hints_pending`.
 
-/// Counters since the shard was made, and gauges of what is under way.
+/// Counters since the shard started, and gauges of its current state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Metrics {
     /// Writes that this shard coordinated.
     pub puts: u64,
     /// Reads that this shard coordinated.
     pub gets: u64,
-    /// Frames of clients and members that were handled where they lay, because nothing about them was unusual.
+    /// Frames from clients and members that were handled on the fast path.
     pub fast: u64,
-    /// Writes and reads of such kinds that had to be handled as messages.
+    /// Frames of a kind that has a fast path, but that needed the slow path.
     pub slow: u64,
     /// Requests forwarded to a replica.
     pub forwards: u64,
     /// Requests refused before any effect.
     pub failures: u64,
-    /// Those among them that were refused because too much was under way.
+    /// Requests refused because the node was overloaded. They count as `failures` too.
     pub overloads: u64,
     /// Writes whose outcome was reported as unknown.
     pub unknowns: u64,
-    /// Attempts at a write that went on under the dot of an earlier one.
+    /// Retried writes that reused the dot of an earlier attempt.
     pub attempts_found: u64,
-    /// Overwrites that were written twice, because a replica had values that the first write did not cover.
+    /// Overwrites that needed a second write, because a replica had values that the first did not
+    /// cover.
     pub second_writes: u64,
-    /// Repairs sent after reads, or made on the own copy.
+    /// Read repairs, whether sent to another replica or applied locally.
     pub repairs: u64,
-    /// Hints kept since the store was opened, those found in it included.
+    /// Hints stored since the shard started, including those that were in the store then.
     pub hints_created: u64,
-    /// Hints that the member they were owed to has synced.
+    /// Hints that their recipients have stored durably.
     pub hints_delivered: u64,
-    /// Hints dropped because a later one had seen what they bring, or because they came from an old copy of the disk
-    /// and an actor that is now listed as retired wrote what they bring.
+    /// Hints dropped without delivery: a later hint replaced them, they were corrupt, or they came
+    /// from a restored disk and their actor is retired.
     pub hints_superseded: u64,
-    /// Hints kept now.
+    /// Hints that are waiting for delivery.
     pub hints_pending: u64,
-    /// Their bytes.
+    /// The bytes of the hints that are waiting for delivery.
     pub hint_bytes: u64,
-    /// Rounds of slot sync begun.
+    /// Rounds of anti-entropy started.
     pub sync_rounds: u64,
-    /// Page requests sent for slots, one per page.
+    /// Pages that anti-entropy has requested.
     pub asks: u64,
-    /// Pages sent that listed all of a range, because the receiver lacked what the mark covers.
+    /// Pages sent with a full key list, because the receiver was behind the low-water mark of the
+    /// delete log.
     pub full_pages: u64,
-    /// Pages applied.
+    /// Pages that anti-entropy has applied.
     pub pages: u64,
-    /// Bytes of keys, values and clocks that sync copied from others.
+    /// Bytes of keys, values and clocks that anti-entropy has copied from peers.
     pub bytes_copied: u64,
-    /// Slots made equal to a peer's.
+    /// Slots that anti-entropy has brought up to date with a peer.
     pub slots_synced: u64,
-    /// Stored values read to check that they are readable.
+    /// Stored values that the scrubber has read.
     pub scrubbed: u64,
-    /// Values that were not, and were copied from another replica.
+    /// Corrupt values that were replaced with a copy from another replica.
     pub healed: u64,
-    /// Requests under way.
+    /// Requests in flight.
     pub requests: u64,
-    /// Bytes that they hold.
+    /// The bytes that the requests in flight hold.
     pub request_bytes: u64,
     /// Keys with siblings.
     pub conflicts: u64,
-    /// Slots that count for no read, because synced data are missing and the other replicas have not been heard since.
+    /// Slots that count for no read, because durable data was lost and they have not caught up with
+    /// the other replicas.
     pub recovering: u64,
-    /// Slots in which the single dots of retired actors were folded here.
+    /// How often retired actors were folded into the clock of a slot.
     pub slots_folded: u64,
-    /// Slots that started over, empty, because the copy was older than the listing of a retired actor.
+    /// Slots that were reset to empty, because their data was older than the retirement of an
+    /// actor.
     pub slots_started_over: u64,
-    /// Slots whose copy was dropped after this node was no longer a replica.
+    /// Slots whose data was dropped after this node stopped being a replica.
     pub slots_dropped: u64,
-    /// Own actors retired because some of their dots are lost.
+    /// Actor IDs that this shard has given up, for example because some of their dots were lost.
     pub retired: u64,
-    /// Retired actors that the ring lists, as far as this shard has heard.
+    /// The length of the ring's list of retired actors, as far as this shard knows it.
     pub dead_listed: u64,
-    /// Deletes that some replica may not have heard of.
+    /// Deletes in the delete log, which some replica may not have yet.
     pub deletes_logged: u64,
 }

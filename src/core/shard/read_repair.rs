@@ -1,11 +1,14 @@
-//! Deltas that a read sends to replicas that had less.
+//! Read repair: after a read, the coordinator updates the replicas whose answers were behind.
 //!
-//! A repair repeats the writes that the replica missed: each live value that it lacks, as it was written, with the
-//! context of its own writer, and the renewals that it lacks. A delete is no value, and comes by slot sync.
+//! A repair repeats the writes that a replica missed. Each missing value is sent as it was written,
+//! with the context of its own writer. Missing renewals are sent too. A delete leaves no value to
+//! repeat, so only anti-entropy and hints bring it. Repair ignores the sibling limit.
 //!
-//! Invariant: no value is replaced without the dot of the write that replaced it. Sending all that the answers had seen
-//! together would break that: it covers deletes whose dots the replica would not get. Once no other replica had those,
-//! its clock would equal those of replicas that still show the deleted values. Repair ignores the sibling limit.
+//! Invariant: no value is replaced without the dot of the write that replaced it. Sending the
+//! joined context of all answers would break this, because it covers deletes whose dots the replica
+//! would not get. If those dots were then lost elsewhere, the replica's clock would equal the
+//! clocks of replicas that still show the deleted values, and anti-entropy would never notice the
+//! difference.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,7 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer};
 use crate::wire::{PeerMessage, Store, StoreReason};
 
-/// After a read: sends every replica that answered the values that it lacks.
+/// Sends each replica that answered a read the values and renewals that it lacks.
 pub(super) fn repair<D: Disk>(
     core: &mut Core<D>,
     token: Token,
@@ -31,7 +34,7 @@ pub(super) fn repair<D: Disk>(
     values: Values,
 ) {
     let joined = join(&answers.values().cloned().collect::<Vec<_>>());
-    // Renewals go first, so that a value does not arrive without the deadline that keeps it.
+    // Renewals go first. A value that arrived without its renewal could look expired.
     for (member, seen) in answers.iter().filter(|_| !joined.renewals.is_empty()) {
         let lacking = joined.renewals.only(|dot| seen.renewals.dots().all(|has| has != dot));
         if !lacking.is_empty() {
@@ -43,10 +46,12 @@ pub(super) fn repair<D: Disk>(
     };
     let lacking = answers.iter().map(|(member, seen)| (*member, lacks(seen)));
     let lacking: Vec<_> = lacking.filter(|(_, dots)| !dots.is_empty()).collect();
+    // Repair is optional, because anti-entropy brings the same values. So it is skipped when the
+    // disk is busy.
     if lacking.is_empty() || core.loads.len() >= core.config.loads_max {
         return;
     }
-    // Own bytes are loaded only for values that some replica lacks.
+    // Local values are loaded only if some replica lacks them and the read has not got them yet.
     let lacked = |dot: &Dot| lacking.iter().any(|(_, dots)| dots.contains(dot));
     let wanted = own.values().iter().copied();
     let wanted = wanted.filter(|(dot, _)| lacked(dot) && !values.contains_key(dot)).collect();
@@ -57,7 +62,7 @@ pub(super) fn repair<D: Disk>(
     );
 }
 
-/// The values are loaded: sends the repairs.
+/// Sends the repairs once their values are loaded.
 pub(super) fn send_repairs<D: Disk>(
     core: &mut Core<D>,
     send_repairs: PendingRepair,
@@ -66,8 +71,10 @@ pub(super) fn send_repairs<D: Disk>(
     let PendingRepair { token, key, lacking, covered, mut values } = send_repairs;
     values.extend(loaded);
     for (member, dots) in lacking {
+        // A value whose bytes are not at hand is left to anti-entropy.
         let found = dots.iter().filter_map(|dot| Some((*dot, values.get(dot)?.clone())));
         for (dot, value) in found {
+            // One delta for each value, so that each carries exactly the context of its own writer.
             let mut delta = as_written(dot, value);
             if !holds(Rule::RepairHasDot) {
                 delta.context.union(&covered);
@@ -77,6 +84,7 @@ pub(super) fn send_repairs<D: Disk>(
     }
 }
 
+/// Sends one repair to a replica, or applies it if that replica is this node.
 fn send_repair<D: Disk>(
     core: &mut Core<D>,
     to: MemberNumber,
@@ -89,13 +97,15 @@ fn send_repair<D: Disk>(
         return repair_local(core, token, key, delta);
     }
     let store = Store { key: key.clone(), delta, reason: StoreReason::Repair, overwrites: false };
+    // Nothing waits under this ID. A lost repair is made up for by anti-entropy.
     let id = core.ids.draw();
     core.send(to, Head::key(token, id), PeerMessage::Store(store));
 }
 
+/// Applies a repair to the local replica, after the checks that another replica would make.
 fn repair_local<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Delta<Value>) {
     let slot = token.slot();
-    // If this node is no replica any more, its copy stays as it is.
+    // The ring may have changed during the read. A former replica takes no more writes.
     let takes = core.view.as_ref().is_some_and(|view| view.takes(slot));
     if takes
         && !core.is_fenced(slot, key, &delta, StoreReason::Repair)

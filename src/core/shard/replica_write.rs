@@ -1,7 +1,8 @@
-//! Deltas that arrive from other members: writes, repairs, and hints that were kept.
+//! The replica's side of a write: applying the deltas that other members send, for writes, read
+//! repair, hinted handoff and anti-entropy.
 //!
-//! Invariant: a member is told that a delta is stored only once it is durable here, and a declined one changes nothing. Not here:
-//! what a delta changes (`core::copy`).
+//! Invariant: a delta is acknowledged only once it is durable here, and a delta that is rejected
+//! changes nothing. Not here: what a delta changes (`local_replica`).
 
 use super::core::Core;
 use super::core::continuations::{AfterFsync, Coordinator};
@@ -15,12 +16,13 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{Decline, PeerMessage, Store, StoreReason, StoreRef};
 
+/// The bytes of a delta's key and values.
 fn payload_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
     let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
     key.as_bytes().len() as u64 + values.sum::<u64>()
 }
 
-/// A member sends a delta: a write, a repair, or a hint that it kept.
+/// Applies a member's delta, and acknowledges it once it is durable.
 pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: Head, store: Store) {
     let Store { key, delta, reason, overwrites } = store;
     if let Some(decline) = reason_to_decline(core, head, &key, &delta, reason) {
@@ -38,13 +40,17 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     let dot = delta.dots().next();
     let live = core.apply(head.slot, &key, delta);
     if overwrites && core.is_still_copying(head.slot) {
-        // When this copy counts it will have more values than it could name now: it must be asked again then.
+        // By the time this replica counts, it will have copied values that it cannot report now. So
+        // the coordinator must ask again.
         let message = PeerMessage::Declined(Decline::Unsettled);
         return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
     }
+    // The overwrite has siblings here, which its coordinator may not know of.
     if let (true, true, Some(dot)) = (overwrites, live.others, dot) {
         return check_uncovered(core, head.slot, key, dot, Coordinator::Member(from, head));
     }
+    // Only the acknowledgement of a client's write is a vote in a quorum. The sender of a hint
+    // deletes its own copy, so it always waits for the fsync.
     let voted = reason == StoreReason::Write;
     core.when_synced(if voted {
         AfterFsync::Voted(from, head)
@@ -53,7 +59,8 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     });
 }
 
-/// Joins the write of one value if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
+/// Applies a write of one value on the fast path. Returns `false`, and changes nothing, if the
+/// write needs the slow path.
 pub(super) fn store_fast<D: Disk>(
     core: &mut Core<D>,
     from: MemberNumber,
@@ -63,16 +70,19 @@ pub(super) fn store_fast<D: Disk>(
     let Head { slot, token, epoch, .. } = head;
     let StoreRef { key, seen, dot, value } = *store;
     let bytes = (key.len() + value.as_bytes().len()) as u64;
+    // Every reason to decline, including the epoch fence, leads to the slow path.
     let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.unsynced.len() < core.config.unsynced_max
         && !core.is_key_memory_full()
         && core.check_disk(bytes, true).is_ok()
         && !core.is_retired(dot.actor);
     let clock = core.store.clock(slot);
+    // A known dot is a duplicate, and a context beyond the clock would leave a residual context.
     if !fits || clock.contains(dot) || !seen.is_below(clock) {
         return false;
     }
     let found = core.store.find(slot, token, key);
+    // A value that the writer had not seen would stay as a sibling.
     let replaces = |found: &FoundKey| found.value.is_none_or(|(old, _)| seen.names(old));
     let Some(found) = found.filter(replaces) else { return false };
     core.store.stage_value((slot, token, key), found, dot, value);
@@ -81,6 +91,7 @@ pub(super) fn store_fast<D: Disk>(
     true
 }
 
+/// Returns why this replica cannot store a delta, or `None` if it can.
 fn reason_to_decline<D: Disk>(
     core: &Core<D>,
     head: Head,
@@ -91,8 +102,10 @@ fn reason_to_decline<D: Disk>(
     if !core.view.as_ref().is_some_and(|view| view.takes(head.slot)) {
         Some(Decline::NotMine)
     } else if core.is_fenced(head.slot, key, delta, reason) {
+        // The sender will soon learn that the actor is fenced or retired (see `actor_gc`).
         Some(Decline::OtherRing)
     } else if core.unsynced.len() >= core.config.unsynced_max {
+        // Backpressure: too many acknowledgements already wait for the disk.
         Some(Decline::Overloaded)
     } else {
         core.disk_declines(key, delta)

@@ -1,9 +1,10 @@
-//! Frames that a shard has written as bytes, ready to be sent.
+//! Encoded frames that wait to be sent.
 //!
-//! Usual requests are answered this way: no message is built, and a write is encoded once for all replicas.
+//! The fast path sends through this buffer. It builds no message, and encodes a write once for all
+//! replicas.
 //!
-//! Invariant: each frame is whole and has its checksum. Not here: all other frames, which are
-//! [`Effect`](super::Effect)s.
+//! Invariant: each frame is complete and has its checksum. Not here: the frames of the slow path,
+//! which are [`Effect`](super::Effect)s.
 
 use std::ops::Range;
 
@@ -24,13 +25,14 @@ pub enum To {
 #[derive(Debug)]
 struct QueuedFrame {
     to: To,
-    /// Its bytes among all.
+    /// The frame's range in the buffer.
     frame: Range<usize>,
-    /// How many effects of the same step come before it.
+    /// How many effects of the same step come before the frame. This keeps the order between the
+    /// two paths.
     after: usize,
 }
 
-/// The frames of a step.
+/// The frames that one step of a shard has encoded.
 #[derive(Debug, Default)]
 pub struct SendBuffer {
     bytes: Vec<u8>,
@@ -38,25 +40,27 @@ pub struct SendBuffer {
 }
 
 impl SendBuffer {
-    /// Whether there are none.
+    /// Whether no frame waits to be sent.
     pub fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// The frames in order: the receiver, the bytes, and how many effects of the step come before.
+    /// Iterates over the frames in order. Each comes with its receiver, its bytes, and the number
+    /// of the step's effects that come before it.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (To, &[u8], usize)> {
         self.frames.iter().map(|post| (post.to, &self.bytes[post.frame.clone()], post.after))
     }
 
-    /// Forgets all frames. Their memory is used again.
+    /// Removes all frames, and keeps their memory for reuse.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.frames.clear();
     }
 
-    /// Writes a frame, and returns where it lies. `None` if `put_body` gives up, or if it is too large.
+    /// Encodes a frame, and returns its range in the buffer. Returns `None`, and leaves the buffer
+    /// unchanged, if `put_body` gives up or the frame is too large.
     pub(super) fn write(
         &mut self,
         header: Header,
@@ -78,7 +82,7 @@ impl SendBuffer {
         &self.bytes[frame.clone()]
     }
 
-    /// Has a frame sent.
+    /// Queues an encoded frame for a receiver.
     #[inline]
     pub(super) fn send(&mut self, to: To, frame: Range<usize>, after: usize) {
         self.frames.push(QueuedFrame { to, frame, after });

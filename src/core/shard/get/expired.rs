@@ -1,4 +1,4 @@
-//! Reads that meet an expired value: they do not show it, and have it deleted before they answer.
+//! Reads that meet an expired value. They hide the value, and have it deleted before they answer.
 //!
 //! ```text
 //! a value has expired ── a majority answered ──▶ delete at quorum ──▶ answer without it
@@ -7,14 +7,16 @@
 //! ask more replicas ── no majority in time ──▶ answer without it, and delete nothing
 //! ```
 //!
-//! A minority may have missed a renewal, so only a majority can tell that a value has expired. It is judged by the time
-//! before they were asked: a renewal that was acknowledged in time is then among their answers.
+//! A minority may have missed a renewal of the TTL, so only a majority can tell that a value has
+//! expired. The deadline is compared with the time before the replicas were asked. Any renewal that
+//! was acknowledged in time is then among their answers.
 //!
-//! Clocks differ, and renewals may be in flight. If a read only left the value out, another one could show it a moment
-//! later. Once a majority has the delete, no read at quorum shows it.
+//! Hiding the value is not enough. Clocks differ and renewals may be in flight, so another read
+//! could show it a moment later. Once a majority has the delete, no quorum read shows the value.
 //!
-//! Invariant: a read at quorum that hides a value is answered only when a majority has its delete. A read at a lower level
-//! waits at most as long as for a late replica. Not here: the delete (`expiry`).
+//! Invariant: a quorum read that hides a value is answered only when a majority has the delete. A
+//! read at a lower level waits at most for the longest hedge delay, and then answers without the
+//! value. Not here: the delete itself (`shard::expiry`).
 
 use std::time::Duration;
 
@@ -28,50 +30,53 @@ use crate::shard::core::written::written_with;
 use crate::storage::Disk;
 use crate::wire::Level;
 
-/// How far a read is with the expired values that it met.
+/// A read's progress in deleting the expired values that it has met.
 #[derive(Debug, Default)]
 pub(super) struct ExpiryState {
-    /// The values that it had deleted. A renewal in a late answer does not bring them back.
+    /// The values for which the read has started a delete. They stay hidden even if a late answer
+    /// brings a renewal.
     deleted: Vec<Dot>,
     delete: DeleteState,
 }
 
-/// The state of the last delete.
+/// The state of a read's latest delete of expired values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum DeleteState {
-    /// There was none, or a majority has it.
+    /// No delete was needed, or a majority has it.
     #[default]
     Done,
     InFlight,
-    /// Too few replicas confirmed it.
+    /// Too few replicas acknowledged the delete.
     Failed,
 }
 
 /// What the expired values mean for a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ExpiryVerdict {
-    /// It may be answered without them.
+    /// The read can be answered, without the expired values.
     Answer,
-    /// It waits for more replicas, or for the delete, until then at most.
+    /// The read must wait for more replicas or for the delete, at most until this time.
     Wait(Duration),
-    /// It cannot be answered at its level.
+    /// The read cannot be answered at its level.
     Fail,
 }
 
 impl ExpiryState {
-    /// Whether the read has this value deleted, and that has not failed.
+    /// Whether the read has started a delete of this value that has not failed.
     pub(super) fn has_deleted(&self, dot: Dot) -> bool {
         self.deleted.contains(&dot) && self.delete != DeleteState::Failed
     }
 
-    /// The request has a new ID, so the end of a delete in flight will not reach it.
+    /// Stops waiting for a delete in flight. Its result cannot reach a read whose request ID has
+    /// changed.
     pub(super) fn forget_delete(&mut self) {
         self.delete = DeleteState::Done;
     }
 }
 
 impl GetRequest {
-    /// When a value expires unless it is renewed: as its bytes say, or else as the index does.
+    /// When a value expires if it is not renewed. The loaded value is consulted first, then the
+    /// local index.
     pub(super) fn original_deadline<D: Disk>(&self, core: &Core<D>, dot: Dot) -> Option<u64> {
         match self.values.get(&dot) {
             Some(value) => value.meta.expires_at(),
@@ -79,29 +84,35 @@ impl GetRequest {
         }
     }
 
-    /// Whether the read hides a value.
+    /// Whether the read hides a value as expired.
     pub(super) fn hides<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>, dot: Dot) -> bool {
+        // The current time would be wrong: a renewal acknowledged after the replicas answered could
+        // have kept the value alive.
         let now_ms = if holds(Rule::TimeFirst) { self.began_ms } else { core.now.wall_ms };
         let deadline = joined.renewals.deadline(dot, self.original_deadline(core, dot));
         deadline.is_some_and(|at| at <= now_ms) || self.expiry.deleted.contains(&dot)
     }
 
-    /// The values whose bytes the read needs. One that shows no values needs few.
+    /// Returns the values whose bytes the read needs. A read that shows no values to a client needs
+    /// few of them.
     pub(super) fn values_to_load<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> Vec<Dot> {
         if matches!(self.purpose, Purpose::Show) {
             return joined.dots().collect();
         }
         let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
         let is_wanted = |dot: &Dot| match self.hides(core, joined, *dot) {
-            // To delete some values and not others takes the contexts that they were written with.
+            // Deleting only some of the values needs the contexts that they were written with,
+            // which are stored with their bytes.
             true => !hides_all,
-            // The index of a log of the first release does not know that a value expires.
+            // A log of the first release has no TTLs in its index, so only the value itself can
+            // tell whether it expires.
             false => !joined.renewals.renews(*dot) && self.original_deadline(core, *dot).is_none(),
         };
         joined.dots().filter(is_wanted).collect()
     }
 
-    /// Takes the next step about expired values. The bytes of `loaded` are here.
+    /// Decides whether the read can be answered, and starts a delete of its expired values if it
+    /// may. `loaded` names the values whose bytes are available.
     pub(super) fn handle_expired<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -112,6 +123,8 @@ impl GetRequest {
         let is_new =
             |dot: &Dot| self.hides(core, joined, *dot) && !self.expiry.deleted.contains(dot);
         let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
+        // If all values have expired and no client is shown any, the whole key is deleted. That
+        // needs no bytes, so `values_to_load` asked for none.
         let of_key = hides_all && !matches!(self.purpose, Purpose::Show);
         let expired: Vec<Dot> = match of_key {
             true => joined.dots().filter(is_new).collect(),
@@ -123,6 +136,8 @@ impl GetRequest {
         let replicas =
             core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
         let majority = Level::Quorum.needed(replicas);
+        // A quorum read promises that no later one shows the value, so it fails without the delete.
+        // A lower level makes no such promise, and answers after a short wait.
         let (until, otherwise) = match self.needed >= majority {
             true => (self.deadline, ExpiryVerdict::Fail),
             false => {
@@ -135,19 +150,24 @@ impl GetRequest {
             DeleteState::Failed => return otherwise,
             DeleteState::Done => {}
         }
+        // A replica that has not answered may hold a renewal. Only a majority is sure to include
+        // one that has it.
         if self.counted() < majority && holds(Rule::QuorumLook) {
             for _ in self.counted() + self.pending.len()..majority {
                 fetch_from_next(core, id, self);
             }
+            // With nothing pending, no replica is left that could complete the majority.
             return if self.pending.is_empty() { otherwise } else { wait };
         }
         if matches!(self.purpose, Purpose::Show) && !holds(Rule::HiddenIsGone) {
             return ExpiryVerdict::Answer;
         }
         let context = if of_key || !holds(Rule::OthersStay) {
-            // A client that reads these copies and deletes what it sees would send the same context.
+            // A client that read these replicas and deleted what it saw would send the same
+            // context.
             joined.context.clone()
         } else {
+            // The delete must not cover the siblings that are still live.
             self.written_with(&expired)
         };
         core.ready.push_back(Ready::Expired(ExpiredValues {
@@ -160,7 +180,7 @@ impl GetRequest {
         wait
     }
 
-    /// The context that covers these values and what they had replaced.
+    /// Returns the context that covers these values and what they had replaced.
     fn written_with(&self, dots: &[Dot]) -> DotSet {
         let value = |dot: &Dot| Some((*dot, self.values.get(dot)?.clone()));
         written_with(&dots.iter().filter_map(value).collect::<Vec<(Dot, Value)>>())
@@ -168,7 +188,8 @@ impl GetRequest {
 }
 
 impl Gets {
-    /// The delete of a read's expired values has ended.
+    /// Continues a read whose delete of expired values has ended. `is_stored` says whether a
+    /// majority has the delete.
     pub(in crate::shard) fn on_expired_deleted<D: Disk>(
         &mut self,
         core: &mut Core<D>,

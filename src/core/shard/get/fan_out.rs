@@ -1,6 +1,7 @@
-//! Whom a read asks: the own copy, then as many other replicas as it takes.
+//! The replicas that a read asks: first the local one, then as many others as its level needs.
 //!
-//! Invariant: each replica is told which values and renewals are here already, and sends no others.
+//! Invariant: each replica is told which values and renewals the coordinator has, and does not send
+//! those again.
 
 use std::collections::BTreeSet;
 
@@ -13,43 +14,50 @@ use crate::storage::Disk;
 use crate::storage::ValuePointer;
 use crate::wire::{Fetch, PeerMessage};
 
-/// Asks the next replica that is up.
+/// Fetches from the next untried replica that is up. Does nothing if none is left.
 pub(super) fn fetch_from_next<D: Disk>(core: &mut Core<D>, id: u64, get: &mut GetRequest) {
     while let Some(replica) = get.untried.pop_front() {
+        // The replica may have gone down since the list was made.
         if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
             return fetch_from(core, id, get, replica);
         }
     }
 }
 
+/// Asks one replica for its entry of the key.
 pub(super) fn fetch_from<D: Disk>(
     core: &mut Core<D>,
     id: u64,
     get: &mut GetRequest,
     replica: MemberNumber,
 ) {
+    // Unreadable local values are left out of `have`, so that the replica sends their bytes.
     let readable = get.local.dots().filter(|dot| !get.unreadable.contains(dot));
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
     let have = have.into_iter().chain(get.local.renewals().dots()).collect();
     let synced = get.wants_synced();
     let fetch = Fetch { key: get.key.clone(), have, synced };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
+    // If the replica stays silent, later reads ask it last.
     core.silent.on_request_sent(replica, core.now.elapsed);
     get.pending.insert(replica);
 }
 
-/// Takes the current own copy as this node's answer.
+/// Takes the local entry, as it is now, as this node's answer.
 pub(super) fn read_local<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let (slot, me) = (get.token.slot(), core.me());
     get.local = core.local_entry(slot, &get.key);
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
+    // The local replica is subject to the same rules as any other: it may not count yet.
     let vouches = core.counts_for_level(slot, me, get.level, get.needed);
     get.set_recovering(me, core.is_catching_up(slot) || !vouches);
 }
 
-/// Own values that may become the answer: at level one a copy that is catching up answers if no other replica does.
-/// They are read ahead, because at the deadline there is no time left for it.
+/// Returns the local values to load before the deadline, in case they become the answer.
+///
+/// At level one, a replica that is catching up answers if no other replica does. That is known only
+/// at the deadline, when no time is left for a disk read.
 pub(super) fn values_to_read_ahead<D: Disk>(
     core: &Core<D>,
     get: &GetRequest,
@@ -64,13 +72,15 @@ pub(super) fn values_to_read_ahead<D: Disk>(
     )
 }
 
-/// A read that waits for its floor reads the own copy again, and may ask all others once more.
+/// Starts another pass over the replicas for a read that still waits for its floor.
 pub(super) fn poll_for_floor<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
+    // A new pass begins only when the previous one is complete.
     if get.floor.is_empty() || get.loading || !get.untried.is_empty() || !get.pending.is_empty() {
         return;
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
     let others = view.ring.replica_set(get.token.slot()).iter().copied();
+    // The missing write may have reached any replica since it answered, including this one.
     get.untried = others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
     read_local(core, get);
 }

@@ -1,10 +1,12 @@
-//! The usual read, coordinated without a message or a copy of the entry: one other replica is asked at most, and both
-//! copies have the same value, or none. A renewed value counts as the same if the other replica knows of no other renewal
-//! than the one that is here.
+//! The fast path of a read, which decodes no message and does not copy the entry.
 //!
-//! Invariant: it does exactly what the read would do as a [`GetRequest`], and it becomes one as soon as anything unusual
-//! happens to it: the replica has another value, is late or declines, or there is a new view. Not here: any rule about
-//! reads (the module above).
+//! It applies when at most one other replica must be asked, and both replicas have the same value
+//! or none. A value with a renewed TTL qualifies if it has one renewal, and the other replica knows
+//! of no other.
+//!
+//! Invariant: a read does exactly what it would do as a [`GetRequest`]. It becomes one as soon as
+//! the other replica has another value, is late or declines, or a new view arrives. Not here: the
+//! rules of reading, which are all on the slow path (`get`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,11 +27,12 @@ use crate::shard::send_buffer::To;
 use crate::storage::{Disk, ValuePointer, VictimSegments};
 use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level};
 
-/// How many buffers of ended reads are used again, and up to which size.
+/// How many buffers of finished reads are kept for reuse.
 const POOLED_BUFFERS_MAX: usize = 1024;
+/// The largest buffer that is kept for reuse.
 const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 
-/// A usual read that waits for the other replica.
+/// A read on the fast path that waits for the other replica.
 #[derive(Debug)]
 pub(in crate::shard) struct FastGet {
     read: LocalRead,
@@ -37,24 +40,24 @@ pub(in crate::shard) struct FastGet {
     timeout: Duration,
     others: OtherReplicas,
     hedge_delay: Duration,
-    /// The key, then the clock of its slot here.
+    /// The key, followed by the encoded local clock of its slot.
     bytes: Vec<u8>,
     /// The length of the key.
     key_len: u32,
 }
 
-/// A read, and this node's answer to it.
+/// A read, and the local replica's answer to it.
 #[derive(Debug)]
 struct LocalRead {
     reply_to: ReplyTo,
     token: Token,
     began: Duration,
-    /// The node's clock then.
+    /// The wall clock when the read began. Expiry is judged by this time.
     began_ms: u64,
-    /// How many replicas answered, as many as were needed.
+    /// The number of replicas that the reply reports, which is the number that the level needs.
     answered: u8,
     value: Option<(Dot, ValuePointer)>,
-    /// The only renewal of that value.
+    /// The value's renewal, if it has one.
     renewal: Option<Box<(Dot, Renewal)>>,
 }
 
@@ -65,7 +68,7 @@ impl FastGet {
         (key, VersionVectorRef::read(&mut Reader::new(clock)).expect("it was written without gaps"))
     }
 
-    /// The place of the value that will be the answer.
+    /// The location in the log of the value that the reply will carry.
     pub(in crate::shard) fn value_pointer(&self) -> Option<ValuePointer> {
         self.read.value.map(|(_, place)| place)
     }
@@ -77,7 +80,8 @@ impl FastGet {
 }
 
 impl Gets {
-    /// Reads a key if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
+    /// Starts a read on the fast path. Returns `false`, and changes nothing, if the read needs the
+    /// slow path.
     pub(in crate::shard) fn read_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -89,10 +93,12 @@ impl Gets {
         let others = core.replicas.others(slot).filter(|others| others.count_for(get.level));
         let Some(others) = others.copied() else { return false };
         let needed = get.level.needed(others.copies());
+        // The fast path compares with one other replica at most, and the local replica must count.
         if !(1..=2).contains(&needed) || needed > others.up().len() + 1 || core.is_recovering() {
             return false;
         }
         let others = others.in_read_order(&core.silent, core.now.elapsed);
+        // `find` gives up on siblings and on residual contexts, which need a real join.
         let Some(found) = core.store.find(slot, token, get.key) else { return false };
         let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
             None => None,
@@ -101,6 +107,8 @@ impl Gets {
         };
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(get.key);
+        // The clock is saved with the value. The reply's context must describe this moment, and not
+        // cover writes that arrive while the other replica is asked.
         if !core.store.clock(slot).put_without_gaps(&mut bytes) {
             self.recycle(bytes);
             return false;
@@ -119,6 +127,7 @@ impl Gets {
             self.fetch_fast(core, read, get, others, bytes);
             return true;
         }
+        // The local replica alone meets the level.
         let (key, clock) = bytes.split_at(get.key.len());
         let answered = answer(core, &read, key, |out| {
             out.extend_from_slice(clock);
@@ -126,14 +135,15 @@ impl Gets {
         });
         if answered {
             core.metrics.gets += 1;
-            // Nothing will be asked under this ID, but each read draws one.
+            // Nothing is sent under this ID. It is drawn so that both paths use the same request
+            // IDs.
             core.ids.draw();
         }
         self.recycle(bytes);
         answered
     }
 
-    /// Asks the first of the other replicas.
+    /// Sends a `Fetch` to the first of the other replicas, and lets the read wait for its answer.
     fn fetch_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -157,6 +167,7 @@ impl Gets {
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
         let late = self.hedge_delay(core, timeout / core.config.hedge_divisor);
+        // The window spans a bounded range of IDs, so very old reads must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
@@ -165,7 +176,8 @@ impl Gets {
         self.fast.insert(id, wake, key, fast);
     }
 
-    /// The other replica answers a usual read. `false` if it has another value, or there is no such read.
+    /// Answers a read on the fast path with the other replica's confirmation. Returns `false` if
+    /// there is no such read, or if it needs the slow path.
     pub(in crate::shard) fn on_fetched_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -174,14 +186,17 @@ impl Gets {
         fetched: &FetchedRef<'_>,
     ) -> bool {
         let Some(get) = self.fast.get_mut(id) else { return false };
-        // A replica that lacks the renewal is repaired, which the slow path does.
+        // A replica that has another value or lacks the renewal needs read repair, which only the
+        // slow path does.
         let same = fetched.value == get.read.value.map(|(dot, _)| dot)
             && get.read.renewal.as_ref().is_none_or(|renewal| fetched.clock.names(renewal.0));
         if !same || get.others.up().first() != Some(&from) {
             return false;
         }
         let (key, clock) = get.key_and_clock();
+        // Both replicas show the same value, so joining their answers only unites the clocks.
         let context = |out: &mut Vec<u8>| clock.put_union(&fetched.clock, out).is_some();
+        // On failure the read stays in the window, and the slow path takes it from there.
         if !answer(core, &get.read, key, context) {
             return false;
         }
@@ -191,6 +206,7 @@ impl Gets {
         true
     }
 
+    /// Keeps a buffer for a later read, unless the pool is full or the buffer is large.
     fn recycle(&mut self, mut bytes: Vec<u8>) {
         if self.buffers.len() < POOLED_BUFFERS_MAX && bytes.capacity() <= POOLED_BUFFER_BYTES_MAX {
             bytes.clear();
@@ -198,7 +214,7 @@ impl Gets {
         }
     }
 
-    /// Goes on with a usual read as with any other. Nothing happens if there is no such read.
+    /// Turns a read on the fast path into a [`GetRequest`]. Does nothing if there is no such read.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((get, wake)) = self.fast.remove(id) else { return };
         let (me, LocalRead { reply_to, token, began, began_ms, answered, value, renewal }) =
@@ -206,9 +222,12 @@ impl Gets {
         let (key, clock) = get.bytes.split_at(get.key_len as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
         let mut clock = DotSet::decode(&mut Reader::new(clock)).expect("it was written as a set");
+        // An encoded clock only counts the retired actors that it covers. The list names them.
         clock.resolve(core.store.retired()).expect("the list of retired actors only grows");
+        // The entry is rebuilt as it was when the read began, so that it matches the saved clock.
         let own = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
         let own = own.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
+        // Only the first of the other replicas has been asked.
         let (asked, others) = get.others.up().split_at(1);
         let replica_set =
             core.view.as_ref().map(|view| view.ring.replica_set(token.slot()).to_vec());
@@ -244,8 +263,8 @@ impl Gets {
     }
 }
 
-/// Answers a read with the own value, and with the context that `put_seen` appends. `false` if the value has expired or cannot
-/// be read at once: then nothing was sent.
+/// Replies with the local value, and with the context that `put_seen` appends. Returns `false`, and
+/// sends nothing, if the value has expired or cannot be read at once.
 fn answer<D: Disk>(
     core: &mut Core<D>,
     read: &LocalRead,
@@ -257,13 +276,15 @@ fn answer<D: Disk>(
     let whole = put_sealed_context(core.secret(), key, &mut context, put_seen);
     let (to, header) = core.reply_header(read.reply_to, read.token, Kind::GetReply);
     let frame = core.posts.write(header, |out| {
-        // As many replicas answered as were needed; no value is left out; the answer comes from replicas.
+        // The fields of `GetReply`: replicas that answered, replicas needed, no omitted values (two
+        // bytes), and replicas as the source.
         out.extend_from_slice(&[read.answered, read.answered, 0, 0, 0]);
         out.put_run(&context);
         out.put_byte(u8::from(read.value.is_some()));
         let Some((dot, place)) = read.value else { return whole.then_some(()) };
         out.put_u64_le(dot.actor.bits());
         out.put_u64_le(dot.counter);
+        // The value goes from the log straight into the frame, without being decoded.
         let is_copied = match &read.renewal {
             None => core.store.copy_value(place, read.began_ms, out),
             Some(renewal) => core.store.copy_renewed(place, renewal.1.deadline, read.began_ms, out),

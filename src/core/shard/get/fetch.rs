@@ -1,7 +1,8 @@
-//! Answers to members that read a key: the other side of `get`.
+//! The replica's side of a read: answering a coordinator's `Fetch`.
 //!
-//! Invariant: clock and entry are of one moment, and bytes go only for values that the requesting member lacks. Not
-//! here: how that member uses the answer.
+//! Invariant: the clock and the entry in an answer are from the same moment, and bytes are sent
+//! only for values that the coordinator lacks. Not here: what the coordinator does with the answer
+//! (`get`).
 
 use crate::causality::Dot;
 use crate::ring::{MemberNumber, View};
@@ -15,7 +16,7 @@ use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
 
-/// A member asks what this copy holds of a key.
+/// Handles a coordinator's request for this replica's entry of a key.
 pub(in crate::shard) fn on_fetch<D: Disk>(
     core: &mut Core<D>,
     from: MemberNumber,
@@ -23,6 +24,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     fetch: Fetch,
 ) {
     let asked = |view: &View| is_reader(view.ring.partition(head.slot), view.me);
+    // A node that is not in the replica set may lack writes, so it must not answer.
     if !core.view.as_ref().is_some_and(asked) {
         return core.send(from, head, PeerMessage::Declined(Decline::NotMine));
     }
@@ -32,12 +34,15 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     let entry = core.local_entry(head.slot, &fetch.key);
     let renewals = entry.renewals().only(|dot| !fetch.have.contains(&dot));
     let entry = entry.with_renewals(renewals);
+    // The clock is copied before the disk read. A later clock could cover a value that this entry
+    // lacks, and the coordinator would take that value for deleted.
     let clock = core.store.clock(head.slot).clone();
     let mut room = core.config.frame_values_max;
     let mut wanted = Vec::new();
     for (dot, place) in entry.values() {
         if !fetch.have.contains(dot) {
-            // Values that do not fit are listed without bytes; the member asks again for the rest.
+            // Values that do not fit are listed without their bytes, and the coordinator asks
+            // again. The first is always sent, so that each round makes progress.
             if u64::from(place.len) > room && !wanted.is_empty() {
                 break;
             }
@@ -51,8 +56,8 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     core.load(wanted, AfterRead::Fetched(fetching));
 }
 
-/// Answers a member that has the same value and its renewal, or no value, if nothing about that is unusual. Otherwise returns `false`, and
-/// nothing has changed.
+/// Answers a `Fetch` on the fast path, which applies if this replica has exactly the coordinator's
+/// value (or neither has one) and no other renewal. Otherwise returns `false`, and changes nothing.
 pub(in crate::shard) fn fetch_fast<D: Disk>(
     core: &mut Core<D>,
     from: MemberNumber,
@@ -60,6 +65,8 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
     fetch: &FetchRef<'_>,
 ) -> bool {
     let Head { slot, token, request, epoch } = head;
+    // A fast answer cannot say that it does not count, so this replica must count under the
+    // coordinator's epoch.
     let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.loads.len() < core.config.loads_max
         && !core.is_recovering();
@@ -76,11 +83,14 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
     let frame = core.posts.write(header, |out| {
         FetchedRef::put(out, fetch.have, |out| core.store.clock(slot).put_without_gaps(out))
     });
+    // A clock with a gap needs the full encoding of the slow path.
     let Some(frame) = frame else { return false };
     core.send_encoded(To::Member(from), frame);
     true
 }
 
+/// Sends the answer to a `Fetch` once its values are loaded. `whole` is false if some could not be
+/// read.
 pub(in crate::shard) fn send_fetched<D: Disk>(
     core: &mut Core<D>,
     fetching: PendingFetch,
@@ -89,14 +99,16 @@ pub(in crate::shard) fn send_fetched<D: Disk>(
 ) {
     let PendingFetch { to, head, key, recovering, synced, clock, entry } = fetching;
     let message = if whole {
-        // The copy may have caught up during the disk read, but the data in this answer are from before.
+        // The replica may have caught up during the disk read, but this answer holds older data.
         let recovering = recovering || core.is_catching_up(head.slot);
         let entry = entry.map(|dot, _| values.remove(&dot));
         PeerMessage::Fetched(Fetched { recovering, clock, entry })
     } else {
+        // The replica declines instead of leaving the value out, which would look like a delete.
         core.report_corrupt(head.slot, &key);
         PeerMessage::Declined(Decline::Damaged)
     };
+    // A read at level all with a floor confirms that the data is on every replica's disk.
     if synced {
         core.answer_when_synced(DeferredAnswer::Copy(to, head, message));
     } else {

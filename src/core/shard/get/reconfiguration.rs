@@ -1,8 +1,12 @@
-//! Reads during which the replica set changes, or that reach a replica that does not count yet.
+//! Reads during a replica set change: the set changes while the read is in flight, or the read
+//! reaches a new replica that does not count yet.
 //!
-//! Invariant: only replicas in the replica set that this node knows count, each by its answer to a request under this
-//! very epoch of the set. A read waits for a replica in the `settle` step as long as it has time, because that step
-//! takes a moment, unlike a repair. Not here: the step itself (`seats`).
+//! A read waits until its deadline for a replica that is settling, because that step is short. It
+//! does not wait for a replica that is recovering from data loss, which may take long.
+//!
+//! Invariant: only members of the replica set that this node knows count, and only by answers to
+//! requests under the current epoch of that set. Not here: how a replica settles
+//! (`replica_sets::transitions`).
 
 use super::fan_out::{fetch_from_next, read_local};
 use super::{GetRequest, Gets};
@@ -12,9 +16,7 @@ use crate::shard::core::transitions::readers;
 use crate::storage::Disk;
 
 impl Gets {
-    /// The replica set has changed during the read: the read starts again, under another ID. Answers from the old set
-    /// do not count any more, and neither do those still to come: their sender may have left the replica set in between
-    /// and joined it again.
+    /// Adapts a read to a new view. If its replica set has changed, the read starts again.
     pub(in crate::shard) fn on_view<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -23,13 +25,17 @@ impl Gets {
         mut get: GetRequest,
     ) {
         let partition = view.ring.partition(get.token.slot());
+        // A read that has been answered only collects answers for read repair.
         if get.replica_set_epoch == partition.since || get.reply_to.is_none() {
             return self.waiting.restore(id, get);
         }
+        // Answers under the old epoch must not count, because their sender may have left the set
+        // and joined it again. Under a new request ID, those still in flight match nothing.
         let id = self.waiting.change_id(id, core.ids.draw());
         get.forget_answers();
         get.expiry.forget_delete();
         (get.replica_set_epoch, get.replica_set) = (partition.since, readers(partition));
+        // The set may have another size now, and with it another majority.
         get.needed = get.level.needed(partition.row.len());
         read_local(core, &mut get);
         let others = get.replica_set.iter().copied().filter(|replica| *replica != view.me);
@@ -42,8 +48,8 @@ impl Gets {
         self.advance(core, id, get);
     }
 
-    /// A replica knows another replica set than this node. It is asked again after a while, or when this node has a
-    /// newer ring.
+    /// Handles a replica that declined the read because its ring differs from this node's. The
+    /// replica is asked again after a short delay, or when this node gets a newer ring.
     pub(in crate::shard) fn on_epoch_mismatch<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -55,11 +61,12 @@ impl Gets {
             return self.on_peer_lost(core, id, get, from);
         }
         self.schedule_retry(core, id, &mut get, from);
+        // Another replica may share this node's epoch, and answer sooner than the retry.
         fetch_from_next(core, id, &mut get);
         self.advance(core, id, get);
     }
 
-    /// Asks the replica that is settling again after a while.
+    /// Lets a read wait, and schedules another request to the replica that is settling.
     pub(super) fn wait_to_settle<D: Disk>(&mut self, core: &Core<D>, id: u64, mut get: GetRequest) {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let settling = view.ring.partition(get.slot()).settling();
@@ -69,6 +76,7 @@ impl Gets {
         self.waiting.restore(id, get);
     }
 
+    /// Arranges for a replica to be asked again after `replica_set_retry`.
     pub(super) fn schedule_retry<D: Disk>(
         &mut self,
         core: &Core<D>,
@@ -82,7 +90,8 @@ impl Gets {
     }
 }
 
-/// Whether the read has all it needs once a replica that has answered has settled.
+/// Whether the read is worth keeping: a replica that answered is still settling, and the read will
+/// have enough answers once that replica counts.
 pub(super) fn awaits_settling_replica<D: Disk>(core: &Core<D>, get: &GetRequest) -> bool {
     let Some(view) = core.view.as_ref().filter(|_| get.reply_to.is_some()) else { return false };
     let settling = view.ring.partition(get.slot()).settling();
@@ -91,11 +100,13 @@ pub(super) fn awaits_settling_replica<D: Disk>(core: &Core<D>, get: &GetRequest)
         && core.now.elapsed < get.deadline
 }
 
-/// Asks those replicas again that knew another replica set, or did not count yet.
+/// Prepares to ask the replicas again that had another epoch or did not count yet. The local
+/// replica is read again at once.
 pub(super) fn retry_replicas<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let elsewhere = std::mem::take(&mut get.to_retry);
     let (here, others): (Vec<_>, Vec<_>) =
         elsewhere.into_iter().partition(|replica| core.is_me(*replica));
+    // The local entry must not be replaced while its values are being loaded.
     if !here.is_empty() && !get.loading {
         read_local(core, get);
     }

@@ -1,7 +1,7 @@
-//! The latest writes, by their operation ID, so that a retry repeats the first attempt.
+//! A cache of the latest writes by operation ID, so that a retry can resend its first attempt.
 //!
-//! Invariant: their number and their bytes are bounded; the oldest are forgotten first. Not here: the search for attempts
-//! that are not remembered (`operations`).
+//! Invariant: the number of writes and their bytes are bounded, and the oldest are evicted first.
+//! Not here: the search for attempts that are not in the cache (`retries`).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,34 +13,38 @@ use crate::ring::{Slot, Token};
 use crate::shard::core::written::decode_store;
 use crate::wire::Put;
 
-/// Writes coordinated here lately.
+/// The writes that this shard has coordinated most recently.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct DedupCache {
-    /// Oldest first.
+    /// The cached writes, oldest first.
     recent: VecDeque<CachedWrite>,
-    /// The place of each operation: how many were remembered before it.
+    /// For each operation, how many writes were inserted before it. Its index in `recent` is that
+    /// number minus `evicted`, so an eviction changes no other position.
     positions: HashMap<u128, u64>,
-    /// How many were forgotten.
+    /// How many writes have been evicted.
     evicted: u64,
-    /// Bytes of all keys and values.
+    /// The bytes of all cached keys and values.
     bytes: u64,
 }
 
-/// The writes of one operation. Rare parts are boxed, so that thousands of these fit into the processor's cache.
+/// The writes of one operation. Rare parts are boxed, so that thousands of these fit into the CPU
+/// cache.
 #[derive(Debug)]
 struct CachedWrite {
     operation: u128,
     bytes: u64,
     first: FirstWrite,
-    /// The second write of an overwrite whose first did not cover everything.
+    /// The second write of an overwrite, if it needed one.
     second: Option<Box<Delta<Value>>>,
 }
 
 /// The first write of an operation.
 #[derive(Debug)]
 enum FirstWrite {
+    /// A write on the slow path, with its key.
     Delta(Box<(Key, Delta<Value>)>),
-    /// The frame in which it was sent to the other replicas.
+    /// A write on the fast path, as the frame that was sent to the other replicas. It is decoded
+    /// only when it is needed.
     Frame(Vec<u8>),
 }
 
@@ -53,25 +57,26 @@ impl FirstWrite {
     }
 }
 
-/// The result of a search for an operation.
+/// The result of looking for an earlier attempt at a write.
 #[derive(Debug)]
 pub(super) enum EarlierAttempt {
-    /// No write of it was found.
+    /// No write with this operation ID was found.
     Nothing,
-    /// The write of an earlier attempt.
+    /// An earlier attempt was found, with this delta.
     Same(Delta<Value>),
-    /// Another write of the same key has the same operation ID.
+    /// A different write of the same key has the same operation ID.
     Different,
 }
 
 impl DedupCache {
-    /// Whether a write of this operation is remembered.
+    /// Whether the cache has a write with this operation ID.
     #[inline]
     pub(in crate::shard) fn contains(&self, operation: u128) -> bool {
         self.positions.contains_key(&operation)
     }
 
-    /// Remembers a write, and forgets the oldest when there is no room.
+    /// Caches a write, and evicts the oldest ones as needed. `room` is the limit on writes and on
+    /// bytes.
     pub(in crate::shard) fn insert(
         &mut self,
         operation: u128,
@@ -81,13 +86,16 @@ impl DedupCache {
     ) {
         let values = delta.values.iter().map(|(_, value)| value.bytes.len());
         let bytes = (key.as_bytes().len() + values.sum::<usize>()) as u64;
+        // A write larger than the whole cache would only flush it. If the ID is cached already, the
+        // first attempt stays.
         if operation != 0 && bytes <= room.1 && !self.contains(operation) {
             let first = FirstWrite::Delta(Box::new((key.clone(), delta.clone())));
             self.push(CachedWrite { operation, bytes, first, second: None }, room);
         }
     }
 
-    /// Remembers a write that it does not know by the frame in which it was sent. Its key and value have so many bytes.
+    /// Caches a fast-path write by its frame. The operation must not be cached yet. `bytes` is the
+    /// size of its key and value.
     #[inline]
     pub(in crate::shard) fn insert_frame(
         &mut self,
@@ -99,9 +107,10 @@ impl DedupCache {
         if operation == 0 || bytes > room.1 {
             return;
         }
-        // The memory of the write that is forgotten for it is used again.
+        // Reusing the buffer of the evicted write keeps the fast path free of allocations.
         let full = self.recent.len() >= room.0 || self.bytes + bytes > room.1;
         let mut copy = match full.then(|| self.evict_oldest()).flatten() {
+            // A much larger buffer would hold memory that `bytes` does not account for.
             Some(FirstWrite::Frame(mut old)) if old.capacity() < 2 * frame.len() => {
                 old.clear();
                 old
@@ -134,7 +143,8 @@ impl DedupCache {
         Some(oldest.first)
     }
 
-    /// Remembers an overwrite's second write, if the first is remembered. They share the value's bytes.
+    /// Caches the second write of an overwrite, if its first write is cached. The two share the
+    /// value's bytes, so these are not counted again.
     pub(in crate::shard) fn insert_second(
         &mut self,
         (operation, first): (u128, Dot),
@@ -143,12 +153,13 @@ impl DedupCache {
     ) {
         let Some(place) = self.positions.get(&operation) else { return };
         let written = &mut self.recent[(place - self.evicted) as usize];
+        // Another write may be cached under the same operation ID.
         if written.first.delta(dead).1.dots().any(|dot| dot == first) {
             written.second = Some(Box::new(second.clone()));
         }
     }
 
-    /// The writes to some slots, oldest first, as far as they are remembered.
+    /// Returns the cached writes to these slots, oldest first.
     pub(in crate::shard) fn writes_in(
         &self,
         slots: &BTreeSet<Slot>,
@@ -162,16 +173,18 @@ impl DedupCache {
         deltas.filter(|(key, _)| slots.contains(&Token::of(key).slot())).collect()
     }
 
-    /// The delta of an earlier attempt at this write.
+    /// Looks for an earlier attempt at this write.
     pub(super) fn find(&self, put: &Put, dead: &RetiredActors) -> EarlierAttempt {
         let Some(place) = self.positions.get(&put.operation) else {
             return EarlierAttempt::Nothing;
         };
         let written = &self.recent[(place - self.evicted) as usize];
         let (key, first) = written.first.delta(dead);
+        // Operation IDs are compared within a key, so another key's write is no conflict.
         if key != put.key {
             return EarlierAttempt::Nothing;
         }
+        // The second write of an overwrite has replaced the first, so it is the one to resend.
         let delta = written.second.as_deref().cloned().unwrap_or(first);
         let same = delta.values.first().map(|(_, value)| &value.bytes) == put.value.as_ref();
         if same { EarlierAttempt::Same(delta) } else { EarlierAttempt::Different }

@@ -1,8 +1,8 @@
-//! The usual write, coordinated without a message, a delta or a copy of the entry.
+//! The fast path of a write, which builds no message, no delta and no copy of the entry.
 //!
-//! Invariant: it does exactly what the write would do as a [`PutRequest`], and it becomes one as soon as anything unusual
-//! happens to it: an answer other than "stored", a late replica, a new view. Not here: any rule about writes (the module
-//! above).
+//! Invariant: a write does exactly what it would do as a [`PutRequest`]. It becomes one as soon as
+//! a replica answers anything but "stored", a replica is late, or a new view arrives. Not here: the
+//! rules of writing, which are all on the slow path (`put`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,13 +24,15 @@ use crate::shard::send_buffer::To;
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};
 
-/// Keys and values up to this size are copied; larger ones are shared.
+/// The largest key and value, together, on the fast path. The fast path copies them, whereas the
+/// slow path shares one buffer, which is cheaper for large values.
 const FAST_PUT_BYTES_MAX: usize = 16 << 10;
-/// How many buffers of ended writes are used again, and up to which size.
+/// How many buffers of finished writes are kept for reuse.
 const POOLED_BUFFERS_MAX: usize = 1024;
+/// The largest buffer that is kept for reuse.
 const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 
-/// A usual write under way.
+/// A write in flight on the fast path.
 #[derive(Debug)]
 pub(in crate::shard) struct FastPut {
     reply_to: ReplyTo,
@@ -43,21 +45,21 @@ pub(in crate::shard) struct FastPut {
     began: Duration,
     timeout: Duration,
     others: OtherReplicas,
-    /// How many replicas must have it, ...
+    /// How many replicas must acknowledge the write.
     needed: u8,
-    /// ... how many do, ...
+    /// How many replicas have acknowledged it, including this one.
     ack_count: u8,
-    /// ... and which, by a bit for each of `others`.
+    /// One bit for each of `others` that has acknowledged it.
     acked_mask: u8,
-    /// Whether the own copy is durable.
+    /// Whether the write is durable on this node.
     local_durable: bool,
-    /// The frame for the replicas, then the token for the client.
+    /// The frame that was sent to the replicas, followed by the sealed context for the client.
     bytes: Vec<u8>,
     /// The length of the frame.
     frame_len: u32,
 }
 
-/// A usual write that will be carried out.
+/// A write that qualifies for the fast path.
 struct Plan {
     others: OtherReplicas,
     needed: usize,
@@ -65,7 +67,8 @@ struct Plan {
     dot: Dot,
 }
 
-/// Whether nothing about a write is unusual. `seen` gets the context that is kept with the value. Nothing is changed here.
+/// Checks whether a write qualifies for the fast path, without changing any state. The write's
+/// encoded context is appended to `seen`.
 fn plan<D: Disk>(
     core: &Core<D>,
     token: Token,
@@ -74,27 +77,34 @@ fn plan<D: Disk>(
 ) -> Option<Plan> {
     let (slot, bytes) = (token.slot(), put.key.len() + put.value.len());
     let others = core.replicas.others(slot).copied();
+    // The fast path counts replicas only, and cannot send hints.
     let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
     let needed = put.level.needed(others.copies());
     let room = !core.is_key_memory_full() && core.check_disk(bytes as u64, true).is_ok();
+    // Refusals are left to the slow path, which explains them.
     if !(1..=others.up().len() + 1).contains(&needed) || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
+    // `find` gives up on siblings and on residual contexts, which need a real join.
     let found = core.store.find(slot, token, put.key)?;
     let (dot, clock) = (core.next_dot(slot), core.store.clock(slot));
     let fits = match put.context {
+        // An overwrite has seen the whole clock, and so replaces the local value.
         None => clock.put_without_gaps(seen),
         Some(context) => {
             let context = open_borrowed(core.secret(), put.key, context)?;
             seen.extend_from_slice(context.as_bytes());
+            // The write must leave neither a residual context nor a sibling.
             context.is_below(clock) && found.value.is_none_or(|(old, _)| context.names(old))
         }
     };
+    // The new dot must extend the clock without a gap.
     let follows = clock.base(dot.actor) + 1 == dot.counter;
     (fits && follows).then_some(Plan { others, needed, found, dot })
 }
 
-/// Writes the frame for the other replicas, and the value into the own copy. Returns the frame.
+/// Encodes the frame for the other replicas, and stages the value in the local replica. Returns the
+/// frame's range in the send buffer.
 fn store<D: Disk>(
     core: &mut Core<D>,
     (id, token): (u64, Token),
@@ -102,6 +112,7 @@ fn store<D: Disk>(
     Plan { others, found, dot, .. }: &Plan,
     seen: &[u8],
 ) -> Range<usize> {
+    // A write names the epoch of its replica set, which the replicas check.
     let (slot, epoch) = (token.slot(), others.replica_set_epoch);
     let flags = if put.context.is_none() { FLAG_OVERWRITES } else { 0 };
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
@@ -113,13 +124,15 @@ fn store<D: Disk>(
         Some(())
     });
     let frame = frame.expect("a small value fits into a frame");
+    // A value has the same encoding in a frame and in the log, so it is encoded only once.
     let value = ValueRef::written(&core.posts.bytes(&frame)[value_at - frame.start..]);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
     core.staged();
     frame
 }
 
-/// Sends the frame of a write to the member that will be a replica, under an ID for which nothing waits.
+/// Sends a write's frame to the member that is about to join the replica set. That member has no
+/// vote, so the frame gets a request ID for which nothing waits.
 #[cold]
 fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u8]) {
     let header = wire::peek(frame).ok().flatten().expect("it was written just now");
@@ -131,7 +144,8 @@ fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u
 }
 
 impl Puts {
-    /// Writes a value if nothing about that is unusual. Otherwise returns `false`, and nothing has changed.
+    /// Starts a write on the fast path. Returns `false`, and changes nothing, if the write needs
+    /// the slow path.
     pub(in crate::shard) fn write_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -139,6 +153,7 @@ impl Puts {
         token: Token,
         put: &PutRef<'_>,
     ) -> bool {
+        // A retry must resend its first attempt, which only the slow path can do.
         if put.operation != 0 && self.dedup_cache.contains(put.operation) {
             return false;
         }
@@ -152,7 +167,7 @@ impl Puts {
         plan.is_some()
     }
 
-    /// From here on there are effects.
+    /// Applies and sends a write that qualifies for the fast path. It can no longer be refused.
     fn execute_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -162,7 +177,7 @@ impl Puts {
         seen: &[u8],
     ) {
         let (slot, dot, overwrites) = (token.slot(), plan.dot, put.context.is_none());
-        // The dot follows the clock, which gets it now.
+        // Unlike `mint`, this marks no possible gap, because the clock gets the dot at once.
         core.counters.increment(slot);
         assert_eq!(core.minted(slot), dot.counter);
         let id = core.ids.draw();
@@ -171,8 +186,12 @@ impl Puts {
         let room = (core.config.operations_max, core.config.operation_bytes_max);
         self.dedup_cache.insert_frame(put.operation, written, size as u64, room);
 
+        // The send buffer is cleared after this step. The frame is saved in case the write moves to
+        // the slow path, which decodes its delta from it.
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(written);
+        // The client's context is what the write had seen plus its own dot. For an overwrite, that
+        // is the clock as it is now.
         put_sealed_context(core.secret(), put.key, &mut bytes, |out| match VersionVectorRef::read(
             &mut Reader::new(seen),
         ) {
@@ -206,15 +225,18 @@ impl Puts {
             bytes,
             frame_len,
         };
+        // The window spans a bounded range of IDs, so very old writes must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
         let wake = began + timeout / core.config.hedge_divisor;
         self.fast.insert(id, wake, size as u32, fast);
+        // The local replica counts like any other, only once the write is durable.
         core.when_synced(AfterFsync::LocalAck(id));
     }
 
-    /// The own copy of a usual write is durable. `false` if there is no such write.
+    /// Counts the local replica for a write on the fast path. Returns `false` if there is no such
+    /// write.
     pub(in crate::shard) fn on_local_durable_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -228,7 +250,8 @@ impl Puts {
         true
     }
 
-    /// A replica has a usual write on its disk. `false` if there is no such write.
+    /// Counts a replica's acknowledgement of a write on the fast path. Returns `false` if there is
+    /// no such write.
     pub(in crate::shard) fn on_stored_fast<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -236,6 +259,7 @@ impl Puts {
         from: MemberNumber,
     ) -> bool {
         let Some(put) = self.fast.get_mut(id) else { return false };
+        // Each replica counts once. A member that was not asked gets no bit, and never counts.
         let bit = put.others.position(from).map_or(0, |place| 1 << place);
         if put.acked_mask & bit != bit {
             put.acked_mask |= bit;
@@ -245,6 +269,7 @@ impl Puts {
         true
     }
 
+    /// Replies to the client if enough replicas have acknowledged the write.
     fn advance_fast<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         if self.fast.get_mut(id).is_none_or(|put| put.ack_count < put.needed) {
             return;
@@ -253,9 +278,9 @@ impl Puts {
         core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
         let (to, header) = core.reply_header(put.reply_to, put.token, Kind::PutReply);
         let frame = core.posts.write(header, |out| {
-            // The outcome is known, and no fallback was needed.
+            // The fields of `PutReply`: the outcome `Ok`, replicas, no fallbacks, and nodes needed.
             out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
-            // One value, and its dot.
+            // The key has one value (two bytes), and a dot follows.
             out.extend_from_slice(&[1, 0, 1]);
             out.put_u64_le(put.dot.actor.bits());
             out.put_u64_le(put.dot.counter);
@@ -271,9 +296,12 @@ impl Puts {
         }
     }
 
-    /// Goes on with a usual write as with any other. Nothing happens if there is no such write.
+    /// Turns a write on the fast path into a [`PutRequest`]. Does nothing if there is no such
+    /// write.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((put, patience_at)) = self.fast.remove(id) else { return };
+        // All writes leave the fast path before a new view is installed, so this is the view under
+        // which the write began.
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame_len as usize);
         let (key, delta) = decode_store(frame, core.store.retired());

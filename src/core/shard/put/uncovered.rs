@@ -1,12 +1,12 @@
-//! A replica tells the coordinator of an overwrite which live values it did not cover.
+//! The replica's side of an overwrite: reporting the live values that the write did not cover.
 //!
-//! A client that sends no context wants to replace the current values, and its coordinator knows only its own copy,
-//! which may be behind. So a replica checks, once it has joined the write: a value that is still live beside it, and
-//! whose writer had not seen it, is *named* with the acknowledgement, by its dot and everything that its writer had
-//! seen. `put::second` describes how the coordinator uses that.
+//! A client that sends no context wants to replace the current values. Its coordinator knows only
+//! its own replica, which may be behind. So each replica checks after it has applied the write. If
+//! another value is still live, and its writer had not seen the overwrite, the replica reports that
+//! value with its acknowledgement. `overwrite_round2` describes what the coordinator does then.
 //!
-//! Invariant: values are read only when there are others beside the write; an answer that names nothing is an ordinary
-//! one.
+//! Invariant: values are read from the disk only if the write has siblings. An acknowledgement that
+//! reports nothing is an ordinary one.
 
 use super::Puts;
 use crate::causality::{Dot, DotSet};
@@ -20,7 +20,8 @@ use crate::shard::core::unsynced::DeferredAnswer;
 use crate::storage::Disk;
 use crate::wire::{Decline, PeerMessage};
 
-/// An overwrite was joined, and other values are live beside it: checks what their writers had seen.
+/// Loads the siblings of the overwrite `dot`, which has been applied, to see what their writers had
+/// seen.
 pub(in crate::shard) fn check_uncovered<D: Disk>(
     core: &mut Core<D>,
     slot: Slot,
@@ -28,17 +29,20 @@ pub(in crate::shard) fn check_uncovered<D: Disk>(
     dot: Dot,
     to: Coordinator,
 ) {
+    // The replica declines, because a plain acknowledgement would claim that nothing is uncovered.
     if let (Coordinator::Member(from, head), true) = (to, core.loads.len() >= core.config.loads_max)
     {
         return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
     }
     let mut others = core.local_entry(slot, &key).values().to_vec();
     others.retain(|(other, _)| *other != dot);
+    // The context of a value is stored with its bytes, not in the index.
     core.load(others, AfterRead::Uncovered(UncoveredCheck { slot, key, dot, to }));
 }
 
 impl Puts {
-    /// The values are loaded: names those written before the overwrite, or concurrently.
+    /// Acknowledges an overwrite whose siblings have been loaded, and reports those that are older
+    /// than it or concurrent with it.
     pub(in crate::shard) fn report_uncovered<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -48,7 +52,7 @@ impl Puts {
     ) {
         let UncoveredCheck { slot, key, dot, to } = beside;
         if !whole {
-            // An unreadable value cannot be named: this replica does not count.
+            // An unreadable value cannot be reported properly, so this replica does not count.
             core.report_corrupt(slot, &key);
             return match to {
                 Coordinator::Own(id) => self.on_local_failed(core, id),
@@ -60,6 +64,7 @@ impl Puts {
         let uncovered = uncovered(dot, &values);
         match to {
             Coordinator::Own(id) => self.on_local_uncovered(core, id, &uncovered),
+            // All siblings were written after the overwrite, so there is nothing to report.
             Coordinator::Member(from, head) if uncovered.is_empty() => {
                 core.when_synced(AfterFsync::Voted(from, head));
             }
@@ -71,17 +76,21 @@ impl Puts {
     }
 }
 
-/// The dots of values live beside a write whose writers had not seen it, and everything that those writers had seen.
+/// Returns the dots of the siblings whose writers had not seen `write`, together with everything
+/// that those writers had seen.
 fn uncovered(write: Dot, others: &Values) -> DotSet {
     let mut uncovered = DotSet::EMPTY;
     if !holds(Rule::NameUncovered) {
         return uncovered;
     }
     for (dot, value) in others {
+        // This value was written after the overwrite, which must not replace it.
         if value.meta.context.contains(write) && holds(Rule::SeenIsLater) {
             continue;
         }
         uncovered.insert(*dot);
+        // Contexts must be causally closed. Otherwise a replica that missed this value would keep
+        // the older ones that it had replaced.
         if holds(Rule::NameClosed) {
             uncovered.union(&value.meta.context);
         }
