@@ -9,11 +9,14 @@ use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::credentials::credentials;
 use super::error::CliError;
 use super::exit::Exit;
-use crate::client::{Client, ClientError, ClientOptions};
+use crate::client::{self, ClientError, ClientOptions, RequestError};
 use crate::key::Key;
 use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
 use crate::wire::{Answer, FailureCode, Question};
+
+/// The client that commands use. Its errors have typed reasons.
+pub(crate) type Client = client::Client<RequestError>;
 
 /// The longest wait for one endpoint to accept this client.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,10 +50,7 @@ pub(crate) async fn connect_with(
     }
     let endpoints: Vec<String> =
         common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    Ok(match credentials {
-        Some(credentials) => Client::connect_with(&endpoints, options, credentials).await?,
-        None => Client::connect(&endpoints, options).await?,
-    })
+    Ok(Client::open(&endpoints, options, credentials).await?)
 }
 
 /// Completes an endpoint to `host:port`. A missing port is the default port, and a missing host is
@@ -130,19 +130,25 @@ pub(crate) fn wrong_answer() -> CliError {
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
+        RequestError::from(error).into()
+    }
+}
+
+impl From<RequestError> for CliError {
+    fn from(error: RequestError) -> Self {
         let (exit, detail) = match &error {
             // The node was reached but rejected the credentials, so another endpoint will not help.
-            ClientError::Unreachable { .. } if error.is_locked_out() => (Exit::Refused, None),
-            ClientError::Unreachable { .. }
-            | ClientError::Timeout { .. }
-            | ClientError::Broken(_) => (Exit::Unreachable, None),
-            ClientError::Invalid(_) => (Exit::Usage, None),
-            ClientError::Unknown(_) => (Exit::LevelNotMet, Some("unknown".to_owned())),
-            ClientError::NotStable(_) => (Exit::LevelNotMet, Some("not_stable".to_owned())),
-            ClientError::Undecided(_) => (Exit::LevelNotMet, Some("undecided".to_owned())),
-            ClientError::Protocol(_) => (Exit::Error, None),
-            ClientError::Refused(failure) => {
-                let exit = match failure.code {
+            RequestError::Unreachable { .. } if error.is_locked_out() => (Exit::Refused, None),
+            RequestError::Unreachable { .. }
+            | RequestError::Timeout { .. }
+            | RequestError::Broken(_) => (Exit::Unreachable, None),
+            RequestError::Invalid(_) => (Exit::Usage, None),
+            RequestError::Unknown(_) => (Exit::LevelNotMet, Some("unknown".to_owned())),
+            RequestError::NotStable(_) => (Exit::LevelNotMet, Some("not_stable".to_owned())),
+            RequestError::Undecided(_) => (Exit::LevelNotMet, Some("undecided".to_owned())),
+            RequestError::Protocol(_) => (Exit::Error, None),
+            RequestError::Refused(reason) => {
+                let exit = match reason.code() {
                     FailureCode::Refused | FailureCode::BadContext => Exit::Refused,
                     FailureCode::LevelNotMet | FailureCode::NotYet => Exit::LevelNotMet,
                     FailureCode::TooManySiblings => Exit::Conflict,
@@ -152,30 +158,30 @@ impl From<ClientError> for CliError {
                     | FailureCode::DiskFull
                     | FailureCode::Damaged => Exit::Error,
                 };
-                (exit, Some(format!("{:?}", failure.code)))
+                (exit, Some(format!("{:?}", reason.code())))
             }
         };
         let next = match &error {
-            ClientError::Unreachable { .. } if !error.is_locked_out() => {
+            RequestError::Unreachable { .. } if !error.is_locked_out() => {
                 "start a node with `ringdove start`, or name another with --endpoint HOST:PORT"
                     .to_owned()
             }
-            ClientError::Unknown(unknown) if unknown.repeatable => {
+            RequestError::Unknown(unknown) if unknown.repeatable => {
                 format!(
                     "read the key, or repeat the command with --retry {:x}; no value is doubled",
                     unknown.operation
                 )
             }
-            ClientError::Undecided(_) => {
+            RequestError::Undecided(_) => {
                 "look at the ring, and repeat the change only if it was not made:\n\
                  ringdove status   # shows its epoch and pending changes\n\
                  ringdove members  # lists its members and their states\n\
                  then preview the change as of now with `plan`"
                     .to_owned()
             }
-            other => other.next().to_owned(),
+            other => other.remedy().into_owned(),
         };
-        let mut failure = CliError::new(exit, error.what(), error.state(), next);
+        let mut failure = CliError::new(exit, error.problem(), error.effect(), next);
         failure.detail = detail;
         failure
     }

@@ -13,7 +13,7 @@ use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
 use super::words::list;
-use crate::client::Client;
+use crate::cli::connection::Client;
 use crate::rt;
 use crate::wire::{Answer, KeyInfo, KeyPage, PROTOCOL_KEYS, Question};
 

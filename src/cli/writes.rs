@@ -13,7 +13,7 @@ use super::exit::Exit;
 use super::output::Output;
 use super::render::{self, key_command};
 use super::words::{self, count};
-use crate::client::{ClientError, NotStable, PutRequest, PutResponse};
+use crate::client::{NotStable, PutRequest, PutResponse, RequestError};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::shell;
 use crate::wire::Outcome;
@@ -21,7 +21,7 @@ use crate::wire::Outcome;
 /// Sends a write, waits until every replica has it if that was requested, and reports the outcome.
 pub(crate) async fn write(
     key: &Key,
-    request: PutRequest<'_>,
+    request: PutRequest<'_, RequestError>,
     wait: Option<Duration>,
     output: &mut Output,
     verb: &str,
@@ -35,17 +35,17 @@ pub(crate) async fn write(
         Err(error) => {
             if output.format == Format::Json {
                 match &error {
-                    ClientError::Unknown(unknown) => output.print(match &unknown.reply {
+                    RequestError::Unknown(unknown) => output.print(match &unknown.reply {
                         Some(reply) => render::put_json(reply, None),
                         None => render::put_json(&unknown_outcome(unknown.operation), None),
                     }),
-                    ClientError::NotStable(unstable) => {
+                    RequestError::NotStable(unstable) => {
                         output.print(render::put_json(&unstable.done, Some(false)));
                     }
                     _ => {}
                 }
             }
-            if let ClientError::NotStable(unstable) = &error {
+            if let RequestError::NotStable(unstable) = &error {
                 return Err(not_stable(key, unstable, verb));
             }
             let mut failure = CliError::from(error);

@@ -1,14 +1,17 @@
-//! One connection to a node: many requests under way, answers in any order.
+//! One pipelined connection to a node: many requests are in flight, and replies come in any order.
 //!
-//! Requests are encoded into one outbox, which a writer task sends in as few writes as it can; a reader task hands each
-//! answer to its request (a *request waiting list* by request ID). A third task, asleep while no request waits, ends
-//! those that waited too long. No task per request.
+//! Requests are encoded into one outbox, which a writer task sends in as few writes as it can. A
+//! reader task hands each reply to its request, which it finds by request ID in a *request waiting
+//! list*. A third task, the sweeper, times requests out, and sleeps while none is waiting. There is
+//! no task per request.
 //!
-//! A node that stops, or a network that drops everything, breaks no connection. So a connection with a late answer
-//! counts as silent: it takes no further requests, and those under way may still be answered.
+//! A frozen node, or a network that drops every packet, does not break a TCP connection. So a
+//! connection on which a request has timed out counts as silent: it takes no further requests, but
+//! those in flight may still be answered.
 //!
-//! Invariant: every request that was sent ends exactly once: answered, late, or lost with the
-//! connection. Requests under way and bytes unsent are bounded. Not here: trying elsewhere (`pool`).
+//! Invariant: every request that was sent ends exactly once: it is answered, times out, or is lost
+//! with the connection. The requests in flight and the unsent bytes are bounded. Not here: failover
+//! (`pool`).
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
@@ -29,35 +32,36 @@ use crate::rt::{self, TcpStream};
 use crate::security::{ReadingHalf, WritingHalf};
 use crate::wire::{self, Frame, Request, Response, Welcome, WireError};
 
-/// Requests under way on one connection: as many as a node serves at a time.
+/// The limit of requests in flight on one connection. A node serves no more than this per
+/// connection.
 const IN_FLIGHT_MAX: usize = 256;
-/// Bytes that wait to be sent before further requests wait for room.
+/// With this many unsent bytes in the outbox, further requests wait (backpressure).
 const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The size of one read.
+/// The size of one read from the socket.
 const READ_BYTES: usize = 64 * 1024;
-/// The interval at which late requests are ended, while any request waits.
+/// How often the sweeper looks for requests that have timed out, while any request is waiting.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The reason why a request that was sent has no answer.
+/// Why a request that was sent has no reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NoReply {
-    /// Its time is over.
+    /// The request's deadline has passed.
     TimedOut,
-    /// The node has sent nothing at all since the request, until [`Patience::word`]. The request may still be answered:
-    /// await it again.
+    /// The node sent no bytes at all between the request and [`Deadlines::silence`]. The request
+    /// may still be answered, so it can be awaited again.
     Silent,
     /// The connection ended.
     Broken(String),
-    /// The node broke the protocol; the connection was closed.
+    /// The node violated the protocol, and the connection was closed.
     Protocol(String),
 }
 
-/// The reason why a request was not sent.
+/// Why a request was not sent.
 #[derive(Debug)]
 pub(super) enum SendError {
-    /// The connection had ended, or fallen silent, before.
+    /// The connection had already ended or fallen silent.
     Unusable,
-    /// It does not fit into a frame.
+    /// The request does not fit into a frame.
     Encode(WireError),
 }
 
@@ -73,9 +77,10 @@ pub(super) struct Connection {
 /// The deadlines of a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadlines {
-    /// For its answer.
+    /// The deadline for the reply.
     pub reply: Instant,
-    /// For any bytes from the node, if the request can be retried elsewhere: then it ends as [`Lost::Silent`], once.
+    /// The deadline for any bytes from the node, if the request can be hedged at another node. When
+    /// it passes, the request yields [`NoReply::Silent`], once.
     pub silence: Option<Instant>,
 }
 
@@ -83,7 +88,7 @@ pub(super) struct Deadlines {
 struct Shared {
     state: Mutex<State>,
     permits: Permits,
-    /// The number of reads that brought bytes.
+    /// The number of socket reads that returned bytes. A change shows that the node is alive.
     reads: AtomicU64,
 }
 
@@ -95,14 +100,14 @@ struct State {
     waiting: HashMap<u64, WaitingRequest>,
     last_request: u64,
     broken: Option<NoReply>,
-    /// Whether an answer was late, or the node sent nothing for too long.
+    /// Whether a request has timed out, or the node has sent nothing for too long.
     silent: bool,
 }
 
 #[derive(Debug)]
 struct WaitingRequest {
     deadlines: Deadlines,
-    /// [`Shared::reads`] when it was sent.
+    /// The value of [`Shared::reads`] when the request was sent.
     reads: u64,
     progress: Progress,
 }
@@ -124,30 +129,31 @@ impl State {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics while holding this lock")
+        self.state.lock().expect("no thread panics while holding this lock")
     }
 
     /// Takes the outbox, leaves an empty one, and wakes requests that waited for room.
     fn swap_outbox(&self, empty: &mut Vec<u8>) {
         let mut state = self.state();
         std::mem::swap(empty, &mut state.outbox);
-        let crowded = std::mem::take(&mut state.blocked_senders);
+        let blocked = std::mem::take(&mut state.blocked_senders);
         drop(state);
-        crowded.into_iter().for_each(Waker::wake);
+        blocked.into_iter().for_each(Waker::wake);
     }
 
-    /// Ends late requests. Returns whether any request waits at all.
+    /// Times out the requests whose deadline has passed. Returns whether any request is still
+    /// waiting.
     fn expire(&self, now: Instant) -> bool {
         let reads = self.reads.load(Ordering::Relaxed);
         let mut state = self.state();
-        let State { waiting, silent, blocked_senders: crowded, .. } = &mut *state;
+        let State { waiting, silent, blocked_senders: blocked, .. } = &mut *state;
         let mut wakers = Vec::new();
         for waiting in waiting.values_mut() {
             let Progress::Sent(waker) = &mut waiting.progress else { continue };
-            let unheard = waiting.reads == reads;
+            let nothing_read = waiting.reads == reads;
             let progress = if waiting.deadlines.reply <= now {
                 Progress::TimedOut
-            } else if waiting.deadlines.silence.take_if(|word| *word <= now).is_some() && unheard {
+            } else if waiting.deadlines.silence.take_if(|at| *at <= now).is_some() && nothing_read {
                 Progress::NodeSilent
             } else {
                 continue;
@@ -158,7 +164,7 @@ impl Shared {
         }
         if *silent {
             // Requests that wait for room here go to another connection.
-            wakers.append(crowded);
+            wakers.append(blocked);
             self.permits.close();
         }
         let any = !waiting.is_empty();
@@ -167,7 +173,7 @@ impl Shared {
         any
     }
 
-    /// Ends the connection for all requests. The first reason stays.
+    /// Fails all requests, because the connection has ended. Only the first reason is kept.
     fn fail_all(&self, why: NoReply) {
         let mut state = self.state();
         state.broken.get_or_insert(why);
@@ -200,16 +206,17 @@ impl Connection {
         Connection { shared, wake_writer, wake_sweeper, welcome }
     }
 
-    /// Whether new requests may go through it.
+    /// Whether new requests may use this connection.
     pub(super) fn is_usable(&self) -> bool {
         self.shared.state().is_usable()
     }
 
-    /// Sends a request, once there is room for it. If this future is dropped early, nothing was sent.
+    /// Sends a request, once there is room for it. If this future is dropped early, nothing was
+    /// sent.
     pub(super) async fn send(
         self: &Arc<Self>,
         frame: &mut Frame<Request>,
-        patience: Deadlines,
+        deadlines: Deadlines,
     ) -> Result<SentRequest, SendError> {
         let permit = self.shared.permits.acquire().await.ok_or(SendError::Unusable)?;
         self.wait_for_outbox_space().await;
@@ -223,10 +230,10 @@ impl Connection {
         wire::encode(frame, &mut state.outbox).map_err(SendError::Encode)?;
         let sweeper_sleeps = state.waiting.is_empty();
         let reads = self.shared.reads.load(Ordering::Relaxed);
-        let waiting = WaitingRequest { deadlines: patience, reads, progress: Progress::Sent(None) };
+        let waiting = WaitingRequest { deadlines, reads, progress: Progress::Sent(None) };
         state.waiting.insert(frame.request, waiting);
         drop(state);
-        // A full channel means that the task will look anyway.
+        // A full channel means that the task has a wake-up pending already.
         if writer_sleeps {
             let _ = self.wake_writer.try_send(());
         }
@@ -249,7 +256,7 @@ impl Connection {
     }
 }
 
-/// A request that was sent: a future of its answer.
+/// A request in flight: a future of its reply.
 #[derive(Debug)]
 pub(super) struct SentRequest {
     connection: Arc<Connection>,
@@ -258,7 +265,7 @@ pub(super) struct SentRequest {
 }
 
 impl SentRequest {
-    /// The connection that carries it.
+    /// The connection that carries the request.
     pub(super) fn connection(&self) -> &Arc<Connection> {
         &self.connection
     }
@@ -270,7 +277,7 @@ impl Future for SentRequest {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.connection.shared.state();
         let State { waiting, broken, .. } = &mut *state;
-        let waiting = waiting.get_mut(&self.request).expect("it waits until it is dropped");
+        let waiting = waiting.get_mut(&self.request).expect("it is listed until it is dropped");
         match std::mem::replace(&mut waiting.progress, Progress::TimedOut) {
             Progress::Answered(message) => Poll::Ready(Ok(*message)),
             Progress::TimedOut => Poll::Ready(Err(NoReply::TimedOut)),
@@ -295,7 +302,7 @@ impl Drop for SentRequest {
     }
 }
 
-/// Sends the outbox whenever it is not empty, all of it at a time.
+/// The writer task: sends the whole outbox whenever it is not empty.
 async fn write(
     mut stream: WritingHalf,
     socket: TcpStream,
@@ -320,14 +327,14 @@ async fn write(
                 return;
             }
         }
-        // One large value must not keep its memory for ever.
+        // One large value must not keep the buffer large for ever.
         sending.shrink_to(READ_BYTES);
     }
     // All clones of the client are gone. The reader ends when it finds the connection closed.
     let _ = socket.shutdown(Shutdown::Both);
 }
 
-/// Hands each answer to its request.
+/// The reader task: hands each reply to its request.
 async fn read(
     mut stream: ReadingHalf,
     socket: TcpStream,
@@ -355,11 +362,11 @@ async fn read(
 fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
     while let Some(frame) = Frame::<Response>::split(buffer)? {
         let mut state = shared.state();
-        // The caller may have dropped the request; then the answer is dropped, too.
+        // The caller may have dropped the request. Then the reply is dropped, too.
         let Some(waiting) = state.waiting.get_mut(&frame.request) else { continue };
         let waker = match &mut waiting.progress {
             Progress::Sent(waker) => waker.take(),
-            // It was woken already.
+            // The sweeper has woken the request already.
             Progress::NodeSilent => None,
             Progress::Answered(_) | Progress::TimedOut => continue,
         };
@@ -372,7 +379,7 @@ fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
     Ok(())
 }
 
-/// Ends requests that waited too long. Asleep while none waits.
+/// The sweeper task: times requests out, and sleeps while none is waiting.
 async fn sweep(shared: Arc<Shared>, woken: Receiver<()>) {
     while woken.recv().await.is_ok() {
         rt::sleep(SWEEP_INTERVAL).await;

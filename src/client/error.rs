@@ -1,139 +1,151 @@
 //! The errors of a client, and the state that each one leaves.
 //!
-//! Invariant: every error except [`ClientError::Unknown`], [`ClientError::NotStable`] and [`ClientError::Undecided`] means
-//! that nothing was changed, now or later.
+//! Invariant: every error except [`RequestError::Unknown`], [`RequestError::NotStable`] and
+//! [`RequestError::Undecided`] means that nothing was changed, now or later.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use thiserror::Error;
 
-use super::PutResponse;
-use crate::wire::Failure;
+use super::invalid::InvalidRequest;
+use super::response::PutResponse;
+use crate::wire::{FailureReason, legacy};
 
-/// The reason why a request did not get a regular answer.
+/// Why a request did not succeed, with the reason as a type. It is the error of a client from
+/// [`Client::open`](super::Client::open).
 ///
-/// Its text has three parts: the event, the state that it leaves, and the next step.
+/// The text has three parts: the problem, its effect, and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{}; {}; {}", self.what(), self.state(), self.next())]
-pub enum ClientError {
-    /// No endpoint let this client in. Nothing was sent.
+#[error("{}; {}; {}", self.problem(), self.effect(), self.remedy())]
+#[non_exhaustive]
+pub enum RequestError {
+    /// No endpoint accepted this client. Nothing was sent.
+    #[non_exhaustive]
     Unreachable {
-        /// Every endpoint that was tried, and the reason why it failed.
-        tried: Vec<EndpointError>,
+        /// Every endpoint that was tried, with the reason why it failed.
+        tried: Vec<DialFailure>,
     },
     /// The node refused the request. It had no effect and will have none.
-    Refused(Failure),
-    /// The request is invalid; it was not sent. The text is the problem and the remedy: `no endpoint was given; name one`.
-    Invalid(String),
-    /// A write may or may not have happened, and may yet spread.
+    Refused(FailureReason),
+    /// The request is invalid and was not sent.
+    Invalid(InvalidRequest),
+    /// A write may or may not have happened, and may yet spread to other replicas.
     Unknown(Box<Unknown>),
     /// A write is done at its level, but not every replica has it yet.
     NotStable(Box<NotStable>),
-    /// A change of the ring may or may not have been decided, and may yet be. The text is the reason, as a sentence.
+    /// A change of the ring may or may not have been decided, and may yet be. The text is the
+    /// reason, as a sentence.
     Undecided(String),
-    /// No answer to a read or a question came in time, or a change could not be sent in time.
+    /// A read or a question was not answered in time, or a write or a change of the ring could not
+    /// be sent in time.
+    #[non_exhaustive]
     Timeout {
-        /// The time that the client waited.
+        /// How long the client waited.
         after: Duration,
     },
-    /// The connection broke during a read or a question, again and again.
+    /// The connection broke during every attempt at a read or a question.
     Broken(String),
-    /// The node broke the protocol. The request changes nothing.
+    /// The node violated the protocol, in answer to a request that changes nothing.
     Protocol(String),
 }
 
-/// An endpoint, and the reason why it failed.
+/// An endpoint to which no connection could be opened.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EndpointError {
+#[non_exhaustive]
+pub struct DialFailure {
     /// `host:port` as it was given.
     pub endpoint: String,
-    /// The reason.
+    /// The reason, in English.
     pub why: String,
+    /// Whether a node answered and rejected the client's credentials.
+    pub access_denied: bool,
 }
 
-/// How the reason begins when a node does not take the client's credentials. A released type has no field for that.
-pub(super) const NO_ACCESS: &str = "no access: ";
-
-impl EndpointError {
-    /// Whether a node is there and does not take the client's credentials.
-    fn is_locked_out(&self) -> bool {
-        self.why.starts_with(NO_ACCESS)
+impl DialFailure {
+    /// The reason as it is shown, which says so if access was denied.
+    pub(super) fn describe(&self) -> String {
+        if self.access_denied { legacy::mark_access_denied(&self.why) } else { self.why.clone() }
     }
 }
 
-/// A write with an unknown outcome.
+/// A write whose outcome is unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unknown {
-    /// The operation ID. If `repeatable`, a retry with the same ID never loses the write and never shows it twice.
+    /// The operation ID. If `repeatable`, a retry with this ID neither loses the write nor applies
+    /// it twice.
     pub operation: u128,
-    /// The reason.
+    /// Why the outcome is unknown.
     pub why: String,
-    /// The node's report on it, if there is one: how many replicas have it so far.
+    /// The node's reply, if there was one. It says how many replicas have the write so far.
     pub reply: Option<PutResponse>,
-    /// Whether a retry with the same operation ID is harmless. An overwrite replaces all values that exist when it
-    /// arrives, even those written after the first attempt.
+    /// Whether a retry with the same operation ID is safe. It is not for an overwrite, which
+    /// replaces all values that exist when it arrives, even those written after the first attempt.
     pub repeatable: bool,
 }
 
-/// A write that is done, but not yet on every replica.
+/// A write that is done at its level, but is not yet on every replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotStable {
     /// The result of the write.
     pub done: PutResponse,
-    /// The time that the client waited for all replicas.
+    /// How long the client waited for all replicas.
     pub after: Duration,
-    /// The names of the replicas that do not answer, or have not applied it. Empty when that is unknown, or when they lack
-    /// only an older write that this one replaced.
+    /// The names of the replicas that do not answer, or have not applied the write. Empty if that
+    /// is unknown, or if they lack only an older write that this one replaced.
     pub lacking: Vec<String>,
-    /// The result of the last check.
+    /// The result of the last poll.
     pub why: String,
 }
 
-impl ClientError {
+impl From<InvalidRequest> for RequestError {
+    fn from(why: InvalidRequest) -> Self {
+        RequestError::Invalid(why)
+    }
+}
+
+impl RequestError {
     /// Whether the write, or the change of the ring, may have happened.
     pub fn may_have_applied(&self) -> bool {
-        matches!(
-            self,
-            ClientError::Unknown(_) | ClientError::NotStable(_) | ClientError::Undecided(_)
-        )
+        matches!(self, Self::Unknown(_) | Self::NotStable(_) | Self::Undecided(_))
     }
 
-    /// Whether no node let this client in, and one did not take its credentials.
+    /// Whether no node accepted this client, and at least one rejected its credentials.
     pub fn is_locked_out(&self) -> bool {
-        matches!(self, ClientError::Unreachable { tried } if tried.iter().any(EndpointError::is_locked_out))
+        matches!(self, Self::Unreachable { tried } if tried.iter().any(|it| it.access_denied))
     }
 
-    /// Whether the same request may well succeed later, or at another node, and does no harm there.
+    /// Whether the same request is safe to retry, and may well succeed later or at another node.
     pub fn retryable(&self) -> bool {
         match self {
-            ClientError::Unreachable { .. } => !self.is_locked_out(),
-            ClientError::Timeout { .. } | ClientError::Broken(_) => true,
-            ClientError::Unknown(unknown) => unknown.repeatable,
-            ClientError::Refused(failure) => failure.code.is_retryable(),
-            // It is done; only waiting helps.
-            ClientError::NotStable(_) => false,
+            Self::Unreachable { .. } => !self.is_locked_out(),
+            Self::Timeout { .. } | Self::Broken(_) => true,
+            Self::Unknown(unknown) => unknown.repeatable,
+            Self::Refused(reason) => reason.code().is_retryable(),
+            // The write is done; only waiting helps.
+            Self::NotStable(_) => false,
             // The ring may have changed, so an operator must check it first.
-            ClientError::Undecided(_) => false,
-            ClientError::Invalid(_) | ClientError::Protocol(_) => false,
+            Self::Undecided(_) => false,
+            Self::Invalid(_) | Self::Protocol(_) => false,
         }
     }
 
-    /// The event.
-    pub fn what(&self) -> String {
+    /// What went wrong.
+    pub fn problem(&self) -> String {
         match self {
-            ClientError::Unreachable { tried } => {
+            Self::Unreachable { tried } => {
                 let what = match self.is_locked_out() {
                     true => "no node let this client in",
                     false => "no node could be reached",
                 };
-                let tried = tried.iter().map(|it| format!("{} ({})", it.endpoint, it.why));
+                let tried = tried.iter().map(|it| format!("{} ({})", it.endpoint, it.describe()));
                 format!("{what}: {}", tried.collect::<Vec<_>>().join(", "))
             }
-            ClientError::Refused(failure) => failure.what().to_owned(),
-            ClientError::Invalid(why) => invalid(why).0.to_owned(),
-            ClientError::Undecided(why) => why.clone(),
-            ClientError::Unknown(unknown) => unknown.why.clone(),
-            ClientError::NotStable(unstable) => match unstable.lacking.as_slice() {
+            Self::Refused(reason) => reason.problem().into_owned(),
+            Self::Invalid(why) => why.wording().0,
+            Self::Undecided(why) | Self::Broken(why) => why.clone(),
+            Self::Unknown(unknown) => unknown.why.clone(),
+            Self::NotStable(unstable) => match unstable.lacking.as_slice() {
                 [] => format!(
                     "some replicas had not caught up after {:?}: {}",
                     unstable.after, unstable.why
@@ -144,61 +156,63 @@ impl ClientError {
                     names.join(" and ")
                 ),
             },
-            ClientError::Timeout { after } => format!("no answer within {after:?}"),
-            ClientError::Broken(why) => why.clone(),
-            ClientError::Protocol(why) => format!("the node broke the protocol: {why}"),
+            Self::Timeout { after } => format!("no answer within {after:?}"),
+            Self::Protocol(why) => format!("the node broke the protocol: {why}"),
         }
     }
 
     /// The state that the error leaves.
-    pub fn state(&self) -> &'static str {
+    pub fn effect(&self) -> &'static str {
         match self {
-            ClientError::Unreachable { .. } | ClientError::Invalid(_) => "nothing was sent",
-            ClientError::Refused(_) => "the request had no effect",
-            ClientError::Unknown(_) => "the write may have happened, and may yet spread",
-            ClientError::NotStable(_) => {
+            Self::Unreachable { .. } | Self::Invalid(_) => "nothing was sent",
+            Self::Refused(_) => "the request had no effect",
+            Self::Unknown(_) => "the write may have happened, and may yet spread",
+            Self::NotStable(_) => {
                 "the write is done at the requested level, and will reach the other replicas"
             }
-            ClientError::Undecided(_) => "the ring may have changed, or may yet change",
-            ClientError::Timeout { .. } | ClientError::Broken(_) | ClientError::Protocol(_) => {
-                "nothing was changed"
-            }
+            Self::Undecided(_) => "the ring may have changed, or may yet change",
+            Self::Timeout { .. } | Self::Broken(_) | Self::Protocol(_) => "nothing was changed",
         }
     }
 
-    /// The next step.
-    pub fn next(&self) -> &str {
+    /// What the user can do about it.
+    pub fn remedy(&self) -> Cow<'_, str> {
+        let specific = match self {
+            Self::Refused(reason) => Some(reason.remedy()),
+            Self::Invalid(why) => why.wording().1,
+            _ => None,
+        };
+        specific.unwrap_or_else(|| self.general_remedy().into())
+    }
+
+    /// The remedy for an error whose reason has none of its own.
+    pub(super) fn general_remedy(&self) -> &'static str {
         match self {
-            ClientError::Unreachable { .. } if self.is_locked_out() => {
-                "use the cluster's secret file, or a token that `ringdove token new --role write` makes with it"
+            Self::Unreachable { .. } if self.is_locked_out() => {
+                "use the cluster's secret file, or a token that `ringdove token new --role write` \
+                 makes with it"
             }
-            ClientError::Unreachable { .. } => {
+            Self::Unreachable { .. } => {
                 "check the addresses, and that a node listens at one of them"
             }
-            ClientError::Refused(failure) => failure.next(),
-            ClientError::Invalid(why) => invalid(why).1,
-            ClientError::Unknown(unknown) if unknown.repeatable => {
+            Self::Refused(reason) => reason.code().next(),
+            Self::Invalid(_) => "change the request as the message says",
+            Self::Unknown(unknown) if unknown.repeatable => {
                 "read the key, or repeat the write with the same operation ID; no value is doubled"
             }
-            ClientError::Unknown(_) => {
+            Self::Unknown(_) => {
                 "read the key; repeating an overwrite may replace what came after it"
             }
-            ClientError::NotStable(_) => {
-                "wait until these replicas are back, then read at level all with the write's context as floor"
+            Self::NotStable(_) => {
+                "wait until these replicas are back, then read at level all with the write's \
+                 context as floor"
             }
-            ClientError::Undecided(_) => {
+            Self::Undecided(_) => {
                 "check the ring, then repeat the change only if it is still missing"
             }
-            ClientError::Timeout { .. } => "try again, or use a lower level",
-            ClientError::Broken(_) => "try again",
-            ClientError::Protocol(_) => {
-                "check that the client and the node have compatible releases"
-            }
+            Self::Timeout { .. } => "try again, or use a lower level",
+            Self::Broken(_) => "try again",
+            Self::Protocol(_) => "check that the client and the node have compatible releases",
         }
     }
-}
-
-/// The problem of a request that was not sent, and the remedy behind it.
-fn invalid(why: &str) -> (&str, &str) {
-    why.split_once("; ").unwrap_or((why, "change the request as the message says"))
 }

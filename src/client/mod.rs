@@ -10,35 +10,61 @@
 //!         let key = Key::new("cart", b"ann")?;
 //!         client.put(&key, "tea").level(Level::All).await?;
 //!         let got = client.get(&key).await?;
-//!         // Whatever `got` shows, this replaces it, and nothing else.
+//!         // This replaces exactly the values that `got` shows.
 //!         client.put(&key, "tea, milk").context(got.context).await?;
 //!         Ok(())
 //!     })
 //! }
 //! ```
 //!
-//! A [`Client`] is cheap to clone; its clones share the connection. Requests are sent as they are
-//! awaited, answers come in any order, up to 256 are under way at a time.
+//! A [`Client`] is cheap to clone, and its clones share the connection. A request is sent when it
+//! is awaited. Up to 256 requests are in flight at a time, and their replies come in any order.
 //!
-//! When the connection breaks, or an answer does not come in time, the next request opens another one, to another
-//! endpoint. The client returns to the first endpoint after half a minute or so. Requests under way end like this:
+//! # Failover
 //!
-//! | request | the client |
-//! |---|---|
-//! | a read or a question | retries elsewhere while there is time |
-//! | a write | returns [`ClientError::Unknown`]: it may have happened |
-//! | a change of the ring | returns [`ClientError::Undecided`] |
-//! | any request that a node refused because it is not ready | waits, or asks another node, while there is time |
-//! | a write that a node refused because its disk is full or has failed | asks another node |
+//! When the connection breaks, or a reply does not come in time, the next request connects to
+//! another endpoint. The client fails back to the first endpoint after about half a minute.
+//! Requests in flight end like this:
 //!
-//! Invariant: an unknown outcome is reported as unknown, never as a success or a failure. Not here: the replicas of a
-//! key. Every node takes every request and forwards it.
+//! - A read or a question is retried at another node until its timeout.
+//! - A write returns [`ClientError::Unknown`], because it may have happened.
+//! - A change of the ring returns [`ClientError::Undecided`].
+//!
+//! A request that a node refuses because it is not ready is retried until its timeout. A write that
+//! a node refuses because its disk is full or has failed is retried at another node.
+//!
+//! # Typed errors
+//!
+//! A client from [`Client::open`] fails with [`RequestError`], which has the reason of a failure as
+//! fields, where [`ClientError`] has a code and English:
+//!
+//! ```no_run
+//! use ringdove::client::{Client, ClientOptions, FailureReason, Key, Level, RequestError};
+//!
+//! # async fn example(key: Key) -> Result<(), RequestError> {
+//! let client = Client::open(&["127.0.0.1:7400"], ClientOptions::default(), None).await?;
+//! match client.get(&key).level(Level::All).await {
+//!     Ok(got) => println!("{} values", got.values.len()),
+//!     Err(RequestError::Refused(FailureReason::TooFewReplicasForRead { reachable, .. })) => {
+//!         println!("only {reachable} replicas are reachable");
+//!     }
+//!     Err(other) => return Err(other),
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Invariant: an unknown outcome is reported as unknown, never as a success or a failure. Not here:
+//! which nodes are the replicas of a key. Every node takes every request, and forwards it if
+//! necessary.
 
 mod checks;
+mod client_error;
 mod connection;
 mod dial;
 mod error;
 mod failover;
+mod invalid;
 mod permits;
 mod pool;
 mod request;
@@ -50,12 +76,15 @@ mod submit;
 #[cfg(test)]
 mod tests;
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use error::{ClientError, EndpointError, NotStable, Unknown};
+pub use client_error::{ClientError, EndpointError};
+pub use error::{DialFailure, NotStable, RequestError, Unknown};
+pub use invalid::InvalidRequest;
 pub use request::{GetRequest, PutRequest};
 pub use response::{GetResponse, PutResponse};
 pub use stable::StableRequest;
@@ -72,13 +101,14 @@ pub use crate::ring::{ClusterId, MemberNumber, NodeId, Token};
 pub use crate::security::Credentials;
 #[doc(inline)]
 pub use crate::wire::{
-    Answer, Basis, ChangeOutcome, Explanation, Failure, FailureCode, Finding, Get, GetReply,
-    HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo, Message, Outcome, PartitionInfo,
-    PlanInfo, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo,
-    RingInfo, RingMember, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome,
+    Answer, BadWriter, Basis, ChangeOutcome, Denial, Explanation, Failure, FailureCode,
+    FailureReason, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo,
+    Message, OtherFailure, Outcome, PartitionInfo, PlanInfo, PlannedLink, PlannedMember,
+    ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo, RingMember,
+    RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome,
 };
 
-use crate::wire::{Hello, NAME_BYTES_MAX, Purpose};
+use crate::wire::{Hello, NAME_BYTES_MAX, Purpose, Request, Response};
 use dial::ClientIdentity;
 use pool::Pool;
 use request::millis;
@@ -88,12 +118,12 @@ ringdove_core::released_names!(client);
 /// Options that all requests of a client share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// The client's name; stored with every value that it writes. At most 256 bytes.
+    /// The client's name, which is stored with every value that it writes. At most 256 bytes.
     pub name: String,
-    /// The time that a node may take for a request, unless the request sets its own. A change of the ring may take
-    /// longer: until the node reports the outcome, or for 22 seconds.
+    /// How long a node may take for a request, unless the request sets its own timeout. A change of
+    /// the ring may take longer: the client waits up to 22 seconds for its outcome.
     pub timeout: Duration,
-    /// The time that one endpoint has to accept this client.
+    /// How long one endpoint may take to accept this client.
     pub connect_timeout: Duration,
 }
 
@@ -108,43 +138,51 @@ impl Default for ClientOptions {
 }
 
 /// A client of a cluster. Clones share one connection.
+///
+/// `E` is the error type of its requests: [`ClientError`] after [`Client::connect`], and
+/// [`RequestError`] after [`Client::open`].
 #[derive(Debug, Clone)]
-pub struct Client {
+pub struct Client<E = ClientError> {
     pool: Arc<Pool>,
     options: Arc<ClientOptions>,
+    error: PhantomData<fn() -> E>,
 }
 
 impl Client {
-    /// Opens a connection to the first endpoint (`host:port`, a name or an address) that accepts it. Endpoints whose
-    /// node already serves are preferred.
+    /// Connects to the first endpoint that accepts this client. An endpoint is `host:port`, with a
+    /// host name or an address. Nodes that are already serving are preferred.
     pub async fn connect<E: AsRef<str>>(
         endpoints: &[E],
         options: ClientOptions,
     ) -> Result<Client, ClientError> {
-        Client::open(endpoints, options, None).await
+        Ok(Client::open(endpoints, options, None).await?.with_error_type())
     }
 
-    /// The same for a cluster that has a secret: everything is encrypted, and each node must prove that it has the secret
-    /// before it is told anything.
+    /// Connects to a cluster that has a secret. All traffic is encrypted, and each node must prove
+    /// that it has the secret before the client sends it anything.
     pub async fn connect_with<E: AsRef<str>>(
         endpoints: &[E],
         options: ClientOptions,
         credentials: Credentials,
     ) -> Result<Client, ClientError> {
-        Client::open(endpoints, options, Some(credentials)).await
+        Ok(Client::open(endpoints, options, Some(credentials)).await?.with_error_type())
     }
+}
 
-    async fn open<E: AsRef<str>>(
-        endpoints: &[E],
+impl Client<RequestError> {
+    /// Connects as [`Client::connect`] does, or with `credentials` as [`Client::connect_with`]
+    /// does, and returns a client whose errors have typed reasons.
+    pub async fn open<S: AsRef<str>>(
+        endpoints: &[S],
         options: ClientOptions,
         credentials: Option<Credentials>,
-    ) -> Result<Client, ClientError> {
+    ) -> Result<Self, RequestError> {
         if endpoints.is_empty() {
-            return Err(ClientError::Invalid(
-                "no endpoint was given; name at least one HOST:PORT".to_owned(),
-            ));
+            return Err(InvalidRequest::NoEndpoints.into());
         }
-        check_name(&options.name)?;
+        if options.name.len() > NAME_BYTES_MAX {
+            return Err(InvalidRequest::NameTooLong { bytes: options.name.len() }.into());
+        }
         let endpoints = endpoints.iter().map(|endpoint| endpoint.as_ref().to_owned()).collect();
         let purpose = Purpose::Client { name: options.name.clone() };
         let patience_ms = Some(millis(options.connect_timeout));
@@ -155,16 +193,26 @@ impl Client {
             options.connect_timeout,
         ));
         pool.connection().await?;
-        Ok(Client { pool, options: Arc::new(options) })
+        Ok(Client { pool, options: Arc::new(options), error: PhantomData })
+    }
+}
+
+impl<E: From<RequestError>> Client<E> {
+    /// A clone whose requests fail with another error type, such as [`RequestError`] in place of
+    /// [`ClientError`]. It shares the connection.
+    pub fn with_error_type<F: From<RequestError>>(&self) -> Client<F> {
+        let (pool, options) = (Arc::clone(&self.pool), Arc::clone(&self.options));
+        Client { pool, options, error: PhantomData }
     }
 
-    /// The connected node's description of itself in the handshake; `None` while there is no connection.
+    /// How the connected node described itself in the handshake. `None` while there is no
+    /// connection.
     pub fn node(&self) -> Option<Welcome> {
         self.pool.usable_connection().map(|connection| connection.welcome.clone())
     }
 
-    /// A read.
-    pub fn get(&self, key: &Key) -> GetRequest<'_> {
+    /// Builds a read.
+    pub fn get(&self, key: &Key) -> GetRequest<'_, E> {
         let get = Get {
             key: key.clone(),
             floor: Bytes::new(),
@@ -175,17 +223,17 @@ impl Client {
         GetRequest { client: self, get }
     }
 
-    /// A write. Unless told otherwise it replaces all values that its coordinator can see.
-    pub fn put(&self, key: &Key, value: impl Into<Bytes>) -> PutRequest<'_> {
+    /// Builds a write. By default it replaces all values that its coordinator can see.
+    pub fn put(&self, key: &Key, value: impl Into<Bytes>) -> PutRequest<'_, E> {
         self.write(key, Some(value.into()))
     }
 
-    /// A delete. Unless told otherwise it deletes all values that its coordinator can see.
-    pub fn delete(&self, key: &Key) -> PutRequest<'_> {
+    /// Builds a delete. By default it deletes all values that its coordinator can see.
+    pub fn delete(&self, key: &Key) -> PutRequest<'_, E> {
         self.write(key, None)
     }
 
-    fn write(&self, key: &Key, value: Option<Bytes>) -> PutRequest<'_> {
+    fn write(&self, key: &Key, value: Option<Bytes>) -> PutRequest<'_, E> {
         let put = Put {
             key: key.clone(),
             value,
@@ -201,24 +249,15 @@ impl Client {
         PutRequest { client: self, put }
     }
 
-    /// Asks about the cluster or a key's history, or for a change of the ring. A change is sent once: when no node
-    /// reports its outcome, that is an error, [`ClientError::Undecided`].
-    pub async fn ask(&self, question: Question) -> Result<Answer, ClientError> {
-        match self.submit(Message::Question(question)).await? {
-            Message::Answer(answer) => Ok(answer),
-            other => Err(ClientError::Protocol(format!(
-                "the node answered a question with {}",
-                other.kind()
-            ))),
+    /// Asks about the cluster or a key's history, or requests a change of the ring. A change is
+    /// sent only once. If no node reports its outcome, the error is [`ClientError::Undecided`].
+    pub async fn ask(&self, question: Question) -> Result<Answer, E> {
+        match self.execute(Request::Question(question)).await? {
+            Response::Answer(answer) => Ok(answer),
+            other => {
+                let why = format!("the node answered a question with {}", other.kind());
+                Err(RequestError::Protocol(why).into())
+            }
         }
     }
-}
-
-fn check_name(name: &str) -> Result<(), ClientError> {
-    if name.len() <= NAME_BYTES_MAX {
-        return Ok(());
-    }
-    let len = name.len();
-    let words = format!("the client's name has {len} bytes; use at most {NAME_BYTES_MAX}");
-    Err(ClientError::Invalid(words))
 }

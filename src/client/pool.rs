@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 
 use super::connection::Connection;
 use super::dial::{ClientIdentity, DialError, DialedConnection, dial};
-use super::error::NO_ACCESS;
+use super::error::{DialFailure, RequestError};
 use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
 use super::permits::Permits;
 use super::staggered::Staggered;
-use super::{ClientError, EndpointError};
 use crate::rt;
 
 /// When dialling has taken the connect timeout divided by this, the next endpoint is dialled in
@@ -86,7 +85,7 @@ impl Pool {
     }
 
     /// The connection in use. If there is no usable one, the endpoints are dialled.
-    pub(super) async fn connection(self: &Arc<Self>) -> Result<Arc<Connection>, ClientError> {
+    pub(super) async fn connection(self: &Arc<Self>) -> Result<Arc<Connection>, RequestError> {
         if let Some(connection) = self.in_use() {
             return Ok(connection);
         }
@@ -149,7 +148,7 @@ impl Pool {
     async fn dial_round(
         &self,
         order: Vec<usize>,
-    ) -> Result<(usize, DialedConnection), ClientError> {
+    ) -> Result<(usize, DialedConnection), RequestError> {
         let attempts = order.into_iter().map(|at| async move {
             self.current().failover.on_dial(at);
             (at, dial(&self.endpoints[at], &self.identity, self.connect_timeout).await)
@@ -168,13 +167,10 @@ impl Pool {
         }
         idle.ok_or_else(|| {
             tried.sort_unstable_by_key(|(at, _)| *at);
-            let tried = tried.into_iter().map(|(at, DialError { why, access_denied: refused })| {
-                EndpointError {
-                    endpoint: self.endpoints[at].clone(),
-                    why: if refused { format!("{NO_ACCESS}{why}") } else { why },
-                }
+            let tried = tried.into_iter().map(|(at, DialError { why, access_denied })| {
+                DialFailure { endpoint: self.endpoints[at].clone(), why, access_denied }
             });
-            ClientError::Unreachable { tried: tried.collect() }
+            RequestError::Unreachable { tried: tried.collect() }
         })
     }
 }

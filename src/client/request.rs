@@ -6,61 +6,68 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Client, ClientError, GetResponse, PutResponse};
-use crate::wire::{Basis, Get, Level, Message, Put, with_ttl};
+use super::{Client, ClientError, GetResponse, PutResponse, RequestError};
+use crate::wire::{Basis, Get, Level, Message, Put, Request, Response, with_ttl};
 
 /// A boxed future that may move between threads.
 pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A read about to be sent; await it.
+/// A read. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct GetRequest<'a> {
-    pub(super) client: &'a Client,
+pub struct GetRequest<'a, E = ClientError> {
+    pub(super) client: &'a Client<E>,
     pub(super) get: Get,
 }
 
-impl<'a> GetRequest<'a> {
-    /// The number of replicas that must answer; a quorum unless set.
+impl<'a, E: From<RequestError>> GetRequest<'a, E> {
+    /// How many replicas must answer. The default is a quorum.
     pub fn level(mut self, level: Level) -> Self {
         self.get.level = level;
         self
     }
 
-    /// The answer must include everything that this token covers, as a read or write of the key returned it. So a
-    /// session reads its own writes and earlier reads from any node, even at level one. At level all each replica must
-    /// have it on its disk, not just all of them together. The node waits for that as long as the request may take,
-    /// then refuses with [`FailureCode::NotYet`](crate::wire::FailureCode::NotYet).
+    /// Requires the answer to include everything that this causal context covers. Pass the context
+    /// of an earlier read or write of the key to get read-your-writes and monotonic reads from any
+    /// node, even at level one.
+    ///
+    /// At level all, each replica must have all of that on its disk; it is not enough that they
+    /// have it between them. The node waits for this until the timeout, and then refuses with
+    /// [`FailureCode::NotYet`](super::FailureCode::NotYet).
     pub fn floor(mut self, context: impl Into<Bytes>) -> Self {
         self.get.floor = context.into();
         self
     }
 
-    /// The time that the node may take; the client's own timeout unless set.
+    /// How long the node may take. The default is the timeout in the client's options.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.get.timeout_ms = millis(timeout);
         self
     }
 
-    /// The message for [`Client::start`].
+    /// The request as a message, for [`Client::start`].
     pub fn into_message(self) -> Message {
         Message::Get(self.get)
     }
 
-    /// Sends it and waits for the answer. The same as awaiting the request.
-    pub async fn send(self) -> Result<GetResponse, ClientError> {
-        let client = self.client;
-        match client.submit(self.into_message()).await? {
-            Message::GetReply(reply) => Ok(reply.into()),
-            other => {
-                Err(ClientError::Protocol(format!("the node answered a get with {}", other.kind())))
-            }
+    /// Sends the request and waits for the reply. Awaiting the request does the same.
+    pub async fn send(self) -> Result<GetResponse, E> {
+        Ok(self.execute().await?)
+    }
+
+    pub(super) async fn execute(self) -> Result<GetResponse, RequestError> {
+        match self.client.execute(Request::Get(self.get)).await? {
+            Response::GetReply(reply) => Ok(reply.into()),
+            other => Err(RequestError::Protocol(format!(
+                "the node answered a get with {}",
+                other.kind()
+            ))),
         }
     }
 }
 
-impl<'a> IntoFuture for GetRequest<'a> {
-    type Output = Result<GetResponse, ClientError>;
+impl<'a, E: From<RequestError>> IntoFuture for GetRequest<'a, E> {
+    type Output = Result<GetResponse, E>;
     type IntoFuture = Boxed<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -68,29 +75,29 @@ impl<'a> IntoFuture for GetRequest<'a> {
     }
 }
 
-/// A write or delete about to be sent; await it.
+/// A write or delete. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct PutRequest<'a> {
-    pub(super) client: &'a Client,
+pub struct PutRequest<'a, E = ClientError> {
+    pub(super) client: &'a Client<E>,
     pub(super) put: Put,
 }
 
-impl<'a> PutRequest<'a> {
-    /// The number of nodes that must have it on their disks; a quorum unless set.
+impl<'a, E: From<RequestError>> PutRequest<'a, E> {
+    /// How many nodes must have the write on disk. The default is a quorum.
     pub fn level(mut self, level: Level) -> Self {
         self.put.level = level;
         self
     }
 
-    /// Only replicas count, not fallbacks that keep a hint for them. A strict read at quorum sees every strict write at
-    /// quorum.
+    /// Requires a strict quorum: only replicas count, not the fallbacks of a sloppy quorum, which
+    /// keep a hint for an unreachable replica. A read at quorum sees every strict write at quorum.
     pub fn strict(mut self) -> Self {
         self.put.strict = true;
         self
     }
 
-    /// Replaces exactly the values that came with this context.
+    /// Replaces exactly the values that were read with this causal context.
     pub fn context(self, context: impl Into<Bytes>) -> Self {
         self.basis(Basis::Context(context.into()))
     }
@@ -100,59 +107,66 @@ impl<'a> PutRequest<'a> {
         self.basis(Basis::Blind)
     }
 
-    /// The values that it replaces. Unless set, all that were acknowledged before it began.
+    /// Chooses the values that the write replaces. The default is [`Basis::Overwrite`].
     pub fn basis(mut self, basis: Basis) -> Self {
         self.put.basis = basis;
         self
     }
 
-    /// Retries the write with this operation ID, whose outcome is unknown. The node first looks for the first attempt's
-    /// result, and writes it again under the same dot. All else in the write must be the same. If no replica that
-    /// answers has it, it is written anew: an overwrite then also replaces values written after the first attempt.
+    /// Retries the write with this operation ID, whose outcome is unknown. Everything else in the
+    /// write must be the same.
+    ///
+    /// The node looks for the first attempt, and writes it again under the same dot. If no replica
+    /// that answers has that attempt, this is a new write, so an overwrite then also replaces
+    /// values that were written after the first attempt.
     pub fn retry(self, operation: u128) -> Self {
         self.operation(operation).again()
     }
 
-    /// Marks a retry of the same request, see [`PutRequest::retry`].
+    /// Marks the write as a retry; see [`PutRequest::retry`].
     pub fn again(mut self) -> Self {
         self.put.again = true;
         self
     }
 
-    /// The operation ID, under which the write may be retried. Random unless set.
+    /// Sets the operation ID under which the write can be retried. The default is a random one.
     pub fn operation(mut self, operation: u128) -> Self {
         self.put.operation = operation;
         self
     }
 
-    /// The time that the node may take; the client's own timeout unless set.
+    /// How long the node may take. The default is the timeout in the client's options.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.put.timeout_ms = millis(timeout);
         self
     }
 
-    /// Lets the value expire after this time, in whole milliseconds from the moment when a node takes the write. Then it
-    /// is read no more, and removed. Unless set, it stays until a write replaces it.
+    /// Gives the value a TTL, counted in whole milliseconds from the moment when a node accepts the
+    /// write. An expired value is no longer returned, and is then removed. Without a TTL, a value
+    /// stays until a write replaces it.
     ///
-    /// The time counts by the clocks of the nodes, and must be at least a millisecond. All nodes must know lifetimes: a
-    /// write through one that does not is refused.
+    /// The TTL is measured by the clocks of the nodes, and must be at least one millisecond. All
+    /// nodes must support TTLs: a write through a node that does not is refused.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.put = with_ttl(self.put, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         self
     }
 
-    /// The message for [`Client::start`].
+    /// The request as a message, for [`Client::start`].
     pub fn into_message(self) -> Message {
         Message::Put(self.put)
     }
 
-    /// Sends it and waits for the answer. The same as awaiting the request.
-    pub async fn send(self) -> Result<PutResponse, ClientError> {
-        let client = self.client;
+    /// Sends the request and waits for the reply. Awaiting the request does the same.
+    pub async fn send(self) -> Result<PutResponse, E> {
+        Ok(self.execute().await?)
+    }
+
+    pub(super) async fn execute(self) -> Result<PutResponse, RequestError> {
         let operation = self.put.operation;
         let repeatable = self.put.basis != Basis::Overwrite;
-        match client.submit(self.into_message()).await? {
-            Message::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
+        match self.client.execute(Request::Put(self.put)).await? {
+            Response::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
             other => {
                 let why = format!("the node answered a put with {}", other.kind());
                 Err(super::retry_policy::unknown(operation, repeatable, why, None))
@@ -161,8 +175,8 @@ impl<'a> PutRequest<'a> {
     }
 }
 
-impl<'a> IntoFuture for PutRequest<'a> {
-    type Output = Result<PutResponse, ClientError>;
+impl<'a, E: From<RequestError>> IntoFuture for PutRequest<'a, E> {
+    type Output = Result<PutResponse, E>;
     type IntoFuture = Boxed<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -170,7 +184,7 @@ impl<'a> IntoFuture for PutRequest<'a> {
     }
 }
 
-/// A duration as it is sent: whole milliseconds, at least one, at most seven weeks.
+/// A duration as it is sent: whole milliseconds, at least one, and at most about seven weeks.
 pub(super) fn millis(wait: Duration) -> u32 {
     u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1)
 }

@@ -1,18 +1,21 @@
-//! How a request ended, by what it may have changed.
+//! Turns the end of a request into a result or an error, depending on what the request may have
+//! changed.
 //!
-//! Invariant: a change that may have happened is reported as that.
+//! Invariant: a change that may have happened is reported as unknown, never as failed.
 
 use std::time::Duration;
 
 use super::connection::NoReply;
-use super::{ClientError, PutResponse, Unknown};
+use super::error::{RequestError, Unknown};
+use super::response::PutResponse;
 use crate::wire::{Answer, Outcome, Response, SideEffect};
 
-/// The least time that the client waits for the outcome of a change of the ring. A node waits 20 seconds for it,
-/// because it may have to wait for the next leader; when nothing can be decided it reports that soon.
+/// How long the client waits at least for the outcome of a ring change. A node waits up to 20
+/// seconds for that outcome, because it may have to wait for the next leader. When nothing can be
+/// decided, the node reports that sooner.
 const RING_CHANGE_TIMEOUT: Duration = Duration::from_secs(22);
 
-/// Facts about a request that decide how it ended.
+/// The properties of a request that decide whether it is retried, and how its end is reported.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetryPolicy {
     pub(super) timeout: Duration,
@@ -20,7 +23,7 @@ pub(super) struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The least time that the node may take once it has the request.
+    /// How long the client waits at least, once the request is sent.
     pub(super) fn min_timeout(&self) -> Duration {
         match self.side_effect {
             SideEffect::Ring => RING_CHANGE_TIMEOUT,
@@ -31,50 +34,52 @@ impl RetryPolicy {
     pub(super) fn outcome(
         &self,
         ended: Result<Response, NoReply>,
-    ) -> Result<Response, ClientError> {
-        if let Ok(Response::Failure(failure)) = ended {
-            return Err(ClientError::Refused(failure));
+    ) -> Result<Response, RequestError> {
+        if let Ok(Response::Failure(reason)) = ended {
+            return Err(RequestError::Refused(reason));
         }
         match self.side_effect {
-            SideEffect::None => ended.map_err(|lost| match lost {
-                NoReply::TimedOut | NoReply::Silent => ClientError::Timeout { after: self.timeout },
-                NoReply::Broken(why) => ClientError::Broken(why),
-                NoReply::Protocol(why) => ClientError::Protocol(why),
+            SideEffect::None => ended.map_err(|no_reply| match no_reply {
+                NoReply::TimedOut | NoReply::Silent => {
+                    RequestError::Timeout { after: self.timeout }
+                }
+                NoReply::Broken(why) => RequestError::Broken(why),
+                NoReply::Protocol(why) => RequestError::Protocol(why),
             }),
             SideEffect::Write { operation, repeatable, strict } => match ended {
                 Ok(Response::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
-                    let (who, said) = if strict {
+                    let (nodes, acks) = if strict {
                         ("replicas", reply.owners)
                     } else {
                         ("replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks))
                     };
                     let why = format!(
-                        "{said} of {} required {who} confirmed the write in time",
+                        "{acks} of {} required {nodes} confirmed the write in time",
                         reply.needed
                     );
                     let reply = PutResponse::from_reply(reply, operation);
                     Err(unknown(operation, repeatable, why, Some(reply)))
                 }
                 Ok(message) => Ok(message),
-                Err(lost) => {
-                    Err(unknown(operation, repeatable, self.describe_no_reply(lost), None))
+                Err(no_reply) => {
+                    Err(unknown(operation, repeatable, self.describe_no_reply(no_reply), None))
                 }
             },
             SideEffect::Ring => match ended {
-                Ok(Response::Answer(Answer::Undecided(why))) => Err(ClientError::Undecided(why)),
+                Ok(Response::Answer(Answer::Undecided(why))) => Err(RequestError::Undecided(why)),
                 Ok(message @ Response::Answer(Answer::Changed(_))) => Ok(message),
                 Ok(other) => {
                     let why = format!("the node answered with {}", other.kind());
                     Err(undecided(&why))
                 }
-                Err(lost) => Err(undecided(&self.describe_no_reply(lost))),
+                Err(no_reply) => Err(undecided(&self.describe_no_reply(no_reply))),
             },
         }
     }
 
-    /// The reason why the outcome of a change is unknown.
-    fn describe_no_reply(&self, lost: NoReply) -> String {
-        match lost {
+    /// Why the outcome of a change is unknown, in English.
+    fn describe_no_reply(&self, no_reply: NoReply) -> String {
+        match no_reply {
             NoReply::TimedOut | NoReply::Silent => {
                 format!("no answer within {:?}", self.timeout.max(self.min_timeout()))
             }
@@ -89,10 +94,10 @@ pub(super) fn unknown(
     repeatable: bool,
     why: String,
     reply: Option<PutResponse>,
-) -> ClientError {
-    ClientError::Unknown(Box::new(Unknown { operation, why, reply, repeatable }))
+) -> RequestError {
+    RequestError::Unknown(Box::new(Unknown { operation, why, reply, repeatable }))
 }
 
-fn undecided(why: &str) -> ClientError {
-    ClientError::Undecided(format!("the outcome of the ring change is unknown: {why}"))
+fn undecided(why: &str) -> RequestError {
+    RequestError::Undecided(format!("the outcome of the ring change is unknown: {why}"))
 }

@@ -14,7 +14,7 @@ use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
 use super::request::Boxed;
-use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse};
+use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse, RequestError};
 use crate::causality::{Dot, Value};
 use crate::key::Key;
 use crate::ring::MemberNumber;
@@ -30,29 +30,29 @@ const POLL_BACKOFF: Duration = Duration::from_millis(100);
 /// A write or delete that waits for all replicas. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct StableRequest<'a> {
-    put: PutRequest<'a>,
+pub struct StableRequest<'a, E = ClientError> {
+    put: PutRequest<'a, E>,
     wait: Duration,
 }
 
-impl<'a> PutRequest<'a> {
+impl<'a, E> PutRequest<'a, E> {
     /// After the write, waits up to `at_most` until every replica has it on disk and no longer
     /// shows the values that it replaced. If the time runs out first, the write is still done at
     /// its level, and the error is [`ClientError::NotStable`].
     ///
     /// A write that replaced values also waits until every replica has seen those values.
-    pub fn until_stable(self, at_most: Duration) -> StableRequest<'a> {
+    pub fn until_stable(self, at_most: Duration) -> StableRequest<'a, E> {
         StableRequest { put: self, wait: at_most }
     }
 }
 
-impl<'a> StableRequest<'a> {
+impl<'a, E: From<RequestError>> StableRequest<'a, E> {
     /// Sends the write and waits until it is stable. Awaiting the request does the same.
-    pub async fn send(self) -> Result<PutResponse, ClientError> {
+    pub async fn send(self) -> Result<PutResponse, E> {
         let StableRequest { put, wait } = self;
         let (client, key) = (put.client, put.put.key.clone());
         let overwrites = put.put.basis == Basis::Overwrite;
-        let done = put.send().await?;
+        let done = put.execute().await?;
         let until = Instant::now() + wait;
         let seen = client.poll_all_replicas(&key, &done, until).await;
         // A write with a context, or a blind one, leaves concurrent values in place on purpose.
@@ -66,20 +66,21 @@ impl<'a> StableRequest<'a> {
             Ok(some) => {
                 Err(format!("replicas show {some} other values, which the write did not replace"))
             }
-            Err(error) => Err(error.what()),
+            Err(error) => Err(error.problem()),
         };
         match ended {
             Ok(()) => Ok(done),
             Err(why) => {
                 let lacking = client.lagging_replica_names(&key, &done).await;
-                Err(ClientError::NotStable(Box::new(NotStable { done, after: wait, lacking, why })))
+                let unstable = NotStable { done, after: wait, lacking, why };
+                Err(RequestError::NotStable(Box::new(unstable)).into())
             }
         }
     }
 }
 
-impl<'a> IntoFuture for StableRequest<'a> {
-    type Output = Result<PutResponse, ClientError>;
+impl<'a, E: From<RequestError>> IntoFuture for StableRequest<'a, E> {
+    type Output = Result<PutResponse, E>;
     type IntoFuture = Boxed<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -87,7 +88,7 @@ impl<'a> IntoFuture for StableRequest<'a> {
     }
 }
 
-impl Client {
+impl<E: From<RequestError>> Client<E> {
     /// Polls until every replica has seen everything that the write's context covers, and returns
     /// the values that they show then. Returns the last error when the time runs out, or when a
     /// retry cannot help.
@@ -96,12 +97,12 @@ impl Client {
         key: &Key,
         done: &PutResponse,
         until: Instant,
-    ) -> Result<GetResponse, ClientError> {
+    ) -> Result<GetResponse, RequestError> {
         loop {
             let left = until.saturating_duration_since(Instant::now());
             let poll = self.get(key).level(Level::All).floor(done.context.clone());
             let began = Instant::now();
-            let error = match poll.timeout(left.min(POLL_TIMEOUT)).send().await {
+            let error = match poll.timeout(left.min(POLL_TIMEOUT)).execute().await {
                 Ok(got) => return Ok(got),
                 Err(error) => error,
             };

@@ -1,8 +1,9 @@
-//! One request, from the message to its answer: where it is sent, and when it is sent again.
+//! The course of one request: where it is sent, and when it is retried or hedged.
 //!
-//! Not here: the meaning of the answer (`terms`).
+//! Not here: how its end is reported (`retry_policy`).
 
 use std::future::Future;
+use std::marker::PhantomData;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,48 +11,56 @@ use std::time::{Duration, Instant};
 
 use futures_lite::{FutureExt, future};
 
+use super::Client;
 use super::checks::{check_protocol, check_request};
+use super::client_error::ClientError;
 use super::connection::{Deadlines, NoReply, SendError, SentRequest};
+use super::error::RequestError;
+use super::invalid::InvalidRequest;
 use super::request::millis;
 use super::retry_policy::RetryPolicy;
-use super::{Client, ClientError};
 use crate::ring::{Epoch, Token};
 use crate::rt;
-use crate::wire::{Failure, FailureCode, Frame, Message, Request, Response, SideEffect};
+use crate::wire::{FailureCode, Frame, Message, Request, Response, SideEffect};
 
-/// The client waits this much longer than the time that it gives the node, so that the node's own report of a time-out
-/// arrives.
+/// The client waits this much longer than the timeout that it gives the node, so that the node's
+/// own report of a timeout can arrive.
 const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
 
 /// The pause before a node that is not ready is asked again.
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The least time that a node may be silent before a read is sent to another one, too.
+/// The shortest silence of a node after which a read is hedged, that is, sent to another node as
+/// well.
 const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
-impl Client {
-    /// Sends a `Put`, `Get` or `Question` and waits for its reply. A read is retried elsewhere when its connection
-    /// breaks, or when the node is silent for half of the time. A request that a node refused because it is not ready
-    /// had no effect; it is retried elsewhere, or there after a moment. A write that a node has no room for is retried
-    /// elsewhere. All retries stop when the time is over.
-    pub async fn submit(&self, message: Message) -> Result<Message, ClientError> {
-        self.execute(as_request(message)?).await.map(Message::from)
+impl<E: From<RequestError>> Client<E> {
+    /// Sends a `Put`, `Get` or `Question` and waits for its reply. Until the request's timeout:
+    ///
+    /// - A read is retried when its connection breaks, and is hedged at another node when its node
+    ///   is silent for half of the time.
+    /// - A request that a node refused because it is not ready is retried at another node, or at
+    ///   the same one after a moment.
+    /// - A write that a node refused because its disk is full or has failed is retried at another
+    ///   node.
+    pub async fn submit(&self, message: Message) -> Result<Message, E> {
+        Ok(self.execute(as_request(message)?).await?.into())
     }
 
     /// Sends any request and waits for its response, with the retries of [`Client::submit`].
-    pub(crate) async fn execute(&self, request: Request) -> Result<Response, ClientError> {
-        let (mut frame, terms) = self.prepare(request)?;
-        let deadline = Instant::now() + terms.timeout;
+    pub(crate) async fn execute(&self, request: Request) -> Result<Response, RequestError> {
+        let (mut frame, policy) = self.prepare(request)?;
+        let deadline = Instant::now() + policy.timeout;
         let mut tries = self.pool.len() + 1;
-        // The earlier attempt of a read, at a silent node. That node may still be the first to answer.
+        // The first attempt of a hedged read. Its silent node may still be the first to answer.
         let mut earlier: Option<SentRequest> = None;
         loop {
             let elsewhere = self.pool.len() > 1 && tries > 1;
-            let mut sent = match self.send_by(deadline, &mut frame, &terms, elsewhere).await {
+            let mut sent = match self.send_by(deadline, &mut frame, &policy, elsewhere).await {
                 Ok(sent) => sent,
                 Err(error) => {
                     let Some(silent) = earlier else { return Err(error) };
-                    return terms.outcome(silent.await);
+                    return policy.outcome(silent.await);
                 }
             };
             let connection = Arc::clone(sent.connection());
@@ -66,58 +75,62 @@ impl Client {
                     cap_timeout(&mut frame.message, left);
                     earlier = Some(sent);
                 }
+                // A request with a side effect may have been applied, so it is not sent again.
                 Err(NoReply::Broken(_) | NoReply::Protocol(_))
-                    if terms.side_effect == SideEffect::None && tries > 0 => {}
-                Ok(Response::Failure(failure)) if is_node_local(failure) => {
+                    if policy.side_effect == SideEffect::None && tries > 0 => {}
+                // A failure proves that the request had no effect, so even a write may be retried.
+                Ok(Response::Failure(reason)) if is_node_local(reason.code()) => {
                     let elsewhere = self.pool.len() > 1;
                     if elsewhere {
                         self.pool.abandon(&connection);
                     }
                     let pause =
                         if elsewhere && tries > 0 { Duration::ZERO } else { NOT_READY_BACKOFF };
-                    // A full disk stays full for longer than a node takes to start.
-                    let waits = failure.code == FailureCode::NotReady || pause.is_zero();
+                    // Waiting helps with a node that is starting, but a full disk stays full for
+                    // longer.
+                    let waits = reason.code() == FailureCode::NotReady || pause.is_zero();
                     if left <= pause || !waits {
-                        return terms.outcome(ended);
+                        return policy.outcome(ended);
                     }
                     rt::sleep(pause).await;
                     cap_timeout(&mut frame.message, left - pause);
                 }
-                _ => return terms.outcome(ended),
+                _ => return policy.outcome(ended),
             }
         }
     }
 
-    /// Sends a `Put`, `Get` or `Question` and returns at once, with a future of its reply: so a caller can have many
-    /// under way without a task for each. It waits only while 256 are under way. Requests that are lost with the
-    /// connection are not retried.
-    pub async fn start(&self, message: Message) -> Result<Pending, ClientError> {
-        let (mut frame, terms) = self.prepare(as_request(message)?)?;
-        let deadline = Instant::now() + terms.timeout;
-        let sent = self.send_by(deadline, &mut frame, &terms, false).await?;
-        Ok(Pending { sent, policy: terms })
+    /// Sends a `Put`, `Get` or `Question` and returns a future of its reply, so that a caller can
+    /// pipeline many requests without a task for each. This method waits only while 256 requests
+    /// are in flight. The request is not retried.
+    pub async fn start(&self, message: Message) -> Result<Pending<E>, E> {
+        let (mut frame, policy) = self.prepare(as_request(message)?)?;
+        let deadline = Instant::now() + policy.timeout;
+        let sent = self.send_by(deadline, &mut frame, &policy, false).await?;
+        Ok(Pending { sent, policy, error: PhantomData })
     }
 
-    /// Sends a request by the deadline. A read that can be retried `elsewhere` gives up a silent node early.
+    /// Sends a request before the deadline. If it is a read that can be hedged `elsewhere`, a
+    /// silent node is reported early.
     async fn send_by(
         &self,
         deadline: Instant,
         frame: &mut Frame<Request>,
-        terms: &RetryPolicy,
+        policy: &RetryPolicy,
         elsewhere: bool,
-    ) -> Result<SentRequest, ClientError> {
+    ) -> Result<SentRequest, RequestError> {
         let now = Instant::now();
         let half = deadline.saturating_duration_since(now) / 2;
-        let patience = Deadlines {
-            reply: deadline.max(now + terms.min_timeout()),
-            silence: (elsewhere && terms.side_effect == SideEffect::None)
+        let deadlines = Deadlines {
+            reply: deadline.max(now + policy.min_timeout()),
+            silence: (elsewhere && policy.side_effect == SideEffect::None)
                 .then(|| now + half.max(HEDGE_DELAY_MIN)),
         };
-        let sent = within(deadline, self.send(frame, patience)).await;
-        sent.unwrap_or(Err(ClientError::Timeout { after: terms.timeout }))
+        let sent = within(deadline, self.send(frame, deadlines)).await;
+        sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout }))
     }
 
-    fn prepare(&self, request: Request) -> Result<(Frame<Request>, RetryPolicy), ClientError> {
+    fn prepare(&self, request: Request) -> Result<(Frame<Request>, RetryPolicy), RequestError> {
         check_request(&request)?;
         let spec = request.spec();
         let (token, timeout) = match spec.keyed() {
@@ -133,42 +146,43 @@ impl Client {
     async fn send(
         &self,
         frame: &mut Frame<Request>,
-        patience: Deadlines,
-    ) -> Result<SentRequest, ClientError> {
+        deadlines: Deadlines,
+    ) -> Result<SentRequest, RequestError> {
         loop {
             let connection = self.pool.connection().await?;
             check_protocol(&frame.message, &connection.welcome)?;
-            match connection.send(frame, patience).await {
+            match connection.send(frame, deadlines).await {
                 Ok(sent) => return Ok(sent),
                 Err(SendError::Unusable) => {}
                 Err(SendError::Encode(error)) => {
-                    return Err(ClientError::Invalid(error.to_string()));
+                    return Err(InvalidRequest::Encoding(error).into());
                 }
             }
         }
     }
 }
 
-/// A request under way: a future of its reply.
+/// A request in flight: a future of its reply.
 #[derive(Debug)]
 #[must_use = "await it for the reply"]
-pub struct Pending {
+pub struct Pending<E = ClientError> {
     sent: SentRequest,
     policy: RetryPolicy,
+    error: PhantomData<fn() -> E>,
 }
 
-impl Future for Pending {
-    type Output = Result<Message, ClientError>;
+impl<E: From<RequestError>> Future for Pending<E> {
+    type Output = Result<Message, E>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let ended = std::task::ready!(Pin::new(&mut self.sent).poll(context));
-        Poll::Ready(self.policy.outcome(ended).map(Message::from))
+        Poll::Ready(self.policy.outcome(ended).map(Message::from).map_err(E::from))
     }
 }
 
-/// Whether the node did nothing for a reason that other nodes do not have.
-fn is_node_local(failure: &Failure) -> bool {
-    match failure.code {
+/// Whether a failure is about the state of one node, so that another node may serve the request.
+fn is_node_local(code: FailureCode) -> bool {
+    match code {
         FailureCode::NotReady | FailureCode::DiskFull | FailureCode::ReadOnly => true,
         FailureCode::Refused
         | FailureCode::BadContext
@@ -180,7 +194,8 @@ fn is_node_local(failure: &Failure) -> bool {
     }
 }
 
-/// The answer to a request. If there is none, this future never ends.
+/// The reply to a request. If it gets none, this future never completes, so that the hedged attempt
+/// decides.
 async fn reply_or_pending(sent: SentRequest) -> Result<Response, NoReply> {
     match sent.await {
         Ok(message) => Ok(message),
@@ -197,20 +212,16 @@ async fn within<T>(deadline: Instant, future: impl Future<Output = T>) -> Result
     }
 }
 
-/// Limits the node's time to the time left, so that its own report of a time-out still arrives.
+/// Limits the node's timeout to the time left, so that its own report of a timeout still arrives.
 fn cap_timeout(request: &mut Request, left: Duration) {
     if let Some(hop) = request.hop_mut() {
         *hop.timeout_ms = millis(left).min(*hop.timeout_ms);
     }
 }
 
-fn as_request(message: Message) -> Result<Request, ClientError> {
+fn as_request(message: Message) -> Result<Request, RequestError> {
     let kind = message.kind();
-    Request::try_from(message).map_err(|_| {
-        ClientError::Invalid(format!(
-            "clients cannot send {kind}; send a read, a write or a question"
-        ))
-    })
+    Request::try_from(message).map_err(|_| InvalidRequest::NotARequest(kind).into())
 }
 
 fn duration_of(timeout_ms: u32) -> Duration {

@@ -1,6 +1,7 @@
-//! The client against a node that plays a script: frames over a real loopback socket, and every way in which a node can
-//! fail a client.
+//! The client against a scripted node, over a real loopback socket: the frames that it sends, and
+//! every way in which a node can fail it.
 
+mod errors;
 mod failover;
 mod node;
 mod stable;
@@ -22,14 +23,14 @@ use crate::wire::{
     self, Decline, Explanation, Failure, FailureCode, Frame, GetReply, Greeting, HEADER_BYTES,
     Outcome, PeerMessage, PutReply, Refusal, Refused, ReplicaInfo, SiblingList, Source,
 };
-use node::{Node, nobody, node, serving, welcome};
+use node::{Node, node, serving, unused_endpoint, welcome};
 
-/// The time that a script waits for an event that must come, before the test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a script waits for an event that must come, before the test fails.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn connect(endpoints: &[&str]) -> Result<Client, ClientError> {
     // Long enough that a script on a slow machine does not count as a silent node.
-    let connect_timeout = PATIENCE;
+    let connect_timeout = TEST_TIMEOUT;
     let options =
         ClientOptions { name: "till-3".to_owned(), connect_timeout, ..ClientOptions::default() };
     block_on(Client::connect(endpoints, options))
@@ -43,14 +44,14 @@ fn dot() -> Dot {
     Dot::new(Actor::new(7, 0x1234_5678_9abc), 1)
 }
 
-/// A get's reply that shows the key asked for.
+/// A reply to a read whose value is the key that was read.
 fn found(request: &Frame) -> Message {
     let Message::Get(get) = &request.message else { panic!("a get, not {request:?}") };
     let value = Value { meta: Meta::default(), bytes: Bytes::copy_from_slice(get.key.key()) };
     Message::GetReply(GetReply {
         values: vec![(dot(), value)],
         omitted: 0,
-        context: Bytes::from_static(b"token"),
+        context: Bytes::from_static(b"context"),
         answered: 2,
         needed: 2,
         source: Source::Owners,
@@ -61,7 +62,7 @@ fn put_reply(outcome: Outcome) -> Message {
     Message::PutReply(PutReply {
         outcome,
         dot: Some(dot()),
-        context: Bytes::from_static(b"token"),
+        context: Bytes::from_static(b"context"),
         owners: 1,
         fallbacks: 0,
         needed: 2,
@@ -114,7 +115,7 @@ fn what_is_asked_for_is_what_is_sent() {
         node.reply(&first, put_reply(Outcome::Ok));
         let second = node.request();
         let Message::Put(again) = &second.message else { panic!("a delete") };
-        assert_ne!(delete.operation, again.operation, "every write has a name of its own");
+        assert_ne!(delete.operation, again.operation, "every write has its own operation ID");
         assert_eq!(again.basis, Basis::Blind);
         node.reply(&second, put_reply(Outcome::Ok));
         let third = node.request();
@@ -127,7 +128,7 @@ fn what_is_asked_for_is_what_is_sent() {
         let answer = Answer::Siblings(SiblingList::default());
         node.reply(&question, Message::Answer(answer));
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     assert_eq!(client.node(), Some(welcome(true)));
     block_on(async {
         let put = client.put(&key("ann"), "tea").context("seen").level(Level::All).strict();
@@ -155,7 +156,7 @@ fn answers_find_their_requests_in_any_order() {
             node.reply(&request, Message::Failure(Failure::new(FailureCode::Refused, "twice")));
         }
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let mut pending = Vec::new();
         for number in 0..100 {
@@ -171,16 +172,16 @@ fn answers_find_their_requests_in_any_order() {
 }
 
 #[test]
-fn the_next_request_waits_while_256_are_under_way() {
+fn the_next_request_waits_while_256_are_in_flight() {
     let (go, gone) = std::sync::mpsc::channel();
     let (addr, script) = serving(move |node| {
         let requests: Vec<Frame> = (0..256).map(|_| node.request()).collect();
-        gone.recv_timeout(PATIENCE).expect("told to go on");
+        gone.recv_timeout(TEST_TIMEOUT).expect("told to go on");
         node.reply(&requests[0], found(&requests[0]));
         let last = node.request();
         node.reply(&last, found(&last));
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let get = || client.get(&key("ann")).into_message();
         let mut pending = Vec::new();
@@ -199,7 +200,7 @@ fn the_next_request_waits_while_256_are_under_way() {
 }
 
 #[test]
-fn a_refusal_is_told_in_its_own_words() {
+fn a_refused_handshake_is_reported_with_the_nodes_message() {
     let refuse = |listener: TcpListener| {
         let mut node = Node::accept(&listener);
         node.hello();
@@ -207,11 +208,11 @@ fn a_refusal_is_told_in_its_own_words() {
         node.greet(&Greeting::Refused(refused));
     };
     let (first, script) = node(refuse);
-    let nobody = nobody();
-    let error = connect(&[&first, &nobody, "no port here"]).expect_err("nobody lets it in");
+    let unused = unused_endpoint();
+    let error = connect(&[&first, &unused, "no port here"]).expect_err("no node accepts it");
     let ClientError::Unreachable { tried } = &error else { panic!("{error:?}") };
     let endpoints: Vec<&str> = tried.iter().map(|tried| tried.endpoint.as_str()).collect();
-    assert_eq!(endpoints, [&first, &nobody, "no port here"]);
+    assert_eq!(endpoints, [&first, &unused, "no port here"]);
     assert!(tried[0].why.contains("four thousand"), "{}", tried[0].why);
     assert!(tried[2].why.contains("HOST:PORT"), "{}", tried[2].why);
     assert!(error.to_string().contains("nothing was sent"));
@@ -225,7 +226,7 @@ fn a_refusal_is_told_in_its_own_words() {
 }
 
 #[test]
-fn a_welcome_to_another_protocol_is_no_welcome() {
+fn a_handshake_without_a_common_protocol_fails() {
     let answers = [
         Greeting::Welcome(Welcome { protocol: 9, ..welcome(true) }),
         Greeting::Hello(Hello::new(Purpose::Client { name: "n7".to_owned() })),
@@ -243,7 +244,7 @@ fn a_welcome_to_another_protocol_is_no_welcome() {
 }
 
 #[test]
-fn what_is_no_protocol_ends_the_connection() {
+fn a_protocol_violation_ends_the_connection() {
     // A flipped bit, an impossible length, a kind that is not a reply, another protocol altogether.
     let mut flipped = Vec::new();
     let slot = Slot::new(0).expect("a slot");
@@ -270,7 +271,7 @@ fn what_is_no_protocol_ends_the_connection() {
                 node.closed();
             }
         });
-        let client = connect(&[&addr]).expect("let in");
+        let client = connect(&[&addr]).expect("connected");
         let error = block_on(client.get(&key("ann")).send()).expect_err("no answer");
         assert!(matches!(error, ClientError::Protocol(_)), "{error:?}");
         assert!(error.to_string().contains(words), "{error}");
@@ -282,14 +283,14 @@ fn what_is_no_protocol_ends_the_connection() {
 }
 
 #[test]
-fn an_answer_to_something_else_is_no_answer() {
+fn a_reply_of_the_wrong_kind_is_an_error() {
     let (addr, script) = serving(|node| {
         let request = node.request();
         node.reply(&request, put_reply(Outcome::Ok));
         let request = node.request();
         node.reply(&request, Message::Answer(Answer::Siblings(SiblingList::default())));
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     let error = block_on(client.get(&key("ann")).send()).expect_err("a put's reply");
     assert!(matches!(&error, ClientError::Protocol(why) if why.contains("PutReply")), "{error:?}");
     let error = block_on(client.put(&key("ann"), "tea").send()).expect_err("an answer");
@@ -298,7 +299,7 @@ fn an_answer_to_something_else_is_no_answer() {
 }
 
 #[test]
-fn the_nodes_own_word_is_told_as_it_is() {
+fn the_outcome_that_a_node_reports_is_passed_on() {
     let codes = [
         (FailureCode::LevelNotMet, true),
         (FailureCode::BadContext, false),
@@ -313,11 +314,11 @@ fn the_nodes_own_word_is_told_as_it_is() {
             node.reply(&request, Message::Failure(Failure::new(code, "in these words")));
         }
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let error = client.put(&key("ann"), "tea").operation(99).await.expect_err("unknown");
         let unknown = unknown_of(error);
-        let reply = unknown.reply.expect("the node said who has it");
+        let reply = unknown.reply.expect("the node said how many replicas have it");
         assert_eq!((reply.outcome, reply.owners, reply.needed), (Outcome::Unknown, 1, 2));
         assert_eq!((unknown.operation, reply.operation), (99, 99));
         for (code, retryable) in codes {
@@ -332,9 +333,9 @@ fn the_nodes_own_word_is_told_as_it_is() {
 }
 
 #[test]
-fn what_is_no_request_is_not_sent() {
+fn an_invalid_request_is_not_sent() {
     let (addr, script) = node(|listener| Node::open(&listener, true).closed());
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let large = vec![0; VALUE_BYTES_MAX + 1];
         let refused = [
@@ -362,9 +363,9 @@ fn what_is_no_request_is_not_sent() {
 }
 
 #[test]
-fn a_request_under_way_takes_little_memory() {
+fn a_request_in_flight_takes_little_memory() {
     let (addr, script) = node(|listener| Node::open(&listener, true).closed());
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     let size = size_of_val(&client.get(&key("ann")).send());
     assert!(size < 4096, "a get's future has {size} bytes");
     drop(client);
@@ -391,13 +392,13 @@ fn the_largest_values_go_through_both_ways() {
             node.reply(&request, Message::GetReply(reply));
         }
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         // More than the outbox takes at a time, so that requests wait for room in it too.
         let value = |fill: u8| Bytes::from(vec![fill; VALUE_BYTES_MAX]);
         let mut pending = Vec::new();
         for fill in 0..4 {
-            let put = client.put(&key("ann"), value(fill)).timeout(PATIENCE).into_message();
+            let put = client.put(&key("ann"), value(fill)).timeout(TEST_TIMEOUT).into_message();
             pending.push((fill, client.start(put).await.expect("sent")));
         }
         for (fill, pending) in pending {

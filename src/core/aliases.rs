@@ -184,7 +184,7 @@ impl<D: Disk> Shard<D> {
     }
 
     pub fn turn_away(&mut self, request: &Header, out: &mut Vec<u8>) {
-        self.shed_request(request, out)
+        self.shed_request(request, crate::wire::PROTOCOL_MIN, out)
     }
 }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{FullResponse, respond};
 use crate::key::KeyError;
 use crate::render::json_line;
-use crate::wire::{Failure, FailureCode};
+use crate::wire::{FailureCode, FailureReason};
 
 /// The code of the error for a body with a content coding.
 pub(super) const UNSUPPORTED_ENCODING: &str = "unsupported_encoding";
@@ -80,17 +80,9 @@ impl Problem {
         Problem { partly_written: true, ..problem }
     }
 
-    /// The node has no time for the request now.
-    pub(crate) fn busy(message: impl Into<String>) -> Self {
-        Problem::from(Failure::new(FailureCode::Overloaded, message))
-    }
-
     /// The node is stopping, or stopped before it could answer.
     pub(crate) fn stopping() -> Self {
-        Problem::from(Failure::new(
-            FailureCode::NotReady,
-            "this node is stopping; nothing was done",
-        ))
+        FailureReason::Stopped.into()
     }
 
     /// A part of the node did not answer a request that changes nothing.
@@ -180,9 +172,9 @@ pub(crate) fn wrong_method(method: &Method, allowed: &'static str) -> FullRespon
     response
 }
 
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Self {
-        let (status, code) = match failure.code {
+impl From<FailureReason> for Problem {
+    fn from(reason: FailureReason) -> Self {
+        let (status, code) = match reason.code() {
             FailureCode::Refused => (StatusCode::BAD_REQUEST, "refused"),
             FailureCode::BadContext => (StatusCode::BAD_REQUEST, "bad_context"),
             FailureCode::TooManySiblings => (StatusCode::CONFLICT, "too_many_siblings"),
@@ -191,14 +183,14 @@ impl From<Failure> for Problem {
             FailureCode::ReadOnly => (StatusCode::SERVICE_UNAVAILABLE, "read_only"),
             FailureCode::NotReady => (StatusCode::SERVICE_UNAVAILABLE, "not_ready"),
             FailureCode::NotYet => (StatusCode::SERVICE_UNAVAILABLE, "not_yet"),
-            FailureCode::DiskFull if failure.lacks_key_memory() => {
+            FailureCode::DiskFull if matches!(reason, FailureReason::KeyMemoryFull { .. }) => {
                 (StatusCode::INSUFFICIENT_STORAGE, "no_key_memory")
             }
             FailureCode::DiskFull => (StatusCode::INSUFFICIENT_STORAGE, "disk_full"),
             FailureCode::Damaged => (StatusCode::INTERNAL_SERVER_ERROR, "damaged"),
         };
-        let (retryable, hint) = (failure.code.is_retryable(), failure.next().to_owned());
-        Problem { retryable, ..Problem::new(status, code, failure.message, hint) }
+        let (retryable, hint) = (reason.code().is_retryable(), reason.remedy());
+        Problem { retryable, ..Problem::new(status, code, reason.to_string(), hint) }
     }
 }
 
@@ -226,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_busy_node_says_when_to_come_again() {
-        let response = Problem::busy("too much").response();
+        let response = Problem::from(FailureReason::Overloaded).response();
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(response.headers()["retry-after"], "1");
         assert!(String::from_utf8_lossy(response.body()).contains(r#""retryable":true"#));

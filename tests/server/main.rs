@@ -9,6 +9,7 @@ mod continuity;
 mod disks;
 mod door;
 mod expiry;
+mod failures;
 mod fronts;
 mod full_disk;
 mod growing;

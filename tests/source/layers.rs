@@ -21,7 +21,7 @@ const LAYERS: [(&str, &str); 20] = [
     ("storage", "fields key pack rules causality ring"),
     ("shard", "fields key pack rules causality ring wire storage"),
     ("control", "fields key pack rules causality ring wire"),
-    ("security", "key rt text"),
+    ("security", "key wire rt text"),
     ("client", "fields key pack rules causality ring wire rt security"),
     ("render", "fields key pack rules causality ring wire storage client"),
     ("http", "key causality ring wire client render security text"),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::client::ClientError;
-use crate::wire::FailureCode;
+use crate::client::RequestError;
+use crate::wire::{FailureCode, FailureReason};
 
 /// Why a node is read-only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,10 +24,12 @@ pub(super) enum ReadOnly {
 
 impl ReadOnly {
     /// Why the node is read-only; `None` if the error has another cause.
-    pub(super) fn of(error: &ClientError) -> Option<Self> {
-        let ClientError::Refused(failure) = error else { return None };
-        match failure.code {
-            FailureCode::DiskFull if failure.lacks_key_memory() => Some(ReadOnly::KeysFull),
+    pub(super) fn of(error: &RequestError) -> Option<Self> {
+        let RequestError::Refused(reason) = error else { return None };
+        match reason.code() {
+            FailureCode::DiskFull if matches!(reason, FailureReason::KeyMemoryFull { .. }) => {
+                Some(ReadOnly::KeysFull)
+            }
             FailureCode::DiskFull => Some(ReadOnly::Full),
             FailureCode::ReadOnly => Some(ReadOnly::Failed),
             FailureCode::Refused

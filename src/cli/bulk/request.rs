@@ -11,10 +11,11 @@ use super::backpressure::Permit;
 use super::key_locks::KeyGuard;
 use super::read_only::{ReadOnly, Refusals};
 use super::ttls::{Counter, Ttls};
+use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::expiry::{self, Expiry};
 use crate::cli::input::{Entry, RecordError};
-use crate::client::{Client, ClientError, GetResponse};
+use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::rt;
 use crate::wire::{Level, Message};
@@ -237,13 +238,13 @@ impl Worker {
                     rt::sleep(pause).await;
                     pause *= 2;
                 }
-                Err(error @ ClientError::Unreachable { .. }) => {
+                Err(error @ RequestError::Unreachable { .. }) => {
                     return LineOutcome::Unreachable(error.into());
                 }
                 Err(error) if error.may_have_applied() => {
-                    return LineOutcome::Unknown(error.what());
+                    return LineOutcome::Unknown(error.problem());
                 }
-                Err(error) => return LineOutcome::Failed(error.what()),
+                Err(error) => return LineOutcome::Failed(error.problem()),
             }
         }
         unreachable!("the last attempt returns")

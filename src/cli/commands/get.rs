@@ -2,13 +2,14 @@
 
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;
+use crate::cli::connection::Client;
 use crate::cli::connection::{connect, context_of, member_names, named_key};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::reads::{not_found, note_omitted};
 use crate::cli::render::{self, NumberedValues, key_command};
-use crate::client::{Client, GetResponse};
+use crate::client::GetResponse;
 use crate::key::Key;
 use crate::wire::Source;
 

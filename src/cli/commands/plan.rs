@@ -1,13 +1,13 @@
 //! `plan`: previews a ring change without making it.
 
 use crate::cli::args::{Common, Format, PlanArgs, PlanChange};
+use crate::cli::connection::Client;
 use crate::cli::connection::{connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::ring_change::parse::{leaves, weights, zones};
-use crate::client::Client;
 use crate::shell;
 use crate::wire::{Answer, PlanInfo, ProposedChange, Question};
 

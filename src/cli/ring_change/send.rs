@@ -6,12 +6,13 @@
 use std::time::{Duration, Instant};
 
 use crate::cli::args::{Common, Format};
+use crate::cli::connection::Client;
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, RemainingWork};
-use crate::client::{Client, ClientError};
+use crate::client::RequestError;
 use crate::rt;
 use crate::wire::{Answer, ChangeOutcome, ProposedChange, Question, RingInfo};
 
@@ -46,7 +47,7 @@ pub(crate) async fn change(
 pub(crate) async fn ask(client: &Client, question: Question) -> Result<ChangeOutcome, CliError> {
     match client.ask(question).await? {
         Answer::Changed(changed) => Ok(changed),
-        _ => Err(ClientError::Undecided("the node answered something else".to_owned()).into()),
+        _ => Err(RequestError::Undecided("the node answered something else".to_owned()).into()),
     }
 }
 

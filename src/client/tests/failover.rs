@@ -1,4 +1,5 @@
-//! Nodes that break a connection, refuse a request or fall silent: which requests are sent to another one.
+//! Which requests are sent to another node when one breaks its connection, refuses them or falls
+//! silent. another one.
 
 use std::time::{Duration, Instant};
 
@@ -12,9 +13,9 @@ use super::*;
 fn a_write_under_a_broken_connection_is_unknown() {
     for basis in [Basis::Blind, Basis::Overwrite] {
         let (addr, script) = serving(|node| drop(node.request()));
-        let client = connect(&[&addr]).expect("let in");
+        let client = connect(&[&addr]).expect("connected");
         let put = client.put(&key("ann"), "tea").basis(basis.clone()).operation(99);
-        let error = block_on(put.send()).expect_err("nobody knows");
+        let error = block_on(put.send()).expect_err("the outcome is unknown");
         assert_eq!(
             error.retryable(),
             basis == Basis::Blind,
@@ -35,7 +36,7 @@ fn a_read_under_a_broken_connection_is_asked_elsewhere() {
         let request = node.request();
         node.reply(&request, found(&request));
     });
-    let client = connect(&[&first, &second]).expect("let in");
+    let client = connect(&[&first, &second]).expect("connected");
     let got = block_on(client.get(&key("ann")).send()).expect("answered elsewhere");
     assert_eq!(got.bytes(), Some(&Bytes::from_static(b"ann")));
     assert!(!got.is_conflict() && !got.is_missing());
@@ -57,7 +58,7 @@ fn what_a_node_that_is_not_ready_refuses_is_asked_elsewhere() {
             node.reply(&request, put_reply(Outcome::Ok));
         }
     });
-    let client = connect(&[&first, &second]).expect("let in");
+    let client = connect(&[&first, &second]).expect("connected");
     block_on(client.put(&key("ann"), "tea").send())
         .expect("refused without effect, done elsewhere");
     block_on(client.put(&key("ann"), "tea").send()).expect("it stays there");
@@ -73,8 +74,9 @@ fn what_a_node_that_is_not_ready_refuses_is_asked_elsewhere() {
         node.reply(&request, put_reply(Outcome::Ok));
         not_ready(node);
     });
-    let client = connect(&[&only]).expect("let in");
-    block_on(client.put(&key("ann"), "tea").timeout(PATIENCE).send()).expect("ready in the end");
+    let client = connect(&[&only]).expect("connected");
+    block_on(client.put(&key("ann"), "tea").timeout(TEST_TIMEOUT).send())
+        .expect("ready in the end");
     let put = client.put(&key("ann"), "tea").timeout(Duration::from_millis(1));
     let error = block_on(put.send()).expect_err("there is no time to wait");
     assert!(error.to_string().contains("still founding"), "{error}");
@@ -94,13 +96,13 @@ fn a_write_that_a_node_has_no_room_for_goes_elsewhere() {
             let request = node.request();
             node.reply(&request, put_reply(Outcome::Ok));
         });
-        let client = connect(&[&first, &second]).expect("let in");
+        let client = connect(&[&first, &second]).expect("connected");
         block_on(client.put(&key("ann"), "tea").send()).expect("done elsewhere");
         script.join().expect("the script ran");
         other.join().expect("the script ran");
 
         let (only, script) = serving(full);
-        let client = connect(&[&only]).expect("let in");
+        let client = connect(&[&only]).expect("connected");
         let error = block_on(client.put(&key("ann"), "tea").send()).expect_err("it stays full");
         assert!(error.to_string().contains("no room"), "{error}");
         script.join().expect("the script ran");
@@ -114,15 +116,15 @@ fn a_write_after_a_broken_connection_goes_elsewhere() {
         let request = node.request();
         node.reply(&request, put_reply(Outcome::Ok));
     });
-    let client = connect(&[&first, &second]).expect("let in");
+    let client = connect(&[&first, &second]).expect("connected");
     script.join().expect("the script ran");
     block_on(async {
-        // Bounded by the test's patience: the client learns of the end when its reader does.
-        let deadline = Instant::now() + PATIENCE;
+        // The client learns that the connection has ended when its reader task does.
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while client.node().is_some() && Instant::now() < deadline {
             future::yield_now().await;
         }
-        client.put(&key("ann"), "tea").await.expect("nothing was under way");
+        client.put(&key("ann"), "tea").await.expect("nothing was in flight");
     });
     other.join().expect("the script ran");
 }
@@ -134,12 +136,12 @@ fn a_read_is_not_asked_for_ever() {
             drop(Node::open(&listener, true).request());
         }
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     let error = block_on(client.get(&key("ann")).send()).expect_err("it breaks every time");
     assert!(matches!(error, ClientError::Broken(_)), "{error:?}");
     assert!(error.retryable() && !error.may_have_applied());
     script.join().expect("the script ran");
-    let error = block_on(client.get(&key("ann")).send()).expect_err("nobody listens any more");
+    let error = block_on(client.get(&key("ann")).send()).expect_err("no node listens any more");
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
 }
 
@@ -147,9 +149,9 @@ fn a_read_is_not_asked_for_ever() {
 fn a_node_that_serves_is_preferred_and_one_that_waits_is_better_than_none() {
     let (idle, script) = node(|listener| Node::open(&listener, false).closed());
     let (serves, other) = node(|listener| Node::open(&listener, true).closed());
-    let client = connect(&[&idle, &serves]).expect("let in");
+    let client = connect(&[&idle, &serves]).expect("connected");
     assert!(client.node().expect("connected").serving);
-    // Its connection closes with its last clone.
+    // The connection closes when the client's last clone is dropped.
     let clone = client.clone();
     drop(client);
     assert!(clone.node().is_some());
@@ -158,7 +160,7 @@ fn a_node_that_serves_is_preferred_and_one_that_waits_is_better_than_none() {
     other.join().expect("the script ran");
 
     let (idle, script) = node(|listener| Node::open(&listener, false).closed());
-    let client = connect(&[&idle]).expect("let in");
+    let client = connect(&[&idle]).expect("connected");
     assert!(!client.node().expect("connected").serving);
     drop(client);
     script.join().expect("the script ran");
@@ -175,7 +177,7 @@ fn after_a_late_answer_the_next_request_opens_another_connection() {
         other.reply(&next, found(&next));
         silent.closed();
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let soon = Duration::from_millis(1);
         let get = client.get(&key("late")).timeout(soon).into_message();
@@ -208,7 +210,7 @@ fn a_silent_node_gets_no_further_requests_and_no_write_is_sent_twice() {
             node.reply(&request, put_reply(Outcome::Ok));
         }
     });
-    let client = connect(&[&first, &second]).expect("let in");
+    let client = connect(&[&first, &second]).expect("connected");
     block_on(async {
         let put = client.put(&key("ann"), "tea").operation(1).timeout(Duration::from_millis(1));
         unknown_of(put.await.expect_err("no answer"));
@@ -221,12 +223,12 @@ fn a_silent_node_gets_no_further_requests_and_no_write_is_sent_twice() {
 }
 
 #[test]
-fn a_read_under_way_at_a_silent_node_is_asked_elsewhere_too() {
+fn a_read_in_flight_at_a_silent_node_is_asked_elsewhere_too() {
     for first_answers in [false, true] {
         let (asked, told) = std::sync::mpsc::channel();
         let (first, script) = serving(move |node| {
             let request = node.request();
-            told.recv_timeout(PATIENCE).expect("asked elsewhere");
+            told.recv_timeout(TEST_TIMEOUT).expect("asked elsewhere");
             if first_answers {
                 node.reply(&request, found(&request));
             }
@@ -241,7 +243,7 @@ fn a_read_under_way_at_a_silent_node_is_asked_elsewhere_too() {
                 assert!(node.raw().is_none(), "a second request");
             }
         });
-        let client = connect(&[&first, &second]).expect("let in");
+        let client = connect(&[&first, &second]).expect("connected");
         let get = client.get(&key("ann")).timeout(Duration::from_secs(6));
         let got = block_on(get.send()).expect("answered in time");
         assert_eq!(got.bytes(), Some(&Bytes::from_static(b"ann")));

@@ -1,4 +1,5 @@
-//! A node that plays a script: it accepts, greets, reads requests as they are, and sends scripted answers.
+//! A scripted node: it accepts a connection, performs the handshake, reads raw requests, and sends
+//! the replies of its script. answers.
 //!
 //! Invariant: it does only what its script says, and waits for a client for a bounded time.
 
@@ -9,7 +10,7 @@ use std::thread::JoinHandle;
 use bytes::{Bytes, BytesMut};
 
 use super::super::*;
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 use crate::ring::{ClusterId, MemberNumber, NodeId};
 use crate::wire::{self, Frame, Greeting};
 
@@ -22,11 +23,11 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn accept(listener: &TcpListener) -> Self {
         let (socket, _) = listener.accept().expect("a client dials");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        socket.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket");
         Node { socket, buffer: BytesMut::new() }
     }
 
-    /// Accepts, and lets the client in.
+    /// Accepts a connection and completes the handshake.
     pub(super) fn open(listener: &TcpListener, serving: bool) -> Self {
         let mut node = Node::accept(listener);
         node.hello();
@@ -103,13 +104,13 @@ pub(super) fn node(script: impl FnOnce(TcpListener) + Send + 'static) -> (String
     (addr, std::thread::spawn(move || script(listener)))
 }
 
-/// Runs a script that lets one client in.
+/// Runs a script on the connection of one client, after the handshake.
 pub(super) fn serving(script: impl FnOnce(&mut Node) + Send + 'static) -> (String, JoinHandle<()>) {
     node(|listener| script(&mut Node::open(&listener, true)))
 }
 
 /// An endpoint at which no process listens.
-pub(super) fn nobody() -> String {
+pub(super) fn unused_endpoint() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("bound").to_string()
 }

@@ -1,9 +1,10 @@
-//! Writes that wait for all replicas. Not here: how a replica decides its answer (the scripts of `shard`).
+//! Writes that wait for all replicas. Not here: how a replica decides its answer (the scripts of
+//! `shard`).
 
 use super::*;
 
 #[test]
-fn a_stable_write_is_one_that_every_owner_has_seen() {
+fn a_stable_write_is_one_that_every_replica_has_seen() {
     let (addr, script) = serving(|node| {
         for refused in [2, 0] {
             let request = node.request();
@@ -12,7 +13,7 @@ fn a_stable_write_is_one_that_every_owner_has_seen() {
             for looks in 0..=refused {
                 let request = node.request();
                 let Message::Get(get) = &request.message else { panic!("a get") };
-                assert_eq!((get.level, &get.floor), (Level::All, &Bytes::from_static(b"token")));
+                assert_eq!((get.level, &get.floor), (Level::All, &Bytes::from_static(b"context")));
                 if looks < refused {
                     let failure = Failure::new(FailureCode::NotYet, "one has not");
                     node.reply(&request, Message::Failure(failure));
@@ -25,13 +26,14 @@ fn a_stable_write_is_one_that_every_owner_has_seen() {
         let request = node.request();
         node.reply(&request, put_reply(Outcome::Unknown));
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         for _ in 0..2 {
-            let done = client.delete(&key("ann")).until_stable(PATIENCE).await.expect("stable");
+            let done = client.delete(&key("ann")).until_stable(TEST_TIMEOUT).await.expect("stable");
             assert_eq!(done.outcome, Outcome::Ok);
         }
-        let error = client.put(&key("ann"), "tea").until_stable(PATIENCE).await.expect_err("lost");
+        let error =
+            client.put(&key("ann"), "tea").until_stable(TEST_TIMEOUT).await.expect_err("lost");
         assert!(matches!(error, ClientError::Unknown(_)), "{error:?}");
     });
     script.join().expect("the script ran");
@@ -56,9 +58,9 @@ fn an_overwrite_is_not_stable_beside_a_value_that_it_did_not_replace() {
         let failure = Failure::new(FailureCode::Overloaded, "busy");
         node.reply(&request, Message::Failure(failure));
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
-        let put = || client.put(&key("ann"), "tea").until_stable(PATIENCE);
+        let put = || client.put(&key("ann"), "tea").until_stable(TEST_TIMEOUT);
         put().await.expect("the other value came later");
         let error = put().await.expect_err("the other value may be older");
         let ClientError::NotStable(unstable) = &error else { panic!("{error:?}") };
@@ -68,7 +70,7 @@ fn an_overwrite_is_not_stable_beside_a_value_that_it_did_not_replace() {
 }
 
 #[test]
-fn who_does_not_have_a_write_in_time_is_named_and_the_write_is_done() {
+fn replicas_that_lack_a_write_are_named_and_the_write_is_done() {
     let shown = |number: u16, clock: &str| ReplicaInfo {
         member: MemberNumber(number),
         name: format!("n{number}"),
@@ -102,7 +104,7 @@ fn who_does_not_have_a_write_in_time_is_named_and_the_write_is_done() {
             node.reply(&request, Message::Failure(failure));
         }
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     let request = client.put(&key("ann"), "tea").until_stable(Duration::from_millis(1));
     let error = block_on(request.send()).expect_err("n9 is away");
     assert!(error.may_have_applied() && !error.retryable());

@@ -1,4 +1,4 @@
-//! Lifetimes of values: sent only to nodes that know them.
+//! TTLs are sent only to nodes that support them.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::wire::{
 const AN_HOUR: Duration = Duration::from_secs(3600);
 
 #[test]
-fn a_lifetime_travels_with_the_name() {
+fn a_ttl_travels_with_the_name() {
     let (addr, script) = serving(|node| {
         let request = node.request();
         let Message::Put(put) = &request.message else { panic!("a put") };
         assert_eq!((writer_of(put), ttl_of(put)), ("till-3", Some(3_600_000)));
         node.reply(&request, put_reply(Outcome::Ok));
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     block_on(async {
         client.put(&key("ann"), "tea").ttl(AN_HOUR).await.expect("written");
         let none = client.put(&key("ann"), "tea").ttl(Duration::ZERO).await.expect_err("no time");
@@ -38,7 +38,7 @@ fn a_node_that_would_keep_the_value_for_ever_is_not_sent_it() {
         node.greet(&Greeting::Welcome(Welcome { protocol, ..welcome(true) }));
         node.closed();
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     let refused = block_on(client.put(&key("ann"), "tea").ttl(AN_HOUR).send());
     let error = refused.expect_err("the node has an earlier release");
     assert!(matches!(&error, ClientError::Invalid(why) if why.contains("n7")), "{error}");
@@ -55,12 +55,12 @@ fn a_node_without_operations_is_not_sent_a_renewal() {
         node.greet(&Greeting::Welcome(Welcome { protocol, ..welcome(true) }));
         node.closed();
     });
-    let client = connect(&[&addr]).expect("let in");
+    let client = connect(&[&addr]).expect("connected");
     let renewal = Operation::new(key("ann"), Action::Renew(Renew::new(None, Level::Quorum)));
     let error = block_on(client.execute(Request::Operation(renewal))).expect_err("an old node");
     let expected =
         "node n7 has an earlier release, which cannot renew a TTL; upgrade all nodes first";
-    assert!(matches!(&error, ClientError::Invalid(why) if why == expected), "{error}");
+    assert!(matches!(&error, RequestError::Invalid(why) if why.to_string() == expected), "{error}");
     drop(client);
     script.join().expect("the script ran");
 }

@@ -24,10 +24,10 @@ use super::leadership::{Leadership, NoLeader};
 use super::membership::{Membership, RemoteMember};
 use super::planning::{basis, by_id, check_preconditions, ring_changes};
 use super::register::Output;
-use crate::ring::steps::{Refused, apply_changes};
+use crate::ring::steps::apply_changes;
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
-use crate::wire::{ChangeOutcome, ProposedChange};
+use crate::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
 
 /// The longest that a client waits. It allows for a leader that has just died: the others must
 /// notice, the next leader waits for it to return, and the new ring must reach the members' disks.
@@ -42,10 +42,8 @@ const MAX_PENDING: usize = 64;
 /// How many outcomes a leader caches.
 const MAX_OUTCOMES: usize = 256;
 
-const NO_RING: &str = "there is no ring yet; nothing was changed; run `ringdove status`";
-
 /// A leader's answer to a change.
-type Verdict = Result<ChangeOutcome, String>;
+type Verdict = Result<ChangeOutcome, FailureReason>;
 
 /// The change requests in flight, both as the node that received them and as the leader.
 #[derive(Debug, Default)]
@@ -94,14 +92,16 @@ impl ChangeRequests {
         waits: u64,
         basis: String,
         changes: Vec<ProposedChange>,
-    ) -> Result<(), String> {
-        let ring = core.register.ring().ok_or(NO_RING)?;
+    ) -> Result<(), FailureReason> {
+        let ring = core.register.ring().ok_or_else(|| {
+            RingRequest::Change.refused("there is no ring yet", "run `ringdove status`")
+        })?;
         // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
         // Refuse here what no leader could grant, so that the client gets a definite answer.
         check_preconditions(core, &ring_changes(ring, &changes, true)?)?;
         if self.pending.len() >= MAX_PENDING {
-            return Err("too many changes at once; nothing was changed; try again later".to_owned());
+            return Err(RingRequest::Change.refused("too many changes at once", "try again later"));
         }
         // The leader's cache of outcomes outlives a restart of this node, so a counter that starts
         // again would match old requests.
@@ -273,7 +273,7 @@ impl ChangeRequests {
         if to == core.me.state.id {
             self.on_outcome(core, number, outcome);
         } else {
-            let message = ControlMessage::Changed(number, outcome);
+            let message = ControlMessage::Changed(number, outcome.map_err(|why| why.to_string()));
             core.carry_out(vec![Output::Tell(to, message)]);
         }
     }
@@ -347,11 +347,9 @@ impl ChangeRequests {
         core: &mut Core,
         waits: u64,
         left: &[String],
-    ) -> Result<(), String> {
+    ) -> Result<(), FailureReason> {
         let Phase::Member(members) = &core.phase else {
-            return Err(
-                "there is no ring yet; nothing was forced; run `ringdove status`".to_owned()
-            );
+            return Err(RingRequest::Force.refused("there is no ring yet", "run `ringdove status`"));
         };
         let ring = members.ring_with_current_names();
         let find = |called: &String| super::planning::find(&ring, called);
@@ -363,8 +361,8 @@ impl ChangeRequests {
         let mut out = Vec::new();
         let forced = core.register.force(&left, &mut out);
         core.carry_out(out);
-        let epoch =
-            forced.map_err(|why| format!("{why}; nothing was forced; run `ringdove members`"))?;
+        let epoch = forced
+            .map_err(|why| RingRequest::Force.refused(why.to_string(), "run `ringdove members`"))?;
         self.wait_for(waits, epoch, core.me.now + NO_LEADER_TIMEOUT);
         Ok(())
     }
@@ -376,7 +374,7 @@ impl ChangeRequests {
 }
 
 /// Fails if a member that is not among those `left` still answers.
-fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<(), String> {
+fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<(), FailureReason> {
     let answer = |member: &&Member| {
         let number = member.number;
         number != members.me && members.is_up(number) && !left.contains(&number)
@@ -384,9 +382,9 @@ fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<
     let answer = members.ring.members.iter().filter(answer).map(|member| member.name.as_str());
     match Vec::from_iter(answer).join(", ") {
         names if names.is_empty() => Ok(()),
-        names => Err(format!(
-            "these members still answer: {names}; nothing was forced; name them in --left, or stop them and \
-             wait a few seconds"
+        names => Err(RingRequest::Force.refused(
+            format!("these members still answer: {names}"),
+            "name them in --left, or stop them and wait a few seconds",
         )),
     }
 }
@@ -397,17 +395,14 @@ fn grant(
     ring: &Ring,
     wanted: &ChangeRequest,
     may_own: impl Fn(MemberNumber) -> bool,
-) -> Result<Option<Ring>, String> {
+) -> Result<Option<Ring>, FailureReason> {
     let now = basis(ring);
     // The operator approved a plan for a certain ring. On another ring it could move other data.
     if !wanted.basis.is_empty() && wanted.basis != now {
-        return Err(format!(
-            "plan {} no longer holds; nothing was changed; plan the change again",
-            wanted.basis
-        ));
+        return Err(RingRequest::Change
+            .refused(format!("plan {} no longer holds", wanted.basis), "plan the change again"));
     }
-    let next = apply_changes(ring, &ring_changes(ring, &wanted.changes, true)?, may_own)
-        .map_err(|why: Refused| why.to_string())?;
+    let next = apply_changes(ring, &ring_changes(ring, &wanted.changes, true)?, may_own)?;
     // These three fields advance with every ring, so they do not count as a change.
     let same =
         Ring { epoch: ring.epoch, previous: ring.previous, highest: ring.highest, ..next.clone() }

@@ -12,7 +12,7 @@ use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
-use crate::wire::{ChangeOutcome, ProposedChange};
+use crate::wire::{ChangeOutcome, FailureReason, ProposedChange};
 
 /// The secrets that protect a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -112,8 +112,8 @@ pub enum Effect {
 pub enum Outcome {
     /// The change is decided, and on this node's disk.
     Decided(ChangeOutcome),
-    /// Nothing was changed, and nothing will be. The text gives the reason.
-    Refused(String),
+    /// Nothing was changed, and nothing will be.
+    Refused(FailureReason),
     /// The outcome was not known in time. The change may have been decided or may yet be, or it is
     /// decided but not on this node's disk. The text gives the reason.
     Undecided(String),

@@ -14,7 +14,9 @@ use crate::pack::pack;
 use crate::ring::preview::{Link, Share, preview};
 use crate::ring::steps::{Newcomer, RingChange, apply_changes};
 use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::{PlanInfo, PlannedLink, PlannedMember, ProposedChange};
+use crate::wire::{
+    FailureReason, PlanInfo, PlannedLink, PlannedMember, ProposedChange, RingRequest,
+};
 
 /// The most changes in one plan.
 const MAX_CHANGES: usize = 1000;
@@ -33,26 +35,23 @@ pub struct Draft {
 
 impl Draft {
     /// The outcome of the changes, all at once; or why they cannot be made.
-    pub fn work_out(&self) -> Result<PlanInfo, String> {
+    pub fn work_out(&self) -> Result<PlanInfo, FailureReason> {
         let planned =
-            apply_changes(&self.ring, &self.ring_changes, |number| self.may_own.contains(&number))
-                .map_err(|refused| refused.to_string())?;
+            apply_changes(&self.ring, &self.ring_changes, |number| self.may_own.contains(&number))?;
         Ok(shown(&self.ring, &planned, |number| self.up.contains(&number)))
     }
 }
 
 impl Control {
     /// The outcome of these changes, all at once; or why they cannot be made.
-    pub fn plan_shown(&self, proposed: &[ProposedChange]) -> Result<PlanInfo, String> {
+    pub fn plan_shown(&self, proposed: &[ProposedChange]) -> Result<PlanInfo, FailureReason> {
         self.draft(proposed)?.work_out()
     }
 
     /// Collects the inputs for the plan of these changes, without working it out.
-    pub fn draft(&self, proposed: &[ProposedChange]) -> Result<Draft, String> {
+    pub fn draft(&self, proposed: &[ProposedChange]) -> Result<Draft, FailureReason> {
         let Phase::Member(members) = &self.core.phase else {
-            return Err(
-                "there is no ring yet; nothing was planned; run `ringdove status`".to_owned()
-            );
+            return Err(RingRequest::Plan.refused("there is no ring yet", "run `ringdove status`"));
         };
         let ring = members.ring_with_current_names();
         let ring_changes = ring_changes(&ring, proposed, false)?;
@@ -70,7 +69,7 @@ impl Control {
 pub(super) fn by_id(
     core: &Core,
     proposed: &[ProposedChange],
-) -> Result<Vec<ProposedChange>, String> {
+) -> Result<Vec<ProposedChange>, FailureReason> {
     let Phase::Member(members) = &core.phase else { return Ok(proposed.to_vec()) };
     let ring = members.ring_with_current_names();
     let id_of = |number: MemberNumber| {
@@ -107,21 +106,26 @@ pub(super) fn by_id(
 
 /// Refuses to declare a member lost while it answers, and to revoke access tokens while a secret is
 /// not required.
-pub(super) fn check_preconditions(core: &Core, ring_changes: &[RingChange]) -> Result<(), String> {
+pub(super) fn check_preconditions(
+    core: &Core,
+    ring_changes: &[RingChange],
+) -> Result<(), FailureReason> {
     let Phase::Member(members) = &core.phase else { return Ok(()) };
     let revokes = ring_changes.iter().any(|it| matches!(it, RingChange::Revoke { .. }));
     // Earlier releases would not understand the ring. They have no secret.
     if revokes && core.secrecy.is_none_or(|secrecy| secrecy.newest == 0 || secrecy.plain) {
-        let why = "tokens can be revoked once every member requires a secret; nothing was changed; run `ringdove doctor`";
-        return Err(why.to_owned());
+        return Err(RingRequest::Change.refused(
+            "tokens can be revoked once every member requires a secret",
+            "run `ringdove doctor`",
+        ));
     }
     for ring_change in ring_changes {
         let RingChange::Lost(number) = ring_change else { continue };
         if members.is_up(*number) {
             let name = members.ring.member(*number).map_or("?", |member| member.name.as_str());
-            return Err(format!(
-                "{name} answers, so its data is not lost; nothing was changed; remove it without --lost, or stop it for \
-                 good first"
+            return Err(RingRequest::Change.refused(
+                format!("{name} answers, so its data is not lost"),
+                "remove it without --lost, or stop it for good first",
             ));
         }
     }
@@ -134,22 +138,20 @@ pub(super) fn ring_changes(
     ring: &Ring,
     proposed: &[ProposedChange],
     decided: bool,
-) -> Result<Vec<RingChange>, String> {
+) -> Result<Vec<RingChange>, FailureReason> {
     if proposed.len() > MAX_CHANGES {
-        return Err(format!(
-            "at most {MAX_CHANGES} changes can be made at once; nothing was changed; name fewer"
-        ));
+        return Err(RingRequest::Change
+            .refused(format!("at most {MAX_CHANGES} changes can be made at once"), "name fewer"));
     }
     if proposed.iter().filter(|one| matches!(one, ProposedChange::Join { .. })).count()
         > MAX_NEW_NODES
     {
-        return Err(format!(
-            "a plan has at most {MAX_NEW_NODES} new nodes; nothing was changed; plan for fewer"
-        ));
+        return Err(RingRequest::Change
+            .refused(format!("a plan has at most {MAX_NEW_NODES} new nodes"), "plan for fewer"));
     }
     if proposed.is_empty() {
         return Err(
-            "no change was named; nothing was changed; run `ringdove apply --help`".to_owned()
+            RingRequest::Change.refused("no change was named", "run `ringdove apply --help`")
         );
     }
     let mut ring_changes = Vec::new();
@@ -168,8 +170,10 @@ pub(super) fn ring_changes(
     for one in proposed {
         match one {
             ProposedChange::Join { .. } if decided => {
-                let why = "nodes join by themselves; nothing was changed; start one with the address of a member as its seed";
-                return Err(why.to_owned());
+                return Err(RingRequest::Change.refused(
+                    "nodes join by themselves",
+                    "start one with the address of a member as its seed",
+                ));
             }
             ProposedChange::Join { zone, weight } => {
                 ring_changes.push(newcomer(zone.clone(), *weight).1)
@@ -185,9 +189,11 @@ pub(super) fn ring_changes(
                 let new = match with {
                     Some(with) => find(ring, with)?,
                     None if decided => {
-                        let why = "no new member was named; nothing was changed; start a node with the address of a member \
-                                   as its seed, then name it as the replacement";
-                        return Err(why.to_owned());
+                        return Err(RingRequest::Change.refused(
+                            "no new member was named",
+                            "start a node with the address of a member as its seed, then name it \
+                             as the replacement",
+                        ));
                     }
                     None => {
                         let own =
@@ -199,8 +205,9 @@ pub(super) fn ring_changes(
                 };
                 if ring.member(new).is_some_and(|new| new.number == old || new.leaving) {
                     let with = with.as_deref().unwrap_or_default();
-                    return Err(format!(
-                        "{with} cannot replace {member}; nothing was changed; name a member that stays"
+                    return Err(RingRequest::Change.refused(
+                        format!("{with} cannot replace {member}"),
+                        "name a member that stays",
                     ));
                 }
                 ring_changes.push(RingChange::Replace { old, new });
@@ -242,7 +249,7 @@ pub(super) fn basis(ring: &Ring) -> String {
 }
 
 /// Finds a member by its name, its ID, or an unambiguous prefix of its ID.
-pub(super) fn find(ring: &Ring, called: &str) -> Result<MemberNumber, String> {
+pub(super) fn find(ring: &Ring, called: &str) -> Result<MemberNumber, FailureReason> {
     let by_id = called.parse().ok().and_then(|id| ring.member_by_id(id));
     let named: Vec<_> = ring.members.iter().filter(|member| member.name == called).collect();
     let mut beginning = ring.members.iter().filter(|member| begins(member.id, called));
@@ -250,12 +257,11 @@ pub(super) fn find(ring: &Ring, called: &str) -> Result<MemberNumber, String> {
     match (by_id, named.as_slice()) {
         (Some(member), _) => Ok(member.number),
         (None, [member]) => Ok(member.number),
-        (None, []) => {
-            Err(format!("no member is named {called}; nothing was changed; run `ringdove members`"))
-        }
-        (None, [_, _, ..]) => Err(format!(
-            "{} members are named {called}; nothing was changed; use the ID that `ringdove members` shows",
-            named.len()
+        (None, []) => Err(RingRequest::Change
+            .refused(format!("no member is named {called}"), "run `ringdove members`")),
+        (None, [_, _, ..]) => Err(RingRequest::Change.refused(
+            format!("{} members are named {called}", named.len()),
+            "use the ID that `ringdove members` shows",
         )),
     }
 }
@@ -267,15 +273,15 @@ fn begins(id: NodeId, called: &str) -> bool {
 
 /// Finds a member like [`find`], or a node that was removed while it was down and whose data has
 /// not been given up.
-fn find_lost(ring: &Ring, called: &str) -> Result<MemberNumber, String> {
+fn find_lost(ring: &Ring, called: &str) -> Result<MemberNumber, FailureReason> {
     let left = ring.away.iter().filter(|away| away.name == called || begins(away.id, called));
     let is_member = ring.members.iter().any(|member| member.name == called);
     match (left.collect::<Vec<_>>().as_slice(), is_member) {
         ([], _) => find(ring, called),
         ([away], false) => Ok(away.number),
-        ([_, ..], _) => Err(format!(
-            "a member and a removed one are named {called}; nothing was changed; use the ID from `ringdove members` or \
-             `ringdove doctor`"
+        ([_, ..], _) => Err(RingRequest::Change.refused(
+            format!("a member and a removed one are named {called}"),
+            "use the ID from `ringdove members` or `ringdove doctor`",
         )),
     }
 }

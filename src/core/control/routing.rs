@@ -12,6 +12,7 @@ use crate::ring::{NodeId, Ring};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, FoundingStage, Hello};
 use crate::wire::gossip::Protocols;
+use crate::wire::{RingRequest, legacy};
 
 impl Control {
     pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8]) {
@@ -93,6 +94,7 @@ impl Control {
                 }
             }
             ControlMessage::Changed(number, outcome) => {
+                let outcome = outcome.map_err(legacy::ring_change_refusal);
                 self.requests.on_outcome(&mut self.core, number, outcome)
             }
             ControlMessage::Greet => self.core.on_greeting(from),
@@ -171,7 +173,7 @@ impl Control {
                 forced.map(|epoch| self.requests.wait_for(waits, epoch, until))
             }
             (Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_), _) => {
-                Err("this node is in no cluster; nothing was changed; ask a member".to_owned())
+                Err(RingRequest::Change.refused("this node is in no cluster", "ask a member"))
             }
         };
         if let Err(why) = begun {

@@ -42,6 +42,7 @@ use crate::ring::{Epoch, Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
+use crate::wire::{FailureReason, RingRequest};
 
 /// How often a node checks whether there is something to do.
 const TICK_INTERVAL: Duration = Duration::from_millis(200);
@@ -438,20 +439,22 @@ impl Succession {
         core: &mut Core,
         leadership: &Leadership,
         left: &[String],
-    ) -> Result<Epoch, String> {
+    ) -> Result<Epoch, FailureReason> {
         if let Some((waits, _)) = self.predecessor.hold_reason(core) {
-            return Err(format!("{waits}; nothing was forced; run `ringdove doctor`"));
+            return Err(RingRequest::Force.refused(waits, "run `ringdove doctor`"));
         }
         self.refresh_past(core, leadership);
         // Only the node with the newest ring can build the next one.
         let Some(base) = self.recent.base(core) else {
             let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
             return Err(newest.map_or_else(
-                || "this node remembers no ring; nothing was forced; ask another one".to_owned(),
-                |it| format!(
-                    "{} remembers a newer ring; nothing was forced; run the same command with --endpoint {}",
-                    it.card.name, it.card.addr
-                ),
+                || RingRequest::Force.refused("this node remembers no ring", "ask another one"),
+                |it| {
+                    RingRequest::Force.refused(
+                        format!("{} remembers a newer ring", it.card.name),
+                        format!("run the same command with --endpoint {}", it.card.addr),
+                    )
+                },
             ));
         };
         let find = |called: &String| super::planning::find(base, called);
@@ -466,19 +469,18 @@ impl Succession {
         let names = |ids: Vec<&NodeId>| Vec::from_iter(ids.into_iter().map(name)).join(", ");
         let silent = names(left.difference(&there).collect());
         if !silent.is_empty() {
-            return Err(format!(
-                "{silent} does not answer; nothing was forced; start it, or leave it out"
-            ));
+            return Err(RingRequest::Force
+                .refused(format!("{silent} does not answer"), "start it, or leave it out"));
         }
         let unnamed = names(there.difference(&left).collect());
         if !unnamed.is_empty() {
-            return Err(format!(
-                "{unnamed} answers; nothing was forced; name it among those left, or stop it"
-            ));
+            return Err(RingRequest::Force
+                .refused(format!("{unnamed} answers"), "name it among those left, or stop it"));
         }
         if let Some(FounderInfo { name, addr, .. }) = self.member_to_force(core, base) {
-            return Err(format!(
-                "{name} is still a member; nothing was forced; run the same command with --endpoint {addr}"
+            return Err(RingRequest::Force.refused(
+                format!("{name} is still a member"),
+                format!("run the same command with --endpoint {addr}"),
             ));
         }
         let epoch = Epoch(base.epoch.0 + 1);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::reply::Reply;
 use super::step::{Continuation, Settings, Step, StepResult};
-use crate::wire::{Failure, Request, RequestOutcome, Response, SideEffect};
+use crate::wire::{FailureReason, Request, RequestOutcome, Response, SideEffect};
 
 /// The maximum number of requests in flight for one command.
 pub const REQUESTS_MAX: usize = 128;
@@ -23,7 +23,7 @@ pub struct Running {
     /// The number of the command's writes that took effect, or may have.
     writes: usize,
     /// The first failure of one of the command's requests.
-    refusal: Option<Box<Failure>>,
+    refusal: Option<Box<FailureReason>>,
     /// The size of the values that the command has read and may still hold.
     held: usize,
 }
@@ -168,8 +168,8 @@ impl Running {
                 "UNKNOWN the command was done only in part: up to {} of its writes took effect, and \
                  another was refused: {}; {}; then repeat the command",
                 self.writes,
-                refusal.what(),
-                refusal.next()
+                refusal.problem(),
+                refusal.remedy()
             )),
             _ => reply,
         }

@@ -13,8 +13,8 @@ use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::wire::{
-    Action, Basis, Failure, FailureCode, Get, GetReply, Level, Operation, Outcome, Put, PutReply,
-    Request, Response,
+    Action, Basis, FailureCode, FailureReason, Get, GetReply, Level, Operation, Outcome, Put,
+    PutReply, Request, Response,
 };
 
 /// The next step of a command.
@@ -171,13 +171,11 @@ pub fn written(answer: Response) -> Result<PutReply, Reply> {
 /// The error reply for a refused request. It uses the Redis error codes by which clients decide
 /// whether to retry.
 pub fn refusal(answer: Response) -> Reply {
-    let Response::Failure(failure) = answer else {
+    let Response::Failure(reason) = answer else {
         return Reply::error("the node gave an answer that does not fit the command");
     };
-    let is_forbidden = failure.is_forbidden();
-    let Failure { code, message } = failure;
-    let code = match code {
-        _ if is_forbidden => "NOPERM",
+    let code = match reason.code() {
+        _ if matches!(reason, FailureReason::Forbidden(_)) => "NOPERM",
         FailureCode::LevelNotMet | FailureCode::NotYet => "NOREPLICAS",
         FailureCode::Overloaded => "TRYAGAIN",
         FailureCode::ReadOnly => "MISCONF",
@@ -186,7 +184,7 @@ pub fn refusal(answer: Response) -> Reply {
         FailureCode::TooManySiblings => "CONFLICT",
         FailureCode::Refused | FailureCode::BadContext | FailureCode::Damaged => "ERR",
     };
-    Reply::Error(format!("{code} {message}"))
+    Reply::Error(format!("{code} {reason}"))
 }
 
 /// The newest of a key's siblings, by timestamp and then by dot. Programs that know nothing of

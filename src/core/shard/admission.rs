@@ -3,11 +3,10 @@
 //! Invariant: a refused request has no effect. Not here: refusals that depend on the state of the
 //! key's replicas (`put`, `get`).
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::Shard;
-use super::core::reply::{Head, ReplyTo, WRONG_SHARD};
+use super::core::reply::{Head, ReplyTo};
 use super::event::Now;
 use super::get::Purpose;
 use super::metrics::Metrics;
@@ -15,40 +14,27 @@ use crate::causality::DotSet;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Action, Failure, FailureCode, Header, KeyFilter, Keyed, Kind, Question, Request,
-    Requirement, check_writer,
+    self, Action, FailureReason, Header, KeyFilter, Keyed, Kind, Question, Request, Requirement,
+    check_writer,
 };
-
-/// The error for a request that is shed because it would wait too long.
-const BUSY: &str = "this node is overloaded; nothing was done; try later, or another node";
-/// The error for a forwarded request that has reached a node which is not a replica of the key.
-const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is \
-                                   rebalancing; nothing was done; try again";
 
 impl<D: Disk> Shard<D> {
     /// Refuses a request about a key that has reached the wrong shard, or that there is no room
     /// for.
-    pub(super) fn admit(&mut self, token: Token, bytes: usize) -> Result<(), Failure> {
+    pub(super) fn admit(&mut self, token: Token, bytes: usize) -> Result<(), FailureReason> {
         if !self.core.is_in_shard(token.slot()) {
-            return Err(Failure::new(FailureCode::Refused, WRONG_SHARD));
+            return Err(FailureReason::WrongShard);
         }
         self.admit_work(bytes)
     }
 
     /// Refuses a request that holds this many bytes unless this node is a member and has room for
     /// it.
-    fn admit_work(&mut self, bytes: usize) -> Result<(), Failure> {
-        let not_ready = match &self.core.view {
-            None => Some(
-                "this node has no ring yet; nothing was done; try another node, or see `ringdove status`",
-            ),
-            Some(view) if !view.is_member() => {
-                Some("this node has left the cluster; nothing was done; ask another node")
-            }
-            Some(_) => None,
-        };
-        if let Some(message) = not_ready {
-            return Err(Failure::new(FailureCode::NotReady, message));
+    fn admit_work(&mut self, bytes: usize) -> Result<(), FailureReason> {
+        match &self.core.view {
+            None => return Err(FailureReason::NoRing),
+            Some(view) if !view.is_member() => return Err(FailureReason::LeftCluster),
+            Some(_) => {}
         }
         let (requests, held) = self.in_flight();
         let unsynced = self.core.unsynced.len();
@@ -58,15 +44,16 @@ impl<D: Disk> Shard<D> {
             || held + bytes as u64 > self.core.config.request_bytes_max
             || unsynced >= self.core.config.unsynced_max
         {
-            let message = format!(
-                "this node is overloaded: {requests} requests with {held} bytes are in progress, and \
-                 {unsynced} acknowledgements wait for its disk; nothing was done; try again later, or try \
-                 another node"
-            );
-            return Err(self.overloaded(message));
+            self.core.metrics.overloads += 1;
+            return Err(FailureReason::InFlightLimit {
+                requests,
+                bytes: held,
+                awaiting_fsync: unsynced,
+            });
         }
         if !self.is_below_request_limit(requests) {
-            return Err(self.overloaded(BUSY));
+            self.core.metrics.overloads += 1;
+            return Err(FailureReason::Overloaded);
         }
         Ok(())
     }
@@ -85,11 +72,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    fn overloaded(&mut self, message: impl Into<String>) -> Failure {
-        self.core.metrics.overloads += 1;
-        Failure::new(FailureCode::Overloaded, message)
-    }
-
     /// Whether the shard is shedding load. While it is, the driver also refuses the excess requests
     /// of a client that has reached its limit, instead of leaving them in the socket.
     pub fn is_overloaded(&self) -> bool {
@@ -98,19 +80,15 @@ impl<D: Disk> Shard<D> {
 
     /// Appends the frame that sheds a client's request. The request is not decoded and the body of
     /// the refusal is encoded only once, because an overloaded node must spend little on it.
-    pub fn shed_request(&mut self, asked: &Header, out: &mut Vec<u8>) {
-        static BODY: LazyLock<Vec<u8>> = LazyLock::new(|| {
-            let mut body = Vec::new();
-            Failure::new(FailureCode::Overloaded, BUSY).put(&mut body);
-            body
-        });
+    pub fn shed_request(&mut self, asked: &Header, protocol: u16, out: &mut Vec<u8>) {
         self.core.metrics.overloads += 1;
         self.core.metrics.failures += 1;
         self.core.load_shedder.record_rejection();
         let (request, token, epoch) = (asked.request, asked.token, self.core.epoch());
         let header =
             Header { slot: token.slot(), epoch, request, token, ..Header::new(Kind::Failure) };
-        wire::seal(header, out, |out| out.extend_from_slice(&BODY))
+        let body = self.core.rejection.body(&FailureReason::Overloaded, protocol);
+        wire::seal(header, out, |out| out.extend_from_slice(body))
             .expect("a few words fit into a frame");
     }
 
@@ -128,7 +106,7 @@ impl<D: Disk> Shard<D> {
         let floor = match self.check_request(&request, token) {
             Ok(floor) => floor,
             Err(failure) => {
-                return self.core.refuse(reply_to, token, failure.code, failure.message);
+                return self.core.refuse(reply_to, token, failure);
             }
         };
         let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
@@ -136,7 +114,7 @@ impl<D: Disk> Shard<D> {
             None => self.coordinate(reply_to, Head { token, ..head }, request, floor),
             // Two nodes with different rings could otherwise pass a request back and forth.
             Some(Keyed { forwarded: true, .. }) => {
-                self.core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA);
+                self.core.refuse(reply_to, token, FailureReason::NotAReplica);
             }
             Some(Keyed { forwarded: false, .. }) => {
                 self.forwards.forward(&mut self.core, reply_to, token, request);
@@ -146,7 +124,7 @@ impl<D: Disk> Shard<D> {
 
     /// Refuses a request that this shard has no room for, or that no replica would accept. Returns
     /// the dots that the answer to a read must cover; for other requests the set is empty.
-    fn check_request(&mut self, request: &Request, token: Token) -> Result<DotSet, Failure> {
+    fn check_request(&mut self, request: &Request, token: Token) -> Result<DotSet, FailureReason> {
         let spec = request.spec();
         match spec.keyed() {
             Some(_) => self.admit(token, spec.bytes)?,
@@ -157,17 +135,13 @@ impl<D: Disk> Shard<D> {
             && let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
             && !self.core.view.as_ref().is_some_and(|view| view.ring.has(feature))
         {
-            let message = format!(
-                "the cluster cannot {ability} yet; nothing was written; `ringdove status` shows who \
-                 holds the upgrade back"
-            );
-            return Err(Failure::new(FailureCode::Refused, message));
+            return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
         }
         match request {
             Request::Get(get) => self.core.floor_of(get),
-            Request::Put(put) => check_writer(put).map(|()| DotSet::EMPTY).map_err(|why| {
-                Failure::new(FailureCode::Refused, format!("{why}; nothing was written"))
-            }),
+            Request::Put(put) => check_writer(put)
+                .map(|()| DotSet::EMPTY)
+                .map_err(|why| FailureReason::InvalidWrite { problem: why.to_string() }),
             Request::Operation(_) | Request::Question(_) => Ok(DotSet::EMPTY),
         }
     }

@@ -121,8 +121,8 @@ impl<D: Disk> Shard<D> {
         };
         match self.admit(token, key.len() + value.len()) {
             Ok(()) => {}
-            Err(failure) if failure.code == FailureCode::Overloaded => {
-                self.core.send_refusal(reply_to, token, &failure);
+            Err(reason) if reason.code() == FailureCode::Overloaded => {
+                self.core.send_refusal(reply_to, token, &reason);
                 return true;
             }
             Err(_) => return false,

@@ -19,7 +19,7 @@ use super::core::waiting::Waiting;
 use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
-    Failure, FailureCode, Keyed, Level, Outcome, PutReply, Request, Response, SideEffect,
+    FailureCode, FailureReason, Keyed, Level, Outcome, PutReply, Request, Response, SideEffect,
 };
 
 /// A client's request that was forwarded to a replica.
@@ -39,7 +39,7 @@ pub(super) struct Forward {
     deadline: Duration,
     hedge_delay: Duration,
     /// The latest failure of a replica. The client gets it if no other replica does better.
-    failure: Option<Failure>,
+    failure: Option<FailureReason>,
 }
 
 /// The forwarded requests that are in flight.
@@ -148,7 +148,7 @@ impl Forwards {
         }
         match message {
             // The replica did nothing, for a reason that may not apply to another replica.
-            Response::Failure(failure) if is_node_specific(failure.code) => {
+            Response::Failure(failure) if is_node_specific(failure.code()) => {
                 forward.failure = Some(failure);
                 self.try_next_replica(core, id, forward);
             }
@@ -184,10 +184,7 @@ impl Forwards {
         match (forward.is_safe_to_retry, over) {
             (false, true) => self.reply_unknown(core, id, forward),
             (true, true) => {
-                forward.failure = Some(Failure::new(
-                    FailureCode::LevelNotMet,
-                    "no replica of the key answered in time; a read changes nothing; try again",
-                ));
+                forward.failure = Some(FailureReason::ForwardedReadTimedOut);
                 self.give_up_on_replicas(core, id, forward);
             }
             // A write is never hedged: two coordinators would write it under two dots.

@@ -13,29 +13,15 @@ use std::collections::BTreeMap;
 
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
-use crate::wire::{Failure, FailureCode, Level};
+use crate::wire::{FailureReason, Level};
 
 /// Returns how many of a key's replicas a level needs, or a failure if the key has too few.
-pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, Failure> {
+pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, FailureReason> {
     let needed = level.needed(replicas);
     if (1..=replicas).contains(&needed) {
         return Ok(needed);
     }
-    let message = format!(
-        "level {level} needs {needed} replicas, and the key has {replicas}; nothing was done; use a lower level"
-    );
-    Err(Failure::new(FailureCode::Refused, message))
-}
-
-/// Describes, for an error message, a level that needs more replicas than are reachable.
-pub(super) fn unreachable_message(level: Level, needed: usize, up: usize) -> String {
-    let replicas = if needed == 1 { "replica" } else { "replicas" };
-    let reachable = match up {
-        0 => "none is".to_owned(),
-        1 => "1 is".to_owned(),
-        up => format!("{up} are"),
-    };
-    format!("level {level} needs {needed} {replicas}; {reachable} reachable")
+    Err(FailureReason::LevelTooHigh { level, needed, replicas })
 }
 
 /// The acknowledgements of one write.

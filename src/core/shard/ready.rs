@@ -18,7 +18,7 @@ use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{Decline, Failure, FailureCode, Level, PeerMessage, Request};
+use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request};
 
 impl<D: Disk> Shard<D> {
     /// Goes on with every step that can, until none is left.
@@ -118,13 +118,13 @@ impl<D: Disk> Shard<D> {
         &mut self,
         reply_to: ReplyTo,
         request: Request,
-        failure: Option<Failure>,
+        failure: Option<FailureReason>,
     ) {
         let keyed = request.spec().keyed().expect("only requests about a key are forwarded");
         let (token, level) = (Token::of(keyed.key), keyed.level);
         // Replicas count fallbacks themselves: this node would find no more.
         let counted =
-            failure.as_ref().is_some_and(|failure| failure.code == FailureCode::LevelNotMet);
+            failure.as_ref().is_some_and(|failure| failure.code() == FailureCode::LevelNotMet);
         match request {
             Request::Put(put) if !put.strict && !counted => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put)
@@ -134,15 +134,8 @@ impl<D: Disk> Shard<D> {
             }
             // An operation must know the key's values, so a fallback cannot coordinate it.
             Request::Put(_) | Request::Get(_) | Request::Operation(_) | Request::Question(_) => {
-                let none = || {
-                    let message = format!(
-                        "this node reaches no replica of the key, and level {level} needs some; nothing was \
-                         done; try another node, or try again later"
-                    );
-                    Failure::new(FailureCode::LevelNotMet, message)
-                };
-                let Failure { code, message } = failure.unwrap_or_else(none);
-                self.core.refuse(reply_to, token, code, message);
+                let reason = failure.unwrap_or(FailureReason::NoReplicaReachable { level });
+                self.core.refuse(reply_to, token, reason);
             }
         }
     }

@@ -19,10 +19,7 @@ use crate::causality::{Dot, DotSet, Renewal, Seen};
 use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
-use crate::wire::{Basis, Failure, FailureCode, Get, Outcome, Put, PutReply, Renew, Response};
-
-/// The error when the replica set has changed during the read.
-const NOT_A_REPLICA: &str = "this node has no replica of the key any more, because data is rebalancing; the TTL is unchanged; try again";
+use crate::wire::{Basis, FailureReason, Get, Outcome, Put, PutReply, Renew, Response};
 
 impl<D: Disk> Shard<D> {
     /// The cluster as this shard sees it, once it has one.
@@ -42,9 +39,7 @@ impl<D: Disk> Shard<D> {
         // does not wait for it.
         let only = match self.core.floor_of(&get) {
             Ok(only) => (!renew.only.is_empty()).then_some(only),
-            Err(Failure { code, message }) => {
-                return self.core.refuse(reply_to, token, code, message);
-            }
+            Err(reason) => return self.core.refuse(reply_to, token, reason),
         };
         let purpose = Purpose::Renew(Box::new(RenewRequest { put, renew, only }));
         self.gets.coordinate(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
@@ -59,7 +54,7 @@ impl<D: Disk> Shard<D> {
         let slot = token.slot();
         // The ring may have changed during the read.
         if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
-            return core.refuse(reply_to, token, FailureCode::NotReady, NOT_A_REPLICA);
+            return core.refuse(reply_to, token, FailureReason::NotAReplicaAfterRead);
         }
         // Another renewal may have been minted here during the read. This one must replace it, so
         // that renewals through one node are ordered, and a value has at most one renewal of each

@@ -95,12 +95,12 @@ macro_rules! messages {
                 }
             }
 
-            fn write(&self, _protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+            fn write(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
                 let header = Header { kind: self.kind(), ..header };
                 match self {
-                    $($($messages::$variant(body) => $form::write(header, body, out),)*)*
+                    $($($messages::$variant(body) => $form::write(protocol, header, body, out),)*)*
                     $($($messages::$empty => seal(header, out, |_| {}),)*)?
-                    $($messages::$other(message) => message.encode(_protocol, header, out),)?
+                    $($messages::$other(message) => message.encode(protocol, header, out),)?
                 }
             }
 
@@ -129,7 +129,8 @@ messages! {
 messages! {
     Response {
         fixed: PutReply GetReply;
-        packed: Failure Answer;
+        packed: Answer;
+        failure: Failure;
     }
 }
 
@@ -217,6 +218,7 @@ mod fixed {
     use crate::wire::body::{self, Body};
 
     pub(super) fn write<T: Body>(
+        _protocol: u16,
         header: Header,
         body: &T,
         out: &mut Vec<u8>,
@@ -240,6 +242,7 @@ mod packed {
     use crate::pack::pack_into;
 
     pub(super) fn write<T: Serialize>(
+        _protocol: u16,
         header: Header,
         body: &T,
         out: &mut Vec<u8>,
@@ -261,18 +264,38 @@ mod operation {
     use crate::wire::{FLAG_FORWARDED, Operation};
 
     pub(super) fn write(
+        protocol: u16,
         header: Header,
         body: &Operation,
         out: &mut Vec<u8>,
     ) -> Result<(), WireError> {
         let flags = if body.forwarded { FLAG_FORWARDED } else { 0 };
-        packed::write(Header { flags, ..header }, body, out)
+        packed::write(protocol, Header { flags, ..header }, body, out)
     }
 
     pub(super) fn read(header: &Header, bytes: &Bytes) -> Result<Operation, WireError> {
         let operation: Operation = packed::read(header, bytes)?;
         operation.check().map_err(|why| WireError::Body { kind: header.kind, why })?;
         Ok(Operation { forwarded: header.flags & FLAG_FORWARDED != 0, ..operation })
+    }
+}
+
+/// Failures: MessagePack, whose fields depend on the receiver's protocol.
+mod failure {
+    use super::{Bytes, Header, WireError, seal};
+    use crate::wire::FailureReason;
+
+    pub(super) fn write(
+        protocol: u16,
+        header: Header,
+        body: &FailureReason,
+        out: &mut Vec<u8>,
+    ) -> Result<(), WireError> {
+        seal(header, out, |out| body.put(protocol, out))
+    }
+
+    pub(super) fn read(header: &Header, bytes: &Bytes) -> Result<FailureReason, WireError> {
+        FailureReason::take(bytes).map_err(|why| WireError::Pack { kind: header.kind, why })
     }
 }
 

@@ -21,6 +21,7 @@ pub mod datagram;
 mod error;
 mod explanation;
 mod failure;
+mod failure_body;
 mod fast_path;
 mod frame;
 pub mod gossip;
@@ -44,7 +45,8 @@ mod ttl;
 pub use codec::{Content, decode, encode, encode_for, split};
 pub use error::WireError;
 pub use explanation::*;
-pub use failure::{Failure, FailureCode};
+pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};
+pub use failure_body::strip_failure_reason;
 pub use fast_path::*;
 pub use frame::{
     FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,

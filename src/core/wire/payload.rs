@@ -7,8 +7,8 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use super::{
-    Answer, Failure, Get, GetReply, Kind, Message, Operation, PeerMessage, Put, PutReply, Question,
-    WireError,
+    Answer, Failure, FailureReason, Get, GetReply, Kind, Message, Operation, PeerMessage, Put,
+    PutReply, Question, WireError,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -35,7 +35,7 @@ pub enum Response {
     /// The answer to a question.
     Answer(Answer),
     /// The request had no effect.
-    Failure(Failure),
+    Failure(FailureReason),
 }
 
 /// Anything that travels on a lane between two members.
@@ -126,7 +126,7 @@ impl From<Response> for Message {
             Response::PutReply(reply) => Message::PutReply(reply),
             Response::GetReply(reply) => Message::GetReply(reply),
             Response::Answer(answer) => Message::Answer(answer),
-            Response::Failure(failure) => Message::Failure(failure),
+            Response::Failure(reason) => Message::Failure(Failure::from(&reason)),
         }
     }
 }

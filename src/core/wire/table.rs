@@ -10,6 +10,10 @@
 //! Invariant: no match here has a catch-all arm, so a new kind does not compile until it has an
 //! entry.
 
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
 use super::{
     Action, Answer, Basis, Get, Kind, Level, Operation, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS,
     Payload, PeerMessage, Put, Question, Request, Response, StoreReason, ttl_of,
@@ -36,7 +40,7 @@ pub struct RequestSpec<'a> {
 }
 
 /// The role that a request needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequiredRole {
     /// May read keys and look at the cluster.
     Read,
@@ -44,6 +48,16 @@ pub enum RequiredRole {
     Write,
     /// May also change the ring.
     Admin,
+}
+
+impl fmt::Display for RequiredRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            RequiredRole::Read => "read",
+            RequiredRole::Write => "write",
+            RequiredRole::Admin => "admin",
+        })
+    }
 }
 
 /// The data that a request is about.

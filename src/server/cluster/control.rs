@@ -32,7 +32,7 @@ use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
-use crate::wire::{Answer, Failure, FailureCode, LogStats, ProposedChange, Question, Response};
+use crate::wire::{Answer, FailureReason, LogStats, ProposedChange, Question, Response};
 
 /// Plans that are worked out at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;
@@ -343,9 +343,7 @@ impl ControlLoop {
                     origin,
                     match outcome {
                         Outcome::Decided(changed) => Response::Answer(Answer::Changed(changed)),
-                        Outcome::Refused(why) => {
-                            Response::Failure(Failure::new(FailureCode::Refused, why))
-                        }
+                        Outcome::Refused(reason) => Response::Failure(reason),
                         Outcome::Undecided(why) => Response::Answer(Answer::Undecided(why)),
                     },
                 );
@@ -390,9 +388,8 @@ impl ControlLoop {
         let message = match answer {
             Some(answer) => Response::Answer(answer),
             None => {
-                let waiting = self.control.status_part().waiting;
-                let words = format!("there is no ring yet: {waiting}");
-                Response::Failure(Failure::new(FailureCode::NotReady, words))
+                let waiting_for = self.control.status_part().waiting;
+                Response::Failure(FailureReason::NoRingToShow { waiting_for })
             }
         };
         self.reply(origin, message);
@@ -408,20 +405,17 @@ impl ControlLoop {
     fn plan(&self, origin: Origin, changes: &[ProposedChange]) {
         let (held, context) = (Arc::clone(&self.waiting.plan), Arc::clone(&self.context));
         if Arc::strong_count(&held) > MAX_CONCURRENT_PLANS + 1 {
-            let words = "another plan is being worked out here; try again in a moment";
-            let failure = Failure::new(FailureCode::Overloaded, words);
-            return self.reply(origin, Response::Failure(failure));
+            return self.reply(origin, Response::Failure(FailureReason::PlannerBusy));
         }
         let draft = self.control.draft(changes);
         // Heartbeats do not wait for the plan.
         let plan = async move {
             let plan = rt::blocking(|| draft?.work_out()).await;
             drop(held);
-            let refused = |why| Response::Failure(Failure::new(FailureCode::Refused, why));
             reply(
                 &context,
                 origin,
-                plan.map_or_else(refused, |it| Response::Answer(Answer::Plan(it))),
+                plan.map_or_else(Response::Failure, |it| Response::Answer(Answer::Plan(it))),
             );
         };
         rt::spawn(plan).detach();

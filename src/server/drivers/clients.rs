@@ -16,7 +16,7 @@ use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::server::requests::validation::{Destination, validate};
 use crate::shard::event::{Event, Origin};
 use crate::storage::Disk;
-use crate::wire::{self, Failure, FailureCode, Frame, Request, Response};
+use crate::wire::{self, FailureReason, Frame, Request, Response};
 
 impl<D: Disk> Driver<D> {
     /// A whole frame came in from a client.
@@ -48,11 +48,10 @@ impl<D: Disk> Driver<D> {
         }
         let origin = Origin { driver: self.context.number, connection: id, request };
         if self.stopping {
-            let failure = Failure::new(FailureCode::NotReady, "the node is stopping; ask another");
-            return self.fail(origin, failure);
+            return self.fail(origin, FailureReason::Stopping);
         }
         if let Err(denied) = allowed {
-            return self.fail(origin, denied.into());
+            return self.fail(origin, FailureReason::Forbidden(denied));
         }
         if let Some(client) = self.sockets.connections.get_mut(at) {
             audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
@@ -64,7 +63,7 @@ impl<D: Disk> Driver<D> {
             }
             Ok(destination) => self.dispatch(origin, destination),
             Err(error) => {
-                self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
+                self.fail(origin, error.into());
             }
         }
     }
@@ -79,21 +78,19 @@ impl<D: Disk> Driver<D> {
                 self.context.counters.handoffs.increment();
                 let other = &self.context.drivers[usize::from(shard)];
                 if !other.request(origin, frame) {
-                    let words = "this key's shard is overloaded; nothing was done; try again later";
-                    self.fail(origin, Failure::new(FailureCode::Overloaded, words));
+                    self.fail(origin, FailureReason::ShardQueueFull);
                 }
             }
             Destination::Shards(question, parts) => self.gather(origin, question, parts),
             Destination::Control(question) => {
                 if !self.context.control.ask(origin, question) {
-                    let words = "too many questions are waiting; nothing was done; try again later";
-                    self.fail(origin, Failure::new(FailureCode::Overloaded, words));
+                    self.fail(origin, FailureReason::ControlQueueFull);
                 }
             }
         }
     }
 
-    pub(in crate::server) fn fail(&mut self, origin: Origin, failure: Failure) {
+    pub(in crate::server) fn fail(&mut self, origin: Origin, failure: FailureReason) {
         self.reply(origin, frame_of(origin.request, Response::Failure(failure)));
     }
 
@@ -118,10 +115,7 @@ impl<D: Disk> Driver<D> {
         let Role::Client(waiting) = &mut connection.role else { return };
         let begun = waiting.end(origin.request).expect("a request has one reply");
         let frame = if connection.overfull() && frame.message.spec().is_large {
-            frame_of(
-                0,
-                Response::Failure(Failure::new(FailureCode::Overloaded, TOO_MANY_UNREAD_REPLIES)),
-            )
+            frame_of(0, Response::Failure(FailureReason::UnreadReplies))
         } else {
             frame
         };
@@ -129,8 +123,8 @@ impl<D: Disk> Driver<D> {
         let took = self.now.elapsed.saturating_sub(begun.at);
         timings.record(begun.kind, frame.message.spec().outcome, took);
         if let Err(error) = connection.queue(&Frame { request: origin.request, ..frame }) {
-            let words = format!("the answer does not fit into a frame: {error}");
-            let failure = Response::Failure(Failure::new(FailureCode::Refused, words));
+            let failure =
+                Response::Failure(FailureReason::ReplyTooLarge { problem: error.to_string() });
             let queued = connection.queue(&frame_of(origin.request, failure));
             assert!(queued.is_ok(), "a few words fit into a frame");
         }
@@ -153,8 +147,7 @@ impl<D: Disk> Driver<D> {
             return self.close(at, why);
         }
         self.context.counters.clients_refused.increment();
-        let words = format!("{why}; this request had no effect, and the connection closes");
-        let failure = Failure::new(FailureCode::Refused, words);
+        let failure = FailureReason::MalformedFrame { problem: why.to_owned() };
         let queued = connection.queue(&frame_of(request, Response::Failure(failure)));
         assert!(queued.is_ok(), "a few words fit into a frame");
         self.sockets.close_after_replies(at, self.now.elapsed);
@@ -182,6 +175,3 @@ impl<D: Disk> Driver<D> {
         }
     }
 }
-
-/// Sent instead of values when a client leaves too many answers unread.
-const TOO_MANY_UNREAD_REPLIES: &str = "this connection has too many unread answers; this request had no effect; read them, then ask again";

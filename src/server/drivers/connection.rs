@@ -21,7 +21,8 @@ use crate::wire::{self, Content, Frame, WireError};
 
 /// The size of the buffer for reading; frames up to this size are parsed in place.
 pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;
-/// Bytes of unread replies, with those to requests already under way. Beyond it, an error replaces replies with values.
+/// Bytes of unread replies, with those to requests already under way. Beyond it, an error replaces
+/// replies with values.
 const CLIENT_UNREAD_BYTES: usize = 64 << 20;
 /// Bytes that may wait for one lane. With more, the member counts as down.
 const LANE_BYTES: usize = 64 << 20;
@@ -61,8 +62,6 @@ pub(in crate::server) struct Lane {
     pub(in crate::server) member: MemberNumber,
     /// The lane's number.
     pub(in crate::server) number: u16,
-    /// The protocol that both ends speak.
-    protocol: u16,
     /// Whether its frames count.
     pub(in crate::server) state: LaneState,
     /// Dropped with the connection, which tells the task that dialled.
@@ -99,6 +98,9 @@ pub(in crate::server) struct Connection {
     tls: Option<Box<Tls>>,
     /// The other end.
     pub(in crate::server) role: Role,
+    /// The version of the native protocol that both ends speak. It means nothing for a Redis
+    /// client.
+    pub(in crate::server) protocol: u16,
     /// The secret that its ends have proved to each other, if the caller named one.
     secret: Option<SecretId>,
     /// The rights of a client.
@@ -110,8 +112,9 @@ pub(in crate::server) struct Connection {
     sent: usize,
     /// No more frames are taken from it, and when all is written the connection closes.
     pub(in crate::server) closing: bool,
-    /// All was written to a closing connection; bytes that the other end still sends are discarded until it closes,
-    /// too. (Closing with unread bytes would reset the connection, and the other end might never read the reason.)
+    /// All was written to a closing connection; bytes that the other end still sends are discarded
+    /// until it closes, too. (Closing with unread bytes would reset the connection, and the other
+    /// end might never read the reason.)
     pub(in crate::server) lingers: bool,
     /// Whether it was left unread because there was no room.
     pub(in crate::server) stalled: bool,
@@ -125,9 +128,9 @@ pub(in crate::server) struct Connection {
 
 impl Connection {
     /// A client's connection.
-    pub(in crate::server) fn client(client: NewClient) -> Self {
+    pub(in crate::server) fn client(client: NewClient, protocol: u16) -> Self {
         let waiting = InFlightRequests::new(client.permit);
-        Connection::new(client.link, Role::Client(waiting), client.access)
+        Connection::new(client.link, Role::Client(waiting), client.access, protocol)
     }
 
     /// The connection of a client that speaks the Redis protocol.
@@ -135,22 +138,28 @@ impl Connection {
         let waiting = InFlightRequests::new(client.permit);
         let first = std::mem::take(&mut client.link.read_ahead);
         let redis = RedisClient::new(Session::new(settings), waiting, first);
-        Connection::new(client.link, Role::Redis(Box::new(redis)), client.access)
+        Connection::new(
+            client.link,
+            Role::Redis(Box::new(redis)),
+            client.access,
+            wire::PROTOCOL_MAX,
+        )
     }
 
     /// A member's connection.
     pub(in crate::server) fn lane(lane: NewLane) -> Self {
         let NewLane { member, number, protocol, guard: alive, .. } = lane;
-        let role = Lane { member, number, protocol, state: LaneState::Intact, _guard: alive };
-        Connection::new(lane.link, Role::Lane(role), Access::Unrestricted)
+        let role = Lane { member, number, state: LaneState::Intact, _guard: alive };
+        Connection::new(lane.link, Role::Lane(role), Access::Unrestricted, protocol)
     }
 
-    fn new(link: DetachedStream, role: Role, access: Access) -> Self {
+    fn new(link: DetachedStream, role: Role, access: Access, protocol: u16) -> Self {
         Connection {
             socket: TcpStream::from_std(link.socket),
             tls: link.tls,
             secret: link.secret,
             role,
+            protocol,
             access,
             unparsed: link.read_ahead,
             out: Vec::new(),
@@ -176,7 +185,8 @@ impl Connection {
         taken && !self.access.token().is_some_and(|number| secrets.is_revoked(number))
     }
 
-    /// The memory that a client's buffers use beyond what they always keep. Each lane has its own limit instead.
+    /// The memory that a client's buffers use beyond what they always keep. Each lane has its own
+    /// limit instead.
     pub(in crate::server) fn buffer_memory(&self) -> usize {
         let buffers = [self.unparsed.capacity(), self.out.capacity()];
         let beyond = |buffers: [usize; 2]| -> usize {
@@ -196,7 +206,8 @@ impl Connection {
         }
     }
 
-    /// Whether its client has as many requests under way as it may. Those of Redis clients await their turn anyway.
+    /// Whether its client has as many requests under way as it may. Those of Redis clients await
+    /// their turn anyway.
     pub(in crate::server) fn is_at_request_limit(&self) -> bool {
         matches!(&self.role, Role::Client(waiting) if waiting.is_at_limit())
     }
@@ -206,8 +217,9 @@ impl Connection {
         matches!(&self.role, Role::Client(waiting) if waiting.contains(request))
     }
 
-    /// Whether it must stay unread for now. When memory is scarce, that holds for every client with unread answers. When the
-    /// node is overloaded, requests beyond those that may be under way are read, to be refused.
+    /// Whether it must stay unread for now. When memory is scarce, that holds for every client with
+    /// unread answers. When the node is overloaded, requests beyond those that may be under way are
+    /// read, to be refused.
     pub(in crate::server) fn paused(&self, pressure: Pressure) -> bool {
         match &self.role {
             _ if self.closing => !self.lingers,
@@ -340,25 +352,22 @@ impl Connection {
         self.unparsed.extend_from_slice(bytes);
     }
 
-    /// Queues a frame, and returns its length. Fails, with nothing queued, when the message is too large for one frame.
+    /// Queues a frame, and returns its length. Fails, with nothing queued, when the message is too
+    /// large for one frame.
     pub(in crate::server) fn queue<M: Content>(
         &mut self,
         frame: &Frame<M>,
     ) -> Result<u64, WireError> {
         let before = self.out.len();
-        let protocol = match &self.role {
-            Role::Lane(lane) => lane.protocol,
-            // No message to a client depends on the protocol version.
-            Role::Client(_) | Role::Redis(_) => wire::PROTOCOL_MAX,
-        };
-        wire::encode_for(protocol, frame, &mut self.out)?;
+        wire::encode_for(self.protocol, frame, &mut self.out)?;
         Ok((self.out.len() - before) as u64)
     }
 
-    /// Whether frames can be copied to it as a shard writes them. An earlier release of a member reads some otherwise.
+    /// Whether frames can be copied to it as a shard writes them. An earlier release of a member
+    /// reads some otherwise.
     pub(in crate::server) fn accepts_raw_frames(&self) -> bool {
         match &self.role {
-            Role::Lane(lane) => lane.protocol >= wire::PROTOCOL_STORED_BESIDE,
+            Role::Lane(_) => self.protocol >= wire::PROTOCOL_STORED_BESIDE,
             Role::Client(_) => true,
             Role::Redis(_) => false,
         }
@@ -367,6 +376,21 @@ impl Connection {
     /// Queues a frame that is ready.
     pub(in crate::server) fn push(&mut self, frame: &[u8]) {
         self.out.extend_from_slice(frame);
+    }
+
+    /// Queues a failure that the shard has encoded for the newest protocol.
+    #[cold]
+    pub(in crate::server) fn push_failure(&mut self, frame: &[u8]) {
+        if self.protocol >= wire::PROTOCOL_FAILURE_REASONS {
+            self.push(frame);
+        } else {
+            wire::strip_failure_reason(frame, &mut self.out);
+        }
+    }
+
+    /// The send buffer, to which the caller appends whole frames.
+    pub(in crate::server) fn send_buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.out
     }
 
     /// A client of the Redis protocol, and the buffer for its replies.

@@ -266,8 +266,8 @@ impl<D: Disk> Driver<D> {
             }
             Completion::FenceActors(actors) => self.step(Event::Refuse(actors)),
             Completion::ActorRetired(old, new) => self.step(Event::Retire(old, new)),
-            Completion::Client(client) => {
-                self.add_if_authorised(Connection::client(client));
+            Completion::Client(client, protocol) => {
+                self.add_if_authorised(Connection::client(client, protocol));
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
             Completion::SecretsChanged => self.close_unauthorised(),

@@ -124,10 +124,14 @@ impl<D: Disk> Driver<D> {
         }
         let begun = waiting.end(origin.request).expect("a request has one reply");
         let took = self.now.elapsed.saturating_sub(begun.at);
-        connection.push(frame);
+        let end = if wire::is_failure(frame) {
+            connection.push_failure(frame);
+            RequestOutcome::Refused
+        } else {
+            connection.push(frame);
+            RequestOutcome::Ok
+        };
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        let end =
-            if wire::is_failure(frame) { RequestOutcome::Refused } else { RequestOutcome::Ok };
         timings.record_single_writer(begun.kind, end, took);
         self.answered(at);
     }

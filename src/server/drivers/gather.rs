@@ -10,7 +10,7 @@ use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
-use crate::wire::{Failure, FailureCode, LogStats, Question, Request, Response};
+use crate::wire::{FailureReason, LogStats, Question, Request, Response};
 
 /// Shards answer earlier than this even when members do not, so only a stuck node lets it pass.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ impl<D: Disk> Driver<D> {
         let others = others.filter(|(number, _)| *number != self.context.number);
         let busy = others.filter(|(_, driver)| !driver.request(origin, frame.clone())).count();
         if !self.gathers.tolerates_missing(id, busy) {
-            return self.close_gather(id, Some(too_busy()));
+            return self.close_gather(id, Some(FailureReason::QueueFull));
         }
         self.step(Event::Client(origin, frame));
     }
@@ -59,7 +59,7 @@ impl<D: Disk> Driver<D> {
                     request: id,
                 };
                 if !self.context.control.ask_with_recovering(origin, *question, recovering) {
-                    self.close_gather(id, Some(too_busy()));
+                    self.close_gather(id, Some(FailureReason::QueueFull));
                 }
             }
         }
@@ -68,13 +68,11 @@ impl<D: Disk> Driver<D> {
     /// Gives up on questions whose time is over.
     pub(in crate::server) fn close_overdue_gathers(&mut self) {
         while let Some(id) = self.gathers.overdue(self.now.elapsed) {
-            let words =
-                "some shards of this node did not answer in time; try again, or check its log";
-            self.close_gather(id, Some(Failure::new(FailureCode::NotReady, words)));
+            self.close_gather(id, Some(FailureReason::ShardsTimedOut));
         }
     }
 
-    fn close_gather(&mut self, id: u64, failure: Option<Failure>) {
+    fn close_gather(&mut self, id: u64, failure: Option<FailureReason>) {
         let Some((reply_to, parts)) = self.gathers.end(id) else { return };
         let answered = match failure {
             Some(failure) => Err(failure),
@@ -95,9 +93,4 @@ impl<D: Disk> Driver<D> {
             Err(failure) => self.fail(reply_to, failure),
         }
     }
-}
-
-fn too_busy() -> Failure {
-    let words = "this node is overloaded; nothing was done; try again later";
-    Failure::new(FailureCode::Overloaded, words)
 }

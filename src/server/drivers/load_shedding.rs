@@ -27,16 +27,14 @@ impl<D: Disk> Driver<D> {
             return all;
         }
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        let (mut bytes, mut reply) = (all, Vec::new());
+        let (mut bytes, protocol) = (all, connection.protocol);
         while let Ok(Some(header)) = wire::peek(bytes)
             && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
             && let Some(spec) = HeaderSpec::of(header.kind)
             && wire::is_intact(&header, frame)
             && !connection.is_in_flight(header.request)
         {
-            reply.clear();
-            self.shard.shed_request(&header, &mut reply);
-            connection.push(&reply);
+            self.shard.shed_request(&header, protocol, connection.send_buffer());
             timings.record_single_writer(spec.label, RequestOutcome::Refused, Duration::ZERO);
             self.context.counters.client_frames.add_single_writer(1);
             self.context.counters.frames_out.add_single_writer(1);

@@ -24,7 +24,7 @@ use crate::server::requests::validation::validate;
 use crate::server::state::driver_context::DriverContext;
 use crate::shard::event::Origin;
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Response};
+use crate::wire::{FailureReason, Response};
 
 /// Pipelined commands whose keys are fetched from memory together.
 const PREFETCH_COMMANDS: usize = 16;
@@ -223,18 +223,17 @@ impl<D: Disk> Driver<D> {
             assert!(redis.in_flight.begin(request, begun), "a session numbers its requests");
             let origin = Origin { driver: self.context.number, connection, request };
             if self.stopping {
-                let words = "the node is stopping; ask another";
-                self.fail(origin, Failure::new(FailureCode::NotReady, words));
+                self.fail(origin, FailureReason::Stopping);
                 continue;
             }
             if let Err(denied) = allowed {
-                self.fail(origin, denied.into());
+                self.fail(origin, FailureReason::Forbidden(denied));
                 continue;
             }
             match validate(request, message) {
                 Ok(destination) => self.dispatch(origin, destination),
                 Err(error) => {
-                    self.fail(origin, Failure::new(FailureCode::Refused, error.to_string()));
+                    self.fail(origin, error.into());
                 }
             }
         }

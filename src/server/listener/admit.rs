@@ -14,14 +14,14 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use crate::rt;
 use crate::security::Stream;
-use crate::server::auth::access::{Access, NEEDS_TLS, NO_TOKEN};
+use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::network::fronts::Front;
 use crate::server::network::greet;
 use crate::server::network::lanes::lane_number;
 use crate::server::queues::inbox::{Completion, NewClient, NewLane, Permit};
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
-use crate::wire::{Greeting, Hello, Purpose, Refusal, Refused, Welcome};
+use crate::wire::{Denial, Greeting, Hello, Purpose, Refusal, Refused, Welcome};
 
 /// The answers of a front that is closed.
 const HTTP_CLOSED: &str =
@@ -221,7 +221,9 @@ fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Acc
     if !access.is_unauthenticated() {
         return Ok(access);
     }
-    let Some(pass) = &hello.token else { return Err(Refused::new(Refusal::Other, NO_TOKEN)) };
+    let Some(pass) = &hello.token else {
+        return Err(Refused::new(Refusal::Other, Denial::NoToken.to_string()));
+    };
     context
         .secrets
         .grant(&pass.0, wall_ms())
@@ -235,12 +237,13 @@ async fn admit_client(
     driver: usize,
 ) -> io::Result<()> {
     context.startup_gate.wait(hello.patience_ms).await;
+    let protocol = welcome.protocol;
     greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
     if let Purpose::Client { name } = &hello.purpose {
         log::debug!("client {name:?} is connected");
     }
     let client = NewClient::new(stream, access, permit)?;
-    context.drivers[driver % context.drivers.len()].complete(Completion::Client(client));
+    context.drivers[driver % context.drivers.len()].complete(Completion::Client(client, protocol));
     Ok(())
 }
 

@@ -50,8 +50,8 @@ pub(in crate::server) enum Completion {
     Segment(SegmentJobResult),
     /// A shard's part of a status that this driver gathers.
     Gathered(Origin, Gathered),
-    /// A client has shaken hands.
-    Client(NewClient),
+    /// A client of the native protocol, and the protocol version that the handshake agreed on.
+    Client(NewClient, u16),
     /// A client of the Redis protocol has connected. The number tells it from others.
     Redis(NewClient, u64),
     /// Other secrets are in force.

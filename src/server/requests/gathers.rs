@@ -9,7 +9,7 @@ use crate::ring::{MemberNumber, Ring};
 use crate::shard::event::{Gathered, Origin};
 use crate::shard::merge_pages;
 use crate::wire::{
-    Answer, Failure, FailureCode, Finding, HintStats, KeyPage, LogStats, Question, RecoveryState,
+    Answer, FailureReason, Finding, HintStats, KeyPage, LogStats, Question, RecoveryState,
     Response, SiblingInfo, SiblingList, Status,
 };
 
@@ -43,7 +43,7 @@ pub(in crate::server) enum NextStep {
     /// The control thread must be asked, and told how much the members miss that are catching up.
     Ask(Box<Question>, BTreeMap<MemberNumber, RecoveryState>),
     /// The answer is complete, or cannot be given.
-    Finish(Option<Failure>),
+    Finish(Option<FailureReason>),
 }
 
 /// What the node knows that no shard does alone.
@@ -166,7 +166,7 @@ impl Parts {
 
 impl Parts {
     /// Adds a part that a shard or the control machine has sent, or returns why there is none.
-    pub(in crate::server) fn add(&mut self, message: Response) -> Option<Failure> {
+    pub(in crate::server) fn add(&mut self, message: Response) -> Option<FailureReason> {
         match (message, self) {
             (Response::Answer(Answer::Siblings(part)), Parts::Siblings { list, lines, .. }) => {
                 lines.extend(part.keys);
@@ -220,7 +220,7 @@ impl Parts {
     }
 
     /// The whole answer.
-    pub(in crate::server) fn finish(self, node: NodeSums<'_>) -> Result<Answer, Failure> {
+    pub(in crate::server) fn finish(self, node: NodeSums<'_>) -> Result<Answer, FailureReason> {
         match self {
             Parts::Siblings { limit, mut list, lines } => {
                 list.more |= lines.len() > limit as usize;
@@ -236,8 +236,7 @@ impl Parts {
             }
             Parts::Doctor { findings: Some(findings), .. } => Ok(Answer::Doctor(findings)),
             Parts::Status { status: None, .. } | Parts::Doctor { findings: None, .. } => {
-                let words = "this node's control thread did not answer; try again";
-                Err(Failure::new(FailureCode::NotReady, words))
+                Err(FailureReason::ControlTimedOut)
             }
         }
     }

@@ -9,8 +9,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::security::{Grant, Role, SecretId, TokenError, number_text};
-use crate::wire::{Failure, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope};
+use crate::security::{Grant, Role, SecretId, number_text};
+use crate::wire::{Denial, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope};
 
 /// The rights of a connection's caller.
 #[derive(Debug, Clone)]
@@ -21,16 +21,6 @@ pub(in crate::server) enum Access {
     Granted(Arc<Grant>, SecretId),
     /// The caller may do nothing until it shows a token.
     Unauthenticated,
-}
-
-/// Why a caller may not do something, as a message for that caller.
-#[derive(Debug, PartialEq, Eq)]
-pub(in crate::server) struct Denied(pub(in crate::server) String);
-
-impl From<Denied> for Failure {
-    fn from(denied: Denied) -> Self {
-        Failure::forbidden(&denied.0)
-    }
 }
 
 impl Access {
@@ -60,14 +50,14 @@ impl Access {
         &self,
         spec: &RequestSpec<'_>,
         now_ms: u64,
-    ) -> Result<(), Denied> {
-        self.has(token_role(spec.role), spec.scope, now_ms)
+    ) -> Result<(), Denial> {
+        self.has(spec.role, spec.scope, now_ms)
     }
 
     /// Refuses a caller that may not see the state of the cluster.
     #[cfg(feature = "http")]
-    pub(in crate::server) fn check_cluster_read(&self, now_ms: u64) -> Result<(), Denied> {
-        self.has(Role::Read, Scope::Cluster, now_ms)
+    pub(in crate::server) fn check_cluster_read(&self, now_ms: u64) -> Result<(), Denial> {
+        self.has(RequiredRole::Read, Scope::Cluster, now_ms)
     }
 
     /// The check of the fast path: whether the caller has this role for a key. `key` returns the
@@ -86,22 +76,18 @@ impl Access {
                 || key().and_then(bucket_of).is_some_and(|bucket| grant.buckets.have(bucket)))
     }
 
-    fn has(&self, role: Role, scope: Scope<'_>, now_ms: u64) -> Result<(), Denied> {
-        let refused = |words: String| Err(Denied(words));
+    fn has(&self, needed: RequiredRole, scope: Scope<'_>, now_ms: u64) -> Result<(), Denial> {
         let grant = match self {
             Access::Unrestricted => return Ok(()),
-            Access::Unauthenticated => return refused(NO_TOKEN.to_owned()),
+            Access::Unauthenticated => return Err(Denial::NoToken),
             Access::Granted(grant, _) => grant,
         };
         if grant.is_over(now_ms) {
-            return refused(TokenError::Expired.to_string());
+            return Err(Denial::TokenExpired);
         }
-        let number = number_text(grant.number);
-        if grant.role < role {
-            return refused(format!(
-                "this needs the role {role}, and token {number} has {}",
-                grant.role
-            ));
+        let token = grant.number;
+        if grant.role < token_role(needed) {
+            return Err(Denial::MissingRole { needed, granted: wire_role(grant.role), token });
         }
         let bucket = match scope {
             Scope::Key(keyed) => Some(keyed.key.bucket()),
@@ -109,15 +95,11 @@ impl Access {
             Scope::AllBuckets => None,
             Scope::Cluster => return Ok(()),
         };
-        let what = match bucket {
-            Some(bucket) if !grant.buckets.have(bucket) => format!("bucket {bucket}"),
-            None if !grant.buckets.are_all() => "all buckets".to_owned(),
-            Some(_) | None => return Ok(()),
-        };
-        refused(format!(
-            "this needs the role {role} for {what}, and token {number} has it for {}",
-            grant.buckets
-        ))
+        if bucket.map_or(grant.buckets.are_all(), |bucket| grant.buckets.have(bucket)) {
+            return Ok(());
+        }
+        let (bucket, granted_buckets) = (bucket.map(str::to_owned), grant.buckets.to_string());
+        Err(Denial::BucketNotCovered { needed, bucket, token, granted_buckets })
     }
 }
 
@@ -167,9 +149,6 @@ pub(crate) const AUDIT_TARGET: &str = "ringdove::audit";
 
 /// The answer to a caller without TLS where a secret is in force.
 pub(in crate::server) const NEEDS_TLS: &str = "this node has a secret, so nothing was read; connect by TLS, with a token from `ringdove token new --role write`";
-/// The answer to a caller that shows no token where one is needed.
-pub(in crate::server) const NO_TOKEN: &str =
-    "this node needs a token; nothing was done; `ringdove token new --role write` makes one";
 
 fn bucket_of(key: &[u8]) -> Option<&str> {
     let (&len, rest) = key.split_first()?;
@@ -183,5 +162,13 @@ fn token_role(required: RequiredRole) -> Role {
         RequiredRole::Read => Role::Read,
         RequiredRole::Write => Role::Write,
         RequiredRole::Admin => Role::Admin,
+    }
+}
+
+fn wire_role(granted: Role) -> RequiredRole {
+    match granted {
+        Role::Read => RequiredRole::Read,
+        Role::Write => RequiredRole::Write,
+        Role::Admin => RequiredRole::Admin,
     }
 }

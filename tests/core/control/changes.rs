@@ -83,7 +83,7 @@ pub fn go_on_until(net: &mut Net, place: usize, is_so: impl Fn(&Ring) -> bool) {
 pub fn ask(net: &mut Net, place: usize, ask: Ask) -> Result<ChangeOutcome, String> {
     match outcome(net, place, ask) {
         Outcome::Decided(changed) => Ok(changed),
-        Outcome::Refused(why) => Err(why),
+        Outcome::Refused(why) => Err(why.to_string()),
         Outcome::Undecided(why) => Err(format!("undecided: {why}")),
     }
 }

@@ -44,9 +44,9 @@ fn members_that_are_down_put_partitions_at_risk_and_send_nothing() {
     assert_eq!((left.fate.as_str(), left.slots_after), ("leaves", 0));
     let all: Vec<ProposedChange> = names.iter().map(|name| leave(name)).collect();
     let why = net.machine(0).plan_shown(&all).expect_err("refused");
-    assert!(why.contains("no member would be left"), "{why}");
+    assert!(why.problem().contains("no member would be left"), "{why}");
     let why = net.machine(0).plan_shown(&[leave("nobody")]).expect_err("refused");
-    assert!(why.contains("no member is named nobody"), "{why}");
+    assert!(why.problem().contains("no member is named nobody"), "{why}");
     assert!(net.machine(0).plan_shown(&[]).is_err());
 }
 
@@ -100,7 +100,7 @@ fn a_member_is_called_what_it_was_started_as_last() {
     let weigh = |name: &str, weight| ProposedChange::Weight { member: name.to_owned(), weight };
     assert!(net.machine(1).plan_shown(&[weigh("hal", 2)]).is_ok());
     let why = net.machine(1).plan_shown(&[weigh("n5", 2)]).expect_err("no member has that name");
-    assert!(why.contains("no member is named n5"), "{why}");
+    assert!(why.problem().contains("no member is named n5"), "{why}");
     change(&mut net, 1, &[weigh("hal", 2), weigh("n4", 3)]).expect("decided");
     let weights = |place: usize| {
         let id = net.machine(place).id().to_string();
@@ -113,7 +113,7 @@ fn a_member_is_called_what_it_was_started_as_last() {
     net.start(4);
     assert!(net.run_until(seconds(20.0), |net| !called("n4")(net)));
     let why = net.machine(1).plan_shown(&[weigh("n1", 2)]).expect_err("which?");
-    assert!(why.contains("2 members are named n1"), "{why}");
+    assert!(why.problem().contains("2 members are named n1"), "{why}");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn a_replacement_copies_what_its_plan_says() {
     assert!(copied.abs_diff(planned) * 20 < planned, "{copied} slots copied, {planned} planned");
     let why =
         net.machine(0).plan_shown(&[ProposedChange::Leave { member: "n1".to_owned(), lost: true }]);
-    assert!(why.expect_err("it answers").contains("n1 answers"));
+    assert!(why.expect_err("it answers").problem().contains("n1 answers"));
 }
 
 #[test]

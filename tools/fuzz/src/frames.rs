@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
-    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Payload, Request, Way, WireError,
-    decode, encode, split_raw,
+    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, PROTOCOL_FAILURE_REASONS, Payload,
+    Request, Response, Way, WireError, decode, encode, encode_for, split_raw, strip_failure_reason,
 };
 
 use crate::memory;
@@ -42,11 +42,25 @@ pub(crate) fn check(bytes: &[u8]) {
         let as_payload = comes_back(header, &body, Frame::<Payload>::decode, encode);
         assert_eq!(as_payload.is_some(), again.is_some(), "only one decoder accepts the frame");
     }
+    if let Ok(frame) = Frame::<Response>::decode(header, &body) {
+        check_failure(&frame);
+    }
     if let Some(again) = again
         && !is_packed(header.kind)
     {
         assert_eq!(again, sealed, "a message with a fixed body has two encodings");
     }
+}
+
+/// Checks that a failure can be shown, and that cutting its reason off gives the older encoding.
+fn check_failure(frame: &Frame<Response>) {
+    let Response::Failure(reason) = &frame.message else { return };
+    assert!(reason.problem().len() <= reason.to_string().len(), "{reason:?}");
+    let (mut newest, mut older, mut stripped) = (Vec::new(), Vec::new(), Vec::new());
+    encode(frame, &mut newest).expect("a small message fits");
+    encode_for(PROTOCOL_FAILURE_REASONS - 1, frame, &mut older).expect("a small message fits");
+    strip_failure_reason(&newest, &mut stripped);
+    assert_eq!(stripped, older);
 }
 
 /// The frame with its length and checksum set right.

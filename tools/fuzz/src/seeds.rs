@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::security::{ClusterSecret, Grant, Role, Token};
 use ringdove::wire::control::{ChangeRequest, ControlMessage, Vote};
-use ringdove::wire::{Basis, HEADER_BYTES, Message, Put, split, split_raw};
+use ringdove::wire::{Basis, HEADER_BYTES, Message, Put, peek, split, split_raw};
 
 /// The files of a folder in `tests`, by name.
 fn files(folder: &str) -> Vec<PathBuf> {
@@ -31,7 +31,19 @@ fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn frames() -> Vec<Vec<u8>> {
-    [frozen("vectors/wire", |_| true), frozen("vectors", |file| file.contains("renewal-"))].concat()
+    let renewals = frozen("vectors", |file| file.contains("renewal-"));
+    [frozen("vectors/wire", |_| true), renewals, failures()].concat()
+}
+
+/// A frame for each reason of a failure. Their vector holds one after the other.
+fn failures() -> Vec<Vec<u8>> {
+    let all = frozen("vectors", |file| file.contains("failure-reasons")).concat();
+    let mut rest = &all[..];
+    let next = || {
+        let header = peek(rest).expect("a frozen frame")?;
+        rest.split_off(..header.frame_bytes()).map(<[u8]>::to_vec)
+    };
+    std::iter::from_fn(next).collect()
 }
 
 /// The body of the frozen operation, and the context of the frozen put that encodes a renewal.

@@ -84,7 +84,7 @@ impl Floors {
         let op = OpId(origin.connection as u32);
         let open = self.open.remove(&op);
         let Response::Failure(failure) = &frame.message else { return None };
-        if failure.code != FailureCode::NotYet {
+        if failure.code() != FailureCode::NotYet {
             return None;
         }
         let line = history.describe(op);

@@ -94,7 +94,7 @@ impl Brief for Response {
                 reply.source
             ),
             Response::Failure(failure) => {
-                format!("failure {:?}: {}", failure.code, failure.message)
+                format!("failure {:?}: {failure}", failure.code())
             }
             Response::Answer(_) => "answer".to_owned(),
         }

@@ -11,7 +11,7 @@ use super::completion::{Completion, Outcome};
 use super::requests::Request;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::client::{ClientError, Unknown};
+use crate::client::{ClientError, RequestError, Unknown};
 use crate::wire::FailureCode;
 
 /// A request that is sent more than this after its due time counts as late: the client held it up,
@@ -106,11 +106,11 @@ impl Stats {
             }
             // Without an answer a read has simply failed, but a write may have been applied.
             Outcome::TimedOut if request.reads => {
-                self.fail(ClientError::Timeout { after: self.timeout });
+                self.fail(RequestError::Timeout { after: self.timeout });
             }
             Outcome::TimedOut => self.count_unknown(format!("no answer within {:?}", self.timeout)),
             Outcome::Unclear(why) | Outcome::Disconnected(why) if request.reads => {
-                self.fail(ClientError::Broken(why));
+                self.fail(RequestError::Broken(why));
             }
             Outcome::Unclear(why) | Outcome::Disconnected(why) => self.count_unknown(why),
         }
@@ -124,7 +124,7 @@ impl Stats {
     fn count_unknown(&mut self, why: String) {
         self.unknown += 1;
         let unknown = Unknown { operation: 0, why, reply: None, repeatable: false };
-        self.error.get_or_insert_with(|| ClientError::Unknown(Box::new(unknown)).into());
+        self.error.get_or_insert_with(|| RequestError::Unknown(Box::new(unknown)).into());
     }
 
     fn fail(&mut self, error: impl Into<CliError>) {

@@ -8,10 +8,11 @@ use std::io::BufRead;
 
 use super::Session;
 use super::verb::Verb;
+use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::{list, wrapped};
-use crate::client::{Client, ClientOptions};
+use crate::client::ClientOptions;
 use crate::rt;
 use crate::wire::{Answer, Question};
 
@@ -134,7 +135,7 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
 fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), CliError> {
     let addr = session.nodes.addr(0).to_string();
     rt::block_on(async {
-        let client = Client::connect(&[addr], ClientOptions::default()).await?;
+        let client = Client::open(&[addr], ClientOptions::default(), None).await?;
         for nth in 1..=KEYS {
             let key = format!("cart/{nth}");
             let question =

@@ -20,6 +20,7 @@ use self::backup::import_backup;
 use crate::causality::{Value, as_shown};
 use crate::cli::args::{Common, Format, ImportArgs, WriteArgs};
 use crate::cli::bulk;
+use crate::cli::connection::Client;
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -27,7 +28,7 @@ use crate::cli::expiry::{self, Expiry};
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::words::{count, grouped};
-use crate::client::{Client, ClientError};
+use crate::client::RequestError;
 use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone};
@@ -192,7 +193,7 @@ async fn write(client: Client, values: Receiver<StoredValue>, level: WriteArgs) 
         let written = match value {
             Ok((key, value)) => write_one(&client, &key, &value, level)
                 .await
-                .map_err(|error| format!("{key}: {}", error.what())),
+                .map_err(|error| format!("{key}: {}", error.problem())),
             Err(why) => Err(why),
         };
         match written {
@@ -220,7 +221,7 @@ async fn write_one(
     key: &Key,
     value: &Value,
     level: WriteArgs,
-) -> Result<Imported, ClientError> {
+) -> Result<Imported, RequestError> {
     let mut put = client.put(key, value.bytes.clone()).basis(Basis::Blind);
     put = put.level(level.write_level);
     if level.strict {

@@ -9,7 +9,7 @@ use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::storage::Disk;
-use crate::wire::{Decline, Failure, FailureCode};
+use crate::wire::{Decline, FailureReason};
 
 /// Bytes of a record besides its key and values, when its contexts are small.
 const RECORD_BYTES: u64 = 512;
@@ -20,30 +20,25 @@ impl<D: Disk> Core<D> {
         &self,
         bytes: u64,
         brings_values: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FailureReason> {
         if let Some(why) = self.store.poisoned() {
-            let message = format!(
-                "this node is read-only until a restart, because its disk failed: {why}; nothing was written; \
-                 write through another node"
-            );
-            return Err(Failure::new(FailureCode::ReadOnly, message));
+            return Err(FailureReason::DiskFailed { cause: why.to_owned() });
         }
         if let Some(why) = self.why_full(bytes, brings_values) {
-            let message = format!(
-                "this node is read-only, because its disk has no room for the log: {why}; nothing was \
-                 written; free some space, or write through another node"
-            );
-            return Err(Failure::new(FailureCode::DiskFull, message));
+            return Err(FailureReason::DiskFull { cause: why.to_owned() });
         }
         Ok(())
     }
 
     /// Whether the memory for keys allows a client to write a value for this key.
-    pub(in crate::shard) fn check_key_memory(&self, key: &Key) -> Result<(), Failure> {
+    pub(in crate::shard) fn check_key_memory(&self, key: &Key) -> Result<(), FailureReason> {
         if !self.lacks_key_memory(key) {
             return Ok(());
         }
-        Err(Failure::no_key_memory(self.store.key_count(), self.config.key_memory_max))
+        Err(FailureReason::KeyMemoryFull {
+            keys: self.store.key_count(),
+            limit_bytes: self.config.key_memory_max,
+        })
     }
 
     fn lacks_key_memory(&self, key: &Key) -> bool {

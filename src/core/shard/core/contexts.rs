@@ -3,11 +3,11 @@
 //! Invariant: a token is for one key of this cluster. Not here: what a write or a read does with the dots.
 
 use super::Core;
-use crate::causality::{ContextError, DotSet, Secret, open_context, seal_context};
+use crate::causality::{DotSet, Secret, open_context, seal_context};
 use crate::key::Key;
 use crate::ring::View;
 use crate::storage::Disk;
-use crate::wire::{Failure, FailureCode, Get};
+use crate::wire::{FailureReason, Get};
 
 impl<D: Disk> Core<D> {
     /// The dots that a client's token covers.
@@ -16,18 +16,13 @@ impl<D: Disk> Core<D> {
         view: &View,
         key: &Key,
         token: &[u8],
-    ) -> Result<DotSet, Failure> {
-        open_context(&view.ring.secret, self.store.retired(), key, token).map_err(|error| {
-            let code = match error {
-                ContextError::NotOurs | ContextError::Version(_) => FailureCode::BadContext,
-                ContextError::Ahead => FailureCode::NotReady,
-            };
-            Failure::new(code, error.to_string())
-        })
+    ) -> Result<DotSet, FailureReason> {
+        open_context(&view.ring.secret, self.store.retired(), key, token)
+            .map_err(FailureReason::from)
     }
 
     /// The dots that a read's floor covers.
-    pub(in crate::shard) fn floor_of(&self, get: &Get) -> Result<DotSet, Failure> {
+    pub(in crate::shard) fn floor_of(&self, get: &Get) -> Result<DotSet, FailureReason> {
         let view = self.view.as_ref().expect("admitted only with a ring");
         match &get.floor {
             floor if floor.is_empty() => Ok(DotSet::EMPTY),

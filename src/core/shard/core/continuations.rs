@@ -12,7 +12,7 @@ use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
-use crate::wire::{AntiEntropyPage, Failure, Put, Renew, Request};
+use crate::wire::{AntiEntropyPage, FailureReason, Put, Renew, Request};
 
 /// The step that follows once the values are loaded.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ pub(in crate::shard) enum Ready {
     /// A value of this key could not be read.
     Corrupt(Slot, Key),
     /// No replica took this request.
-    NoReplica(ReplyTo, Request, Option<Failure>),
+    NoReplica(ReplyTo, Request, Option<FailureReason>),
     /// This node keeps less for others than before.
     HintRemoved,
     /// A read has met expired values.

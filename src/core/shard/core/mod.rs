@@ -18,6 +18,7 @@ pub(super) mod overload;
 pub(super) mod pace;
 mod posting;
 pub(super) mod recovery;
+mod rejection;
 pub(super) mod replicas;
 pub(super) mod reply;
 mod reply_to;
@@ -81,6 +82,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) unreadable: Unreadable,
     pub(super) pacer: Pacer,
     pub(super) load_shedder: LoadShedder,
+    pub(super) rejection: rejection::RejectionCache,
     pub(super) silent: SlowPeers,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
@@ -112,6 +114,7 @@ impl<D: Disk> Core<D> {
             unreadable: Unreadable::new(),
             pacer: Pacer::new(config.copy_rate_min, config.copy_rate_max),
             load_shedder: LoadShedder::default(),
+            rejection: Default::default(),
             silent: SlowPeers::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),

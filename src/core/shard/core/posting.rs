@@ -9,7 +9,7 @@ use super::reply::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::send_buffer::To;
 use crate::storage::Disk;
-use crate::wire::{Failure, Header, Kind};
+use crate::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};
 
 impl<D: Disk> Core<D> {
     /// Sends a frame that was written. Several receivers may get the same one.
@@ -38,12 +38,20 @@ impl<D: Disk> Core<D> {
         &mut self,
         reply_to: ReplyTo,
         token: Token,
-        failure: &Failure,
+        reason: &FailureReason,
     ) {
         self.metrics.failures += 1;
         let (to, header) = self.reply_header(reply_to, token, Kind::Failure);
+        let protocol = match to {
+            // The driver copies the frame to the lane as it is, so every member must be able to
+            // read it.
+            To::Member(_) => self.view.as_ref().map_or(0, |view| view.ring.protocol),
+            // The driver knows the client's protocol, and strips the reason if it must.
+            To::Client(_) => PROTOCOL_MAX,
+        };
+        let body = self.rejection.body(reason, protocol);
         let frame = self.posts.write(header, |out| {
-            failure.put(out);
+            out.extend_from_slice(body);
             Some(())
         });
         self.send_encoded(to, frame.expect("a few words fit into a frame"));

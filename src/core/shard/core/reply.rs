@@ -7,13 +7,9 @@ use super::continuations::Ready;
 use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::event::Effect;
 use crate::storage::Disk;
-use crate::wire::{EpochRule, Failure, FailureCode, Frame, Payload, RequestOutcome, Response};
+use crate::wire::{EpochRule, FailureReason, Frame, Payload, RequestOutcome, Response};
 
 pub(in crate::shard) use super::reply_to::{Head, ReplyTo};
-
-/// The error for a request that reached a shard other than its key's.
-pub(in crate::shard) const WRONG_SHARD: &str = "the request reached a shard that does not hold the key; nothing was done; this is \
-                           a bug, please report it";
 
 impl<D: Disk> Core<D> {
     /// The epoch of this node's ring, or 0 while it has none.
@@ -68,10 +64,9 @@ impl<D: Disk> Core<D> {
         &mut self,
         reply_to: ReplyTo,
         token: Token,
-        code: FailureCode,
-        message: impl Into<String>,
+        reason: FailureReason,
     ) {
         self.metrics.failures += 1;
-        self.reply(reply_to, token, Response::Failure(Failure::new(code, message)));
+        self.reply(reply_to, token, Response::Failure(reason));
     }
 }

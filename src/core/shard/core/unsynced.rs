@@ -17,11 +17,7 @@ use super::reply::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Batch, Disk};
-use crate::wire::{Decline, FailureCode, PeerMessage, Response};
-
-/// The failure of a read whose answer depends on data that cannot be written.
-const UNSYNCED: &str = "this node's disk refuses writes, so the node cannot confirm what all replicas have; a \
-                        read changes nothing; try another node";
+use crate::wire::{Decline, FailureReason, PeerMessage, Response};
 
 /// The waiting steps, by the batch that they wait for, in ascending order.
 #[derive(Debug, Default)]
@@ -127,7 +123,7 @@ impl<D: Disk> Core<D> {
                 self.reply(reply_to, token, response);
             }
             DeferredAnswer::Response(reply_to, token, _) => {
-                self.refuse(reply_to, token, FailureCode::NotYet, UNSYNCED);
+                self.refuse(reply_to, token, FailureReason::NotDurable);
             }
             DeferredAnswer::Copy(member, head, _) | DeferredAnswer::Vote(member, head, _)
                 if !durable =>

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::anti_entropy::AntiEntropy;
 use super::core::Core;
 use super::core::classes::{classes, leading_slot};
-use super::core::reply::{Head, ReplyTo, WRONG_SHARD};
+use super::core::reply::{Head, ReplyTo};
 use super::core::waiting::Waiting;
 use super::event::{Effect, Gathered, Origin};
 use super::hints::Hints;
@@ -18,7 +18,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
-    Answer, Count, Counted, Explanation, FailureCode, Inspect, Inspected, PeerMessage, Question,
+    Answer, Count, Counted, Explanation, FailureReason, Inspect, Inspected, PeerMessage, Question,
     RecoveryState, Response, SiblingInfo, SiblingList, UnreadableKey,
 };
 
@@ -68,9 +68,9 @@ impl Gathers {
                 Ok(key) if core.is_in_shard(Token::of(&key).slot()) => {
                     self.ask_about(core, hints, origin, key);
                 }
-                Ok(_) => core.refuse(reply_to, head.token, FailureCode::Refused, WRONG_SHARD),
+                Ok(_) => core.refuse(reply_to, head.token, FailureReason::WrongShard),
                 Err(error) => {
-                    core.refuse(reply_to, head.token, FailureCode::Refused, error.to_string());
+                    core.refuse(reply_to, head.token, error.into());
                 }
             },
             Question::Siblings { bucket, limit } => {
@@ -96,8 +96,7 @@ impl Gathers {
             | Question::Change { .. }
             | Question::Force { .. }
             | Question::Keys { .. } => {
-                let message = "not all members are asked this; nothing was done";
-                core.refuse(reply_to, head.token, FailureCode::Refused, message);
+                core.refuse(reply_to, head.token, FailureReason::NotForShards);
             }
         }
     }

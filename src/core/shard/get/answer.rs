@@ -11,7 +11,7 @@ use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{FailureCode, GetReply, Response, Source};
+use crate::wire::{FailureReason, GetReply, Response, Source};
 
 /// The part of a joined answer that can be shown, as far as the bytes are known.
 pub(super) enum Readiness {
@@ -112,13 +112,8 @@ pub(super) fn reply_get<D: Disk>(
     }
 }
 
-pub(super) fn fail_get<D: Disk>(
-    core: &mut Core<D>,
-    get: &mut GetRequest,
-    code: FailureCode,
-    message: String,
-) {
+pub(super) fn fail_get<D: Disk>(core: &mut Core<D>, get: &mut GetRequest, reason: FailureReason) {
     if let Some(reply_to) = get.reply_to.take() {
-        core.refuse(reply_to, get.token, code, message);
+        core.refuse(reply_to, get.token, reason);
     }
 }

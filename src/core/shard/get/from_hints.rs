@@ -13,7 +13,7 @@ use crate::shard::core::reply::ReplyTo;
 use crate::shard::core::written::{without_hidden, written_with};
 use crate::shard::hints::{Hints, JoinedHints};
 use crate::storage::Disk;
-use crate::wire::{FailureCode, Get, GetReply, Response, Source};
+use crate::wire::{FailureReason, Get, GetReply, Response, Source};
 
 /// A read at level one when no replica can be reached.
 pub(in crate::shard) fn get_from_hints<D: Disk>(
@@ -26,9 +26,7 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
     let hinted = hints.joined(core, &get.key);
     let within = core.floor_of(&get).is_ok_and(|floor| floor.is_within(&hinted.context));
     if !within && holds(Rule::Floor) {
-        let message = "no replica of the key is reachable, and this node's hints do not cover the floor; \
-                       a read changes nothing; try another node";
-        return core.refuse(reply_to, token, FailureCode::NotYet, message);
+        return core.refuse(reply_to, token, FailureReason::FloorNotInHints);
     }
     let JoinedHints { values, context, renewals } = hinted;
     let from_hints = PendingHintRead { reply_to, token, key: get.key, context, renewals };
@@ -44,8 +42,7 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
 ) {
     let PendingHintRead { reply_to, token, key, context, renewals } = read;
     if !whole {
-        let message = "a hint for the key cannot be read from this node's disk";
-        return core.refuse(reply_to, token, FailureCode::Damaged, message);
+        return core.refuse(reply_to, token, FailureReason::CorruptHint);
     }
     let mut room = core.config.frame_values_max;
     let total = values.len();

@@ -28,14 +28,14 @@ use super::core::reply::ReplyTo;
 use super::core::transitions::readers;
 use super::core::waiting::Waiting;
 use super::core::window::Window;
-use super::quorum::{replicas_needed, unreachable_message};
+use super::quorum::replicas_needed;
 use super::read_repair::repair;
 use crate::causality::{Dot, DotSet, Entry, Seen, join};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer, VictimSegments};
-use crate::wire::{FailureCode, Fetched, Get, Level, Source};
+use crate::wire::{FailureReason, Fetched, Get, Level, Source};
 
 use answer::{Readiness, fail_get, readiness, reply_get};
 use expired::{ExpiryState, ExpiryVerdict};
@@ -195,19 +195,19 @@ impl Gets {
         let replica_set = view.ring.replica_set(slot);
         let needed = match replicas_needed(get.level, replica_set.len()) {
             Ok(needed) => needed,
-            Err(failure) => return core.refuse(reply_to, token, failure.code, failure.message),
+            Err(failure) => return core.refuse(reply_to, token, failure),
         };
         let up = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
         let counting = up - usize::from(core.is_catching_up(slot));
         let soon_enough = needed <= up && view.settles(slot);
         if needed > counting.max(1) && !soon_enough {
-            let catching = if counting < up { ", but one is still catching up" } else { "" };
-            let message = format!(
-                "{}{catching}; a read changes nothing; {}",
-                unreachable_message(get.level, needed, up),
-                FailureCode::LevelNotMet.next()
-            );
-            return core.refuse(reply_to, token, FailureCode::LevelNotMet, message);
+            let reason = FailureReason::TooFewReplicasForRead {
+                level: get.level,
+                needed,
+                reachable: up,
+                catching_up: counting < up,
+            };
+            return core.refuse(reply_to, token, reason);
         }
         let answering = readers(view.ring.partition(slot));
         let others = answering.iter().copied().filter(|replica| *replica != me);
@@ -311,9 +311,7 @@ impl Gets {
     pub(super) fn abort_reads<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot) {
         for id in self.waiting.ids(|get| get.slot() == slot) {
             if let Some(mut get) = self.waiting.take(id) {
-                let message = "this node's copy is out of date and is catching up; a read changes nothing; \
-                               try again";
-                fail_get(core, &mut get, FailureCode::NotReady, message.to_owned());
+                fail_get(core, &mut get, FailureReason::ReplicaReset);
                 self.waiting.remove(id);
             }
         }
@@ -412,17 +410,14 @@ impl Gets {
                             return self.waiting.restore(id, get);
                         }
                         ExpiryVerdict::Fail => {
-                            let message = "the value has expired, but too few replicas confirmed its delete; try again, or use a lower level";
-                            fail_get(core, &mut get, FailureCode::LevelNotMet, message.to_owned());
+                            fail_get(core, &mut get, FailureReason::ExpiryNotConfirmed);
                         }
                     }
                 }
                 // The timeout has run out: values that are still on the disk come too late.
                 Readiness::Load(_) if core.now.elapsed >= get.deadline => {
                     if get.pending.is_empty() {
-                        let message = "this node's disk did not deliver the values in time; a read changes \
-                                       nothing; try again, or try another node";
-                        fail_get(core, &mut get, FailureCode::Overloaded, message.to_owned());
+                        fail_get(core, &mut get, FailureReason::DiskReadTimedOut);
                     }
                 }
                 Readiness::Load(wanted) => {
@@ -439,11 +434,7 @@ impl Gets {
                     reply_get(core, &mut get, &joined, (&[], 0), source);
                 }
                 Readiness::Unavailable(dot) if get.untried.is_empty() && get.pending.is_empty() => {
-                    let message = format!(
-                        "value {dot} cannot be read from this node's disk, and no replica that answered has \
-                         it; see the node's log"
-                    );
-                    fail_get(core, &mut get, FailureCode::Damaged, message);
+                    fail_get(core, &mut get, FailureReason::CorruptValue { dot });
                 }
                 Readiness::Unavailable(_) => fetch_from_next(core, id, &mut get),
             }
@@ -455,18 +446,12 @@ impl Gets {
             return self.wait_to_settle(core, id, get);
         }
         if get.reply_to.is_some() {
-            let catching = match get.recovering.len() {
-                0 => String::new(),
-                1 => ", and one is still catching up".to_owned(),
-                some => format!(", and {some} are still catching up"),
+            let reason = FailureReason::TooFewAnswers {
+                answered: get.counted(),
+                needed: get.needed,
+                catching_up: get.recovering.len(),
             };
-            let message = format!(
-                "{} of {} replicas answered in time{catching}; a read changes nothing; {}",
-                get.counted(),
-                get.needed,
-                FailureCode::LevelNotMet.next()
-            );
-            fail_get(core, &mut get, FailureCode::LevelNotMet, message);
+            fail_get(core, &mut get, reason);
         }
         self.waiting.remove(id);
         repair(core, get.token, get.key, get.answers, get.local, get.values);
@@ -478,14 +463,12 @@ impl Gets {
             fetch_from_next(core, id, &mut get);
         }
         if core.now.elapsed >= get.deadline {
-            let message = if get.floor_on_each {
-                "not every replica caught up with the floor in time; a read changes nothing; try again, or \
-                 use a lower level"
+            let reason = if get.floor_on_each {
+                FailureReason::FloorNotOnAllReplicas
             } else {
-                "no replica that answered has caught up with the floor; a read changes nothing; try again, or \
-                 use a higher level"
+                FailureReason::FloorNotReached
             };
-            fail_get(core, &mut get, FailureCode::NotYet, message.to_owned());
+            fail_get(core, &mut get, reason);
             self.waiting.remove(id);
             return repair(core, get.token, get.key, get.answers, get.local, get.values);
         }

@@ -27,7 +27,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, HintHead, HintId, ValuePointer};
-use crate::wire::{Decline, Failure, FailureCode, KeepHint, PeerMessage, Put, Store, StoreReason};
+use crate::wire::{Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason};
 
 use index::{HINT_OVERHEAD, hint_bytes};
 
@@ -126,25 +126,16 @@ impl Hints {
         core: &Core<D>,
         replicas: usize,
         put: &Put,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FailureReason> {
         if core.view.as_ref().is_some_and(View::leaves) {
-            let message = "no replica of the key is reachable, and this node keeps no hints because it is \
-                           leaving; nothing was written; try another node";
-            return Err(Failure::new(FailureCode::LevelNotMet, message));
+            return Err(FailureReason::NoHintsWhileLeaving);
         }
         let value = put.value.as_ref().map_or(0, bytes::Bytes::len);
         let each = HINT_OVERHEAD + (put.key.as_bytes().len() + value) as u64;
         if self.bytes() + each * replicas as u64 <= core.config.hint_bytes_max {
             return Ok(());
         }
-        Err(Failure::new(
-            FailureCode::Overloaded,
-            format!(
-                "no replica of the key is reachable, and this node's hints are full ({} bytes); nothing was \
-                 written; try another node",
-                self.bytes()
-            ),
-        ))
+        Err(FailureReason::HintsFull { bytes: self.bytes() })
     }
 
     /// Stores a delta as a hint for the replica `owed_to`, and removes the hints that it

@@ -32,7 +32,7 @@ use super::gather::names;
 use super::hints::Hints;
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::storage::Disk;
-use crate::wire::{Answer, FailureCode, KeyFilter, KeyPage, List, Listed, PeerMessage, Response};
+use crate::wire::{Answer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerMessage, Response};
 
 pub use merge::merge_pages;
 pub(super) use scan::on_list;
@@ -93,8 +93,7 @@ impl Lists {
         (after, limit): (&str, u32),
     ) {
         let Some(from) = KeyPage::first_token(after) else {
-            let message = "invalid cursor; nothing was listed; use the `next` of the page before";
-            return core.refuse(ReplyTo::Client(origin), Token(0), FailureCode::Refused, message);
+            return core.refuse(ReplyTo::Client(origin), Token(0), FailureReason::InvalidCursor);
         };
         let limit = limit.clamp(1, core.config.list_max);
         let deadline = core.now.elapsed + core.config.question_timeout;

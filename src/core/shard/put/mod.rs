@@ -45,7 +45,7 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    Basis, FailureCode, Level, Outcome, Put, PutReply, Response, StoreReason, ttl_of, writer_of,
+    Basis, FailureReason, Level, Outcome, Put, PutReply, Response, StoreReason, ttl_of, writer_of,
 };
 
 use dedup_cache::DedupCache;
@@ -165,7 +165,7 @@ impl Puts {
         let earlier = earlier.filter(taken);
         match plan_put(core, hints, &put, earlier) {
             Ok(plan) => self.execute(core, hints, reply_to, put, plan),
-            Err(failure) => core.refuse(reply_to, token, failure.code, failure.message),
+            Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
 
@@ -186,7 +186,7 @@ impl Puts {
                 let earlier = Some(Delta::renew(minted.collect()));
                 self.execute(core, hints, reply_to, put, Plan { earlier, ..plan });
             }
-            Err(failure) => core.refuse(reply_to, token, failure.code, failure.message),
+            Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
 
@@ -399,9 +399,10 @@ impl Puts {
                 token.slot()
             );
             if !holds(Rule::UnknownIsSaid) {
-                let message = "too few answered in time".to_owned();
                 self.waiting.remove(id);
-                return core.refuse(reply_to, put.token, FailureCode::LevelNotMet, message);
+                let needed = put.acks.needed().into();
+                let reason = FailureReason::TooFewAnswers { answered: 0, needed, catching_up: 0 };
+                return core.refuse(reply_to, put.token, reason);
             }
         }
         let reply = PutReply {

@@ -9,9 +9,9 @@ use crate::key::VALUE_BYTES_MAX;
 use crate::ring::{Token, View};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
-use crate::shard::quorum::{replicas_needed, unreachable_message};
+use crate::shard::quorum::replicas_needed;
 use crate::storage::Disk;
-use crate::wire::{Basis, Failure, FailureCode, Put};
+use crate::wire::{Basis, FailureReason, Put};
 
 /// A write that has passed all checks.
 pub(super) struct Plan {
@@ -31,15 +31,14 @@ pub(super) fn plan_put<D: Disk>(
     hints: &Hints,
     put: &Put,
     earlier: Option<Delta<Value>>,
-) -> Result<Plan, Failure> {
+) -> Result<Plan, FailureReason> {
     let view = core.view.as_ref().expect("admitted only with a ring");
     let token = Token::of(&put.key);
-    let refused = |message: String| Err(Failure::new(FailureCode::Refused, message));
     if value_bytes(put) > VALUE_BYTES_MAX {
-        return refused(format!(
-            "the value has {} bytes; nothing was written; use at most {VALUE_BYTES_MAX}",
-            value_bytes(put)
-        ));
+        return Err(FailureReason::ValueTooLarge {
+            bytes: value_bytes(put),
+            limit_bytes: VALUE_BYTES_MAX,
+        });
     }
     // A node that is no replica stores the write once for each replica, as hints.
     let replica = view.is_replica(token.slot());
@@ -68,7 +67,7 @@ pub(super) fn plan_put<D: Disk>(
 }
 
 /// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.
-fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure> {
+fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, FailureReason> {
     let replica_set = view.ring.replica_set(token.slot());
     let needed = replicas_needed(put.level, replica_set.len())?;
     let replicas = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
@@ -83,17 +82,14 @@ fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, Failure
         return Ok(needed);
     }
     // Failing here, before a dot is minted, lets the client know that nothing was written.
-    let mut message = unreachable_message(put.level, needed, replicas);
-    if !put.strict && fallbacks > 0 {
-        let plural = if fallbacks == 1 { "" } else { "s" };
-        message.push_str(&format!(", plus {fallbacks} fallback{plural}"));
-    }
-    let next = FailureCode::LevelNotMet.next();
-    message.push_str(&format!("; nothing was written; {next}"));
-    if enough {
-        message.push_str("; without --strict, fallbacks count too");
-    }
-    Err(Failure::new(FailureCode::LevelNotMet, message))
+    let (level, strict) = (put.level, put.strict);
+    Err(FailureReason::TooFewReplicasForWrite {
+        level,
+        needed,
+        reachable: replicas,
+        fallbacks,
+        strict,
+    })
 }
 
 /// Returns the causal context of a new write: the dots that it replaces.
@@ -103,7 +99,7 @@ fn replaced_dots<D: Disk>(
     view: &View,
     token: Token,
     put: &Put,
-) -> Result<DotSet, Failure> {
+) -> Result<DotSet, FailureReason> {
     let slot = token.slot();
     match &put.basis {
         // A blind write has seen nothing, so it becomes a sibling of any existing value.
@@ -126,7 +122,7 @@ fn check_siblings<D: Disk>(
     token: Token,
     put: &Put,
     seen: &DotSet,
-) -> Result<(), Failure> {
+) -> Result<(), FailureReason> {
     let dots: Vec<Dot> = if view.is_replica(token.slot()) {
         core.local_entry(token.slot(), &put.key).dots().collect()
     } else {
@@ -139,13 +135,5 @@ fn check_siblings<D: Disk>(
     if after <= core.config.siblings_max || after <= dots.len() {
         return Ok(());
     }
-    Err(Failure::new(
-        FailureCode::TooManySiblings,
-        format!(
-            "the key has {} conflicting values, and at most {} are allowed; nothing was written; {}",
-            dots.len(),
-            core.config.siblings_max,
-            FailureCode::TooManySiblings.next()
-        ),
-    ))
+    Err(FailureReason::TooManySiblings { siblings: dots.len(), limit: core.config.siblings_max })
 }

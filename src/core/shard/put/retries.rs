@@ -31,7 +31,7 @@ use crate::shard::core::reply::{Head, ReplyTo};
 use crate::shard::core::written::{as_written, is_second_write};
 use crate::shard::hints::Hints;
 use crate::storage::Disk;
-use crate::wire::{FailureCode, Fetch, Fetched, PeerMessage, Put};
+use crate::wire::{FailureReason, Fetch, Fetched, PeerMessage, Put};
 
 /// A search among the replicas for an earlier attempt at a write.
 #[derive(Debug)]
@@ -112,9 +112,7 @@ impl Puts {
             // The client calls this a retry, but it differs from the first attempt. Readers see one
             // value per operation ID, so writing it could hide one of the two.
             EarlierAttempt::Different if put.again => {
-                let message = "another write of this key used the same operation ID; nothing was written; \
-                               repeat the first write exactly, or use a new ID";
-                core.refuse(reply_to, Token::of(&put.key), FailureCode::Refused, message);
+                core.refuse(reply_to, Token::of(&put.key), FailureReason::OperationIdReused);
             }
             EarlierAttempt::Different | EarlierAttempt::Nothing => {
                 self.write(core, hints, reply_to, put, None)

@@ -8,8 +8,8 @@ use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::Event;
 use crate::storage::Fault;
 use crate::wire::{
-    Basis, Failure, FailureCode, Frame, Get, Level, Outcome, Payload, PeerMessage, Put, Request,
-    Response, RetiredDotsRequest,
+    Basis, FailureReason, Frame, Get, Level, Outcome, Payload, PeerMessage, Put, Request, Response,
+    RetiredDotsRequest,
 };
 
 fn key() -> Key {
@@ -105,8 +105,8 @@ fn a_write_without_room_is_answered_once_there_is_some_and_others_are_refused() 
     assert!(cluster.reply(2).is_none(), "nobody can say yet that it is written");
     let message =
         |cluster: &Cluster, request| cluster.reply(request).expect("a reply").message.clone();
-    let Response::Failure(Failure { code, .. }) = message(&cluster, 3) else { panic!("refused") };
-    assert_eq!(code, FailureCode::DiskFull);
+    let Response::Failure(reason) = message(&cluster, 3) else { panic!("refused") };
+    assert!(matches!(reason, FailureReason::DiskFull { .. }), "{reason:?}");
     assert!(matches!(message(&cluster, 4), Response::GetReply(_)), "it reads on");
 
     cluster.disk(1).make_room();

@@ -125,7 +125,7 @@ fn an_invalid_cursor_is_refused() {
     let (slot, token, message) = (Slot::FIRST, Token(0), Request::Question(question));
     cluster.client(1, Frame { slot, epoch: Epoch(1), request: 1, token, message });
     match cluster.reply(1).map(|frame| &frame.message) {
-        Some(Response::Failure(failure)) => assert_eq!(failure.code, FailureCode::Refused),
+        Some(Response::Failure(failure)) => assert_eq!(failure.code(), FailureCode::Refused),
         other => panic!("not refused: {other:?}"),
     }
 }

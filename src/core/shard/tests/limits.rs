@@ -31,7 +31,7 @@ fn frame(request: u64, put: Put) -> Frame<Request> {
 
 fn code(cluster: &Cluster, request: u64) -> Option<FailureCode> {
     match &cluster.reply(request)?.message {
-        Response::Failure(failure) => Some(failure.code),
+        Response::Failure(failure) => Some(failure.code()),
         _ => None,
     }
 }
@@ -55,7 +55,7 @@ fn without_a_ring_nothing_is_ready() {
     for message in [Request::Put(put("k", 1)), Request::Question(Question::Status)] {
         let frame = Frame { message, ..frame(1, put("k", 1)) };
         match alone(ShardConfig::default(), frame) {
-            Response::Failure(failure) => assert_eq!(failure.code, FailureCode::NotReady),
+            Response::Failure(failure) => assert_eq!(failure.code(), FailureCode::NotReady),
             other => panic!("not refused: {other:?}"),
         }
     }
@@ -65,7 +65,7 @@ fn without_a_ring_nothing_is_ready() {
 fn a_request_for_another_shard_is_refused() {
     let config = ShardConfig { shard: 0, shards: 2, ..ShardConfig::default() };
     match alone(config, frame(1, put("k", 1))) {
-        Response::Failure(failure) => assert_eq!(failure.code, FailureCode::Refused),
+        Response::Failure(failure) => assert_eq!(failure.code(), FailureCode::Refused),
         other => panic!("not refused: {other:?}"),
     }
 }

@@ -97,7 +97,7 @@ fn describe_response(response: &Response) -> String {
     match response {
         Response::PutReply(reply) => put_reply(reply),
         Response::GetReply(reply) => get_reply(reply),
-        Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code),
+        Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code()),
         Response::Answer(answer) => format!("{answer:?}"),
     }
 }

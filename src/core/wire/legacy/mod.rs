@@ -3,9 +3,11 @@
 //! Invariant: a message is translated where it enters or leaves a node, so no code outside this
 //! module knows an old encoding.
 
+mod failure;
 mod peers;
 mod renewal;
 
+pub use failure::{mark_access_denied, ring_change_refusal, split_remedy, strip_access_denied};
 pub(super) use peers::peer_message_for;
 pub use renewal::renewal_put;
 

@@ -10,7 +10,7 @@ use crate::http::problem::Problem;
 use crate::http::writes;
 use crate::rt;
 use crate::security::TokenError;
-use crate::server::auth::access::{Access, Denied, NEEDS_TLS, audit};
+use crate::server::auth::access::{Access, NEEDS_TLS, audit};
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
@@ -102,7 +102,7 @@ pub(super) async fn ask(
     context
         .access
         .check(&message.spec(), wall_ms())
-        .map_err(|Denied(why)| Some(Problem::forbidden(why)))?;
+        .map_err(|denial| Some(Problem::forbidden(denial.to_string())))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;

@@ -28,7 +28,6 @@ use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
-use crate::server::auth::access::Denied;
 use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
 use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
@@ -252,8 +251,9 @@ impl Batch {
         if let Some(problem) = self.context.credentials_error() {
             return self.stop(problem);
         }
-        if let Err(Denied(why)) = self.context.access.check(&message.spec(), wall_ms()) {
-            return self.in_flight.push_back(PendingLine::Rejected(Problem::forbidden(why)));
+        if let Err(denial) = self.context.access.check(&message.spec(), wall_ms()) {
+            let problem = Problem::forbidden(denial.to_string());
+            return self.in_flight.push_back(PendingLine::Rejected(problem));
         }
         let (kind, began, deadline) =
             (message.spec().label, Instant::now(), Deadline::of(&message));

@@ -9,7 +9,7 @@ use crate::server::state::context::NodeContext;
 use crate::shard::event::Origin;
 #[cfg(feature = "http")]
 use crate::wire::Question;
-use crate::wire::{Failure, FailureCode, Request, Response};
+use crate::wire::{FailureReason, Request, Response};
 
 impl LocalClient {
     /// Sends a `Put`, `Get` or `Question` on its way, and waits for the reply.
@@ -44,15 +44,14 @@ impl LocalClient {
         let Some((request, answer)) = desk.begin() else { return Err(Stopped) };
         let origin = Origin { driver: 0, connection: LOCAL_CONNECTION, request };
         if !context.control.ask(origin, question) {
-            desk.answer(request, Response::Failure(overloaded()));
+            desk.answer(request, Response::Failure(FailureReason::QueueFull));
         }
         answer.reply().await
     }
 }
 
-fn send(context: &NodeContext, request: u64, message: Request) -> Result<(), Failure> {
-    let destination = validate(request, message)
-        .map_err(|error| Failure::new(FailureCode::Refused, error.to_string()))?;
+fn send(context: &NodeContext, request: u64, message: Request) -> Result<(), FailureReason> {
+    let destination = validate(request, message)?;
     let origin = |driver| Origin { driver, connection: LOCAL_CONNECTION, request };
     let taken = match destination {
         Destination::Key(frame) => {
@@ -68,10 +67,5 @@ fn send(context: &NodeContext, request: u64, message: Request) -> Result<(), Fai
     if taken {
         return Ok(());
     }
-    Err(overloaded())
-}
-
-fn overloaded() -> Failure {
-    let words = "this node is overloaded; nothing was done; try again later";
-    Failure::new(FailureCode::Overloaded, words)
+    Err(FailureReason::QueueFull)
 }

@@ -23,11 +23,11 @@ use crate::http::writes::{self, WriteSummary};
 use crate::http::{FullResponse, changes, content, guard, json, negotiation, openapi};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
-use crate::server::auth::access::{Access, Denied, NEEDS_TLS, NO_TOKEN};
+use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
-use crate::wire::{self, Answer, Question};
+use crate::wire::{self, Answer, Denial, Question};
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;
@@ -93,7 +93,7 @@ fn route_and_authenticate(reply_to: &mut RequestContext, head: &Parts) -> Result
 }
 
 fn granted(context: &NodeContext, token: Option<&str>) -> Result<Access, Problem> {
-    let token = token.ok_or_else(|| Problem::unauthorized(NO_TOKEN))?;
+    let token = token.ok_or_else(|| Problem::unauthorized(Denial::NoToken.to_string()))?;
     context.secrets.grant(token, wall_ms()).map_err(|why| Problem::unauthorized(why.to_string()))
 }
 
@@ -138,7 +138,7 @@ async fn handle_route(
             context
                 .access
                 .check_cluster_read(wall_ms())
-                .map_err(|Denied(why)| Problem::forbidden(why))?;
+                .map_err(|denial| Problem::forbidden(denial.to_string()))?;
             metrics::answer(context).await
         }
         Route::OpenApi => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::http::problem::Problem;
+use crate::wire::FailureReason;
 
 /// Bodies up to this size are not counted.
 const UNCOUNTED_BODY_BYTES: usize = 16 * 1024;
@@ -34,9 +35,7 @@ impl BodyBudget {
         let held = Reservation { used: Arc::clone(&self.used), bytes };
         // Counted first, so that two at once cannot both take the last bytes.
         if self.used.fetch_add(bytes, Ordering::AcqRel) + bytes > self.limit && bytes > 0 {
-            return Err(Problem::busy(
-                "this node holds too many large bodies; nothing was done; try again later",
-            ));
+            return Err(FailureReason::TooManyLargeBodies.into());
         }
         Ok(held)
     }

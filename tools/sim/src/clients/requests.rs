@@ -139,12 +139,12 @@ impl Clients {
             }
             Response::Failure(failure) => {
                 use ringdove::wire::FailureCode::*;
-                match failure.code {
+                match failure.code() {
                     DiskFull => cluster.counts.full_refusals += 1,
                     Damaged if some_value_rots(cluster) => cluster.counts.unreadable += 1,
                     Refused | BadContext | Damaged => {
                         let line = cluster.history.describe(op);
-                        cluster.violate("refusal", format!("{line}: {}", failure.message));
+                        cluster.violate("refusal", format!("{line}: {failure}"));
                     }
                     NotYet => cluster.counts.not_yets += 1,
                     LevelNotMet | Overloaded | TooManySiblings | ReadOnly | NotReady => {}

@@ -263,7 +263,7 @@ impl ClusterModel {
             Response::Failure(failure) => {
                 let refusal = turn.refusals.iter().position(|(refused, _)| *refused == reply_to);
                 if let Some((_, code)) = refusal.map(|at| turn.refusals.remove(at)) {
-                    return check(failure.code == code, || format!("{failure:?}, not {code:?}"));
+                    return check(failure.code() == code, || format!("{failure:?}, not {code:?}"));
                 }
                 let get =
                     turn.model.gets.iter_mut().find(|get| get.reply_to == reply_to && !get.replied);
@@ -272,7 +272,7 @@ impl ClusterModel {
                 get.replied = true;
                 self.counts.failed_reads += 1;
                 let few = get.counted() < get.needed || get.unjudged;
-                let right = failure.code == FailureCode::LevelNotMet && few;
+                let right = failure.code() == FailureCode::LevelNotMet && few;
                 check(right, || format!("a read with enough answers failed: {failure:?}"))
             }
             Response::PutReply(reply) => self.put_answered(turn, reply_to, reply),
@@ -352,7 +352,7 @@ impl ClusterModel {
         message: &Response,
     ) -> Checked {
         // A replica that reaches too few others has done nothing, so the next replica is tried.
-        let no_end = |answer: &Response| matches!(answer, Response::Failure(failure) if failure.code == FailureCode::LevelNotMet);
+        let no_end = |answer: &Response| matches!(answer, Response::Failure(failure) if failure.code() == FailureCode::LevelNotMet);
         if let Some((id, answer)) = &turn.answer
             && forward.id == Some(*id)
             && !no_end(answer)
@@ -374,7 +374,7 @@ impl ClusterModel {
                 self.shown(&forward.key, reply, &live, &values, &context)
             }
             Response::Failure(failure) => {
-                check(!forward.writes || failure.code == FailureCode::LevelNotMet, || {
+                check(!forward.writes || failure.code() == FailureCode::LevelNotMet, || {
                     format!("a write sent on failed: {failure:?}")
                 })
             }

@@ -1,0 +1,92 @@
+//! The reasons why a client refuses to send a request.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use crate::key::VALUE_BYTES_MAX;
+use crate::wire::{BadWriter, Kind, NAME_BYTES_MAX, WireError};
+
+/// Why a request was not sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InvalidRequest {
+    /// The list of endpoints is empty.
+    NoEndpoints,
+    /// The client's name is too long.
+    #[non_exhaustive]
+    NameTooLong {
+        /// The length of the name.
+        bytes: usize,
+    },
+    /// The value is too large.
+    #[non_exhaustive]
+    ValueTooLarge {
+        /// The size of the value.
+        bytes: usize,
+    },
+    /// The level is a count of zero replicas.
+    LevelZero,
+    /// The writer's name or the TTL of a write is invalid.
+    Writer(BadWriter),
+    /// The connected node has a release that cannot serve the request.
+    #[non_exhaustive]
+    NodeTooOld {
+        /// The name of the node.
+        node: String,
+        /// What the node cannot do, in English.
+        ability: &'static str,
+    },
+    /// The message is not one that clients send.
+    NotARequest(Kind),
+    /// The request does not fit into a frame.
+    Encoding(WireError),
+    /// The reason was converted from a [`ClientError`](super::ClientError), which has only English.
+    #[non_exhaustive]
+    Other {
+        /// What is wrong.
+        problem: String,
+        /// What helps, if the text says so.
+        remedy: Option<String>,
+    },
+}
+
+impl InvalidRequest {
+    /// The problem, and the remedy if there is a specific one.
+    pub(super) fn wording(&self) -> (String, Option<Cow<'_, str>>) {
+        let at_most = |limit: usize| Some(format!("use at most {limit}").into());
+        match self {
+            Self::NoEndpoints => {
+                ("no endpoint was given".to_owned(), Some("name at least one HOST:PORT".into()))
+            }
+            Self::NameTooLong { bytes } => {
+                (format!("the client's name has {bytes} bytes"), at_most(NAME_BYTES_MAX))
+            }
+            Self::ValueTooLarge { bytes } => {
+                (format!("the value has {bytes} bytes"), at_most(VALUE_BYTES_MAX))
+            }
+            Self::LevelZero => ("level 0 is invalid".to_owned(), Some("use at least 1".into())),
+            Self::Writer(error) => (error.to_string(), None),
+            Self::NodeTooOld { node, ability } => (
+                format!("node {node} has an earlier release, which cannot {ability}"),
+                Some("upgrade all nodes first".into()),
+            ),
+            Self::NotARequest(kind) => (
+                format!("clients cannot send {kind}"),
+                Some("send a read, a write or a question".into()),
+            ),
+            Self::Encoding(error) => (error.to_string(), None),
+            Self::Other { problem, remedy } => (problem.clone(), remedy.as_deref().map(Cow::from)),
+        }
+    }
+}
+
+impl fmt::Display for InvalidRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.wording() {
+            (problem, Some(remedy)) => write!(f, "{problem}; {remedy}"),
+            (problem, None) => f.write_str(&problem),
+        }
+    }
+}
+
+impl std::error::Error for InvalidRequest {}

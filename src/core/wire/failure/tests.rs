@@ -1,0 +1,237 @@
+//! Checks that hold for every reason: its bytes are frozen, and clients of earlier releases
+//! understand it.
+//!
+//! `RINGDOVE_WRITE_VECTORS=1` rewrites the vector. Review the difference: a new reason adds lines,
+//! and the names in an existing `reason` never change.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use bytes::BytesMut;
+use serde::de::value::Error as DeError;
+use serde::de::{Deserializer, Error as _, Visitor};
+
+use super::*;
+use crate::causality::{Actor, Dot};
+use crate::pack::{pack, unpack};
+use crate::ring::{Epoch, Token};
+use crate::wire::{
+    Frame, HEADER_BYTES, Level, Message, PROTOCOL_FAILURE_REASONS, RequiredRole, Response,
+    encode_for, split, strip_failure_reason,
+};
+
+/// At least one example of every reason.
+fn examples() -> Vec<FailureReason> {
+    use FailureReason::*;
+    let text = str::to_owned;
+    let (needed, token) = (RequiredRole::Write, 0x05f0_c11a);
+    let bucket = |bucket: Option<&str>| Denial::BucketNotCovered {
+        needed,
+        bucket: bucket.map(text),
+        token,
+        granted_buckets: text("shop*"),
+    };
+    let write = |reachable, fallbacks, strict| TooFewReplicasForWrite {
+        level: Level::All,
+        needed: 3,
+        reachable,
+        fallbacks,
+        strict,
+    };
+    vec![
+        Forbidden(Denial::NoToken),
+        Forbidden(Denial::TokenExpired),
+        Forbidden(Denial::MissingRole { needed, granted: RequiredRole::Read, token }),
+        Forbidden(bucket(Some("cart"))),
+        Forbidden(bucket(None)),
+        Forbidden(Denial::Other { problem: text("no") }),
+        InvalidKey { problem: text("the key is empty; a key has 1 to 1024 bytes") },
+        InvalidWrite { problem: text("a value must live for at least 1 millisecond") },
+        InvalidCursor,
+        ValueTooLarge { bytes: 9_000_000, limit_bytes: 8 << 20 },
+        LevelTooHigh { level: Level::Count(4), needed: 4, replicas: 3 },
+        OperationIdReused,
+        UpgradeIncomplete { ability: text("renew a TTL") },
+        RingRequest::Plan.refused("there is no ring yet", "run `ringdove status`"),
+        RingRequest::Change.refused("no member is named n9", "run `ringdove members`"),
+        RingRequest::Force.refused("n2 does not answer", "start it, or leave it out"),
+        MalformedFrame { problem: text("a frame is shorter than its header says") },
+        ReplyTooLarge { problem: text("it has 9999999 bytes") },
+        WrongShard,
+        NotForShards,
+        ForeignContext,
+        UnknownContextFormat { version: 9 },
+        TooManySiblings { siblings: 100, limit: 100 },
+        TooFewReplicasForRead { level: Level::Quorum, needed: 2, reachable: 2, catching_up: true },
+        write(2, 1, true),
+        write(1, 1, false),
+        NoReplicaReachable { level: Level::One },
+        TooFewAnswers { answered: 1, needed: 3, catching_up: 2 },
+        ForwardedReadTimedOut,
+        ExpiryNotConfirmed,
+        NoHintsWhileLeaving,
+        FloorNotReached,
+        FloorNotOnAllReplicas,
+        FloorNotInHints,
+        NotDurable,
+        Overloaded,
+        InFlightLimit { requests: 4096, bytes: 70_000, awaiting_fsync: 12 },
+        QueueFull,
+        ShardQueueFull,
+        ControlQueueFull,
+        PlannerBusy,
+        UnreadReplies,
+        TooManyLargeBodies,
+        HintsFull { bytes: 1 << 30 },
+        DiskReadTimedOut,
+        DiskFailed { cause: text("Input/output error") },
+        DiskFull { cause: text("No space left on device") },
+        KeyMemoryFull { keys: 9120, limit_bytes: 3 << 19 },
+        CorruptValue { dot: Dot::new(Actor::new(1, 0x0a0b_0c0d_0e0f), 4) },
+        CorruptHint,
+        NoRing,
+        NoRingToShow { waiting_for: text("2 more founders") },
+        LeftCluster,
+        NotAReplica,
+        NotAReplicaAfterRead,
+        ReplicaReset,
+        ContextFromNewerRing,
+        Stopping,
+        Stopped,
+        ControlTimedOut,
+        ShardsTimedOut,
+    ]
+}
+
+fn frame<M>(message: M) -> Frame<M> {
+    let token = Token(0x0123_4567_89ab_cdef);
+    Frame { slot: token.slot(), epoch: Epoch(5), request: 0x99, token, message }
+}
+
+fn encoded(protocol: u16, reason: &FailureReason) -> Vec<u8> {
+    let mut out = Vec::new();
+    encode_for(protocol, &frame(Response::Failure(reason.clone())), &mut out).expect("it fits");
+    out
+}
+
+fn decoded(bytes: &[u8]) -> FailureReason {
+    let frame = Frame::split(&mut BytesMut::from(bytes)).expect("valid").expect("whole");
+    let Response::Failure(reason) = frame.message else { panic!("{frame:?}") };
+    reason
+}
+
+/// The name of a reason's variant.
+fn name(reason: &FailureReason) -> String {
+    format!("{reason:?}").chars().take_while(char::is_ascii_alphanumeric).collect()
+}
+
+/// A deserializer that records the variants of the enum that it is asked for.
+struct Variants<'a>(&'a mut BTreeSet<String>);
+
+impl<'de> Deserializer<'de> for Variants<'_> {
+    type Error = DeError;
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DeError> {
+        self.0.extend(variants.iter().map(|name| (*name).to_owned()));
+        self.deserialize_any(visitor)
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, DeError> {
+        Err(DeError::custom("there is no data"))
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
+}
+
+#[test]
+fn every_reason_has_an_example() {
+    let mut variants = BTreeSet::new();
+    FailureReason::deserialize(Variants(&mut variants)).expect_err("there is no data");
+    assert_eq!(examples().iter().map(name).collect::<BTreeSet<_>>(), variants);
+}
+
+#[test]
+fn every_reason_keeps_to_its_vector() {
+    let mut text =
+        "# Failure frames with a reason: the message, then the whole frame.\n".to_owned();
+    for reason in examples() {
+        let bytes = encoded(PROTOCOL_FAILURE_REASONS, &reason);
+        assert_eq!(decoded(&bytes), reason);
+        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        text += &format!("# {}: {reason}\n{hex}\n", name(&reason));
+    }
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/failure-reasons.txt");
+    if std::env::var_os("RINGDOVE_WRITE_VECTORS").is_some() {
+        std::fs::write(&path, &text).expect("written");
+    }
+    let frozen = std::fs::read_to_string(&path).expect("the vector");
+    for (frozen, line) in frozen.lines().zip(text.lines()) {
+        assert_eq!(line, frozen);
+    }
+    assert_eq!(text.lines().count(), frozen.lines().count());
+}
+
+#[test]
+fn an_older_protocol_gets_the_released_bytes() {
+    // The messages cover each length of the header of a MessagePack string.
+    let long = [0, 31, 32, 255, 256, 65_535, 65_536]
+        .map(|len| FailureReason::InvalidKey { problem: "x".repeat(len) });
+    for reason in examples().into_iter().chain(long) {
+        let mut released = Vec::new();
+        let message = Message::Failure(Failure::from(&reason));
+        encode_for(PROTOCOL_FAILURE_REASONS - 1, &frame(message), &mut released).expect("it fits");
+        assert_eq!(encoded(PROTOCOL_FAILURE_REASONS - 1, &reason), released, "{reason:?}");
+        let mut stripped = Vec::new();
+        strip_failure_reason(&encoded(PROTOCOL_FAILURE_REASONS, &reason), &mut stripped);
+        assert_eq!(stripped, released, "{reason:?}");
+    }
+}
+
+#[test]
+fn the_released_type_yields_the_same_parts() {
+    for reason in examples() {
+        let bytes = encoded(PROTOCOL_FAILURE_REASONS, &reason);
+        let frame = split(&mut BytesMut::from(&bytes[..])).expect("valid").expect("whole");
+        let Message::Failure(failure) = frame.message else { panic!("{frame:?}") };
+        assert_eq!(failure, Failure::from(&reason));
+        assert_eq!((failure.what(), failure.next()), (&*reason.problem(), &*reason.remedy()));
+        assert_eq!(failure.is_forbidden(), matches!(reason, FailureReason::Forbidden(_)));
+        let lacks_key_memory = matches!(reason, FailureReason::KeyMemoryFull { .. });
+        assert_eq!(failure.lacks_key_memory(), lacks_key_memory);
+    }
+}
+
+#[test]
+fn a_reason_of_a_later_release_is_reported_by_its_code_and_message() {
+    #[derive(Serialize)]
+    enum Later {
+        LeaseHeld { holder: &'static str },
+        HintsFull { bytes: u64, zone: &'static str },
+    }
+    #[derive(Serialize)]
+    struct Body {
+        code: FailureCode,
+        message: &'static str,
+        reason: Later,
+    }
+    let (code, message) = (FailureCode::Refused, "ann holds the lease; nothing was done; wait");
+    let take = |reason| FailureReason::take(&pack(&Body { code, message, reason })).expect("valid");
+
+    let unknown = take(Later::LeaseHeld { holder: "ann" });
+    assert_eq!((unknown.code(), unknown.to_string()), (code, message.to_owned()));
+    assert_eq!((&*unknown.problem(), &*unknown.remedy()), ("ann holds the lease", "wait"));
+    let forwarded = encoded(PROTOCOL_FAILURE_REASONS, &unknown);
+    assert_eq!(unpack(&forwarded[HEADER_BYTES..]), Ok(Failure::new(code, message)));
+
+    let with_new_field = take(Later::HintsFull { bytes: 7, zone: "east" });
+    assert_eq!(with_new_field, FailureReason::HintsFull { bytes: 7 });
+}

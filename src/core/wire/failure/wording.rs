@@ -1,0 +1,382 @@
+//! The English of each failure reason.
+//!
+//! Invariant: clients of earlier releases get only the message, and cut it into problem and remedy
+//! themselves. They must arrive at the same parts as this file; a test checks that for every
+//! reason. Not here: reading a message (`legacy`).
+
+use std::borrow::Cow;
+use std::fmt;
+
+use super::{Denial, FailureCode, FailureReason, RingRequest};
+use crate::causality::ContextError;
+use crate::wire::Level;
+
+const NOT_DONE: &str = "nothing was done";
+const NOT_WRITTEN: &str = "nothing was written";
+const NOT_CHANGED_BY_READ: &str = "a read changes nothing";
+
+/// How the message of [`FailureReason::Forbidden`] begins. Earlier releases recognise it by that.
+pub(in crate::wire) const FORBIDDEN_PREFIX: &str = "forbidden: ";
+/// The remedy of [`FailureReason::Forbidden`], which is not part of its message.
+pub(in crate::wire) const FORBIDDEN_REMEDY: &str =
+    "use a token that allows this: `ringdove token new --help` shows how to make one";
+/// How the message of [`FailureReason::KeyMemoryFull`] begins. Earlier releases recognise it by
+/// that.
+pub(in crate::wire) const KEY_MEMORY_PREFIX: &str = "this node takes no new keys";
+/// The remedy of [`FailureReason::KeyMemoryFull`], which is not part of its message.
+pub(in crate::wire) const KEY_MEMORY_REMEDY: &str =
+    "delete keys, raise `key-memory` in the configuration of the node, or add a node";
+
+/// The parts of a message, `problem; effect; remedy`.
+struct Wording<'a> {
+    problem: Cow<'a, str>,
+    effect: Option<&'static str>,
+    remedy: Option<Cow<'a, str>>,
+    /// A remedy that is not part of the message, and takes precedence over one that is.
+    separate_remedy: Option<&'a str>,
+}
+
+/// A message with all three parts, which is the form to use for a new reason.
+fn full<'a>(
+    problem: impl Into<Cow<'a, str>>,
+    effect: &'static str,
+    remedy: impl Into<Cow<'a, str>>,
+) -> Wording<'a> {
+    Wording { remedy: Some(remedy.into()), ..without_remedy(problem, effect) }
+}
+
+/// A message with a problem and its effect. The general remedy of its code applies.
+fn without_remedy<'a>(problem: impl Into<Cow<'a, str>>, effect: &'static str) -> Wording<'a> {
+    Wording { effect: Some(effect), ..undivided(problem) }
+}
+
+/// A message that is shown whole as the problem. The general remedy of its code applies.
+fn undivided<'a>(message: impl Into<Cow<'a, str>>) -> Wording<'a> {
+    Wording { problem: message.into(), effect: None, remedy: None, separate_remedy: None }
+}
+
+impl FailureReason {
+    /// What went wrong, for a text that states the effect and the remedy separately.
+    pub fn problem(&self) -> Cow<'_, str> {
+        self.wording().problem
+    }
+
+    /// What the user can do about it.
+    pub fn remedy(&self) -> Cow<'_, str> {
+        let Wording { remedy, separate_remedy, .. } = self.wording();
+        separate_remedy.map(Cow::from).or(remedy).unwrap_or_else(|| self.code().next().into())
+    }
+
+    fn wording(&self) -> Wording<'_> {
+        match self {
+            Self::Forbidden(denial) => {
+                let wording = denial.wording();
+                let problem = format!("{FORBIDDEN_PREFIX}{}", wording.problem).into();
+                Wording { problem, separate_remedy: Some(FORBIDDEN_REMEDY), ..wording }
+            }
+
+            Self::InvalidKey { problem } => undivided(problem),
+            Self::InvalidWrite { problem } => without_remedy(problem, NOT_WRITTEN),
+            Self::InvalidCursor => {
+                full("invalid cursor", "nothing was listed", "use the `next` of the page before")
+            }
+            Self::ValueTooLarge { bytes, limit_bytes } => full(
+                format!("the value has {bytes} bytes"),
+                NOT_WRITTEN,
+                format!("use at most {limit_bytes}"),
+            ),
+            Self::LevelTooHigh { level, needed, replicas } => full(
+                format!("level {level} needs {needed} replicas, and the key has {replicas}"),
+                NOT_DONE,
+                "use a lower level",
+            ),
+            Self::OperationIdReused => full(
+                "another write of this key used the same operation ID",
+                NOT_WRITTEN,
+                "repeat the first write exactly, or use a new ID",
+            ),
+            Self::UpgradeIncomplete { ability } => full(
+                format!("the cluster cannot {ability} yet"),
+                NOT_WRITTEN,
+                "`ringdove status` shows who holds the upgrade back",
+            ),
+            Self::RingRequestRefused { request, problem, remedy } => {
+                let effect = match request {
+                    RingRequest::Plan => "nothing was planned",
+                    RingRequest::Change => "nothing was changed",
+                    RingRequest::Force => "nothing was forced",
+                };
+                full(problem, effect, remedy)
+            }
+            Self::MalformedFrame { problem } => undivided(format!(
+                "{problem}; this request had no effect, and the connection closes"
+            )),
+            Self::ReplyTooLarge { problem } => {
+                undivided(format!("the answer does not fit into a frame: {problem}"))
+            }
+            Self::WrongShard => full(
+                "the request reached a shard that does not hold the key",
+                NOT_DONE,
+                "this is a bug, please report it",
+            ),
+            Self::NotForShards => without_remedy("not all members are asked this", NOT_DONE),
+
+            Self::ForeignContext => undivided(ContextError::NotOurs.to_string()),
+            Self::UnknownContextFormat { version } => {
+                undivided(ContextError::Version(*version).to_string())
+            }
+            Self::TooManySiblings { siblings, limit } => full(
+                format!(
+                    "the key has {siblings} conflicting values, and at most {limit} are allowed"
+                ),
+                NOT_WRITTEN,
+                FailureCode::TooManySiblings.next(),
+            ),
+
+            Self::TooFewReplicasForRead { level, needed, reachable, catching_up } => {
+                let mut problem = too_few_reachable(*level, *needed, *reachable);
+                if *catching_up {
+                    problem.push_str(", but one is still catching up");
+                }
+                full(problem, NOT_CHANGED_BY_READ, FailureCode::LevelNotMet.next())
+            }
+            Self::TooFewReplicasForWrite { level, needed, reachable, fallbacks, strict } => {
+                let mut problem = too_few_reachable(*level, *needed, *reachable);
+                if !strict && *fallbacks > 0 {
+                    let plural = if *fallbacks == 1 { "" } else { "s" };
+                    problem.push_str(&format!(", plus {fallbacks} fallback{plural}"));
+                }
+                let mut remedy = FailureCode::LevelNotMet.next().to_owned();
+                if *strict && reachable.saturating_add(*fallbacks) >= *needed {
+                    remedy.push_str("; without --strict, fallbacks count too");
+                }
+                full(problem, NOT_WRITTEN, remedy)
+            }
+            Self::NoReplicaReachable { level } => full(
+                format!("this node reaches no replica of the key, and level {level} needs some"),
+                NOT_DONE,
+                "try another node, or try again later",
+            ),
+            Self::TooFewAnswers { answered, needed, catching_up } => {
+                let catching_up = match catching_up {
+                    0 => String::new(),
+                    1 => ", and one is still catching up".to_owned(),
+                    some => format!(", and {some} are still catching up"),
+                };
+                full(
+                    format!("{answered} of {needed} replicas answered in time{catching_up}"),
+                    NOT_CHANGED_BY_READ,
+                    FailureCode::LevelNotMet.next(),
+                )
+            }
+            Self::ForwardedReadTimedOut => {
+                full("no replica of the key answered in time", NOT_CHANGED_BY_READ, "try again")
+            }
+            Self::ExpiryNotConfirmed => undivided(
+                "the value has expired, but too few replicas confirmed its delete; try again, or \
+                 use a lower level",
+            ),
+            Self::NoHintsWhileLeaving => full(
+                "no replica of the key is reachable, and this node keeps no hints because it is \
+                 leaving",
+                NOT_WRITTEN,
+                "try another node",
+            ),
+
+            Self::FloorNotReached => full(
+                "no replica that answered has caught up with the floor",
+                NOT_CHANGED_BY_READ,
+                "try again, or use a higher level",
+            ),
+            Self::FloorNotOnAllReplicas => full(
+                "not every replica caught up with the floor in time",
+                NOT_CHANGED_BY_READ,
+                "try again, or use a lower level",
+            ),
+            Self::FloorNotInHints => full(
+                "no replica of the key is reachable, and this node's hints do not cover the floor",
+                NOT_CHANGED_BY_READ,
+                "try another node",
+            ),
+            Self::NotDurable => full(
+                "this node's disk refuses writes, so the node cannot confirm what all replicas have",
+                NOT_CHANGED_BY_READ,
+                "try another node",
+            ),
+
+            Self::Overloaded => {
+                full("this node is overloaded", NOT_DONE, "try later, or another node")
+            }
+            Self::InFlightLimit { requests, bytes, awaiting_fsync } => full(
+                format!(
+                    "this node is overloaded: {requests} requests with {bytes} bytes are in \
+                     progress, and {awaiting_fsync} acknowledgements wait for its disk"
+                ),
+                NOT_DONE,
+                "try again later, or try another node",
+            ),
+            Self::QueueFull => full("this node is overloaded", NOT_DONE, "try again later"),
+            Self::ShardQueueFull => {
+                full("this key's shard is overloaded", NOT_DONE, "try again later")
+            }
+            Self::ControlQueueFull => {
+                full("too many questions are waiting", NOT_DONE, "try again later")
+            }
+            Self::PlannerBusy => {
+                undivided("another plan is being worked out here; try again in a moment")
+            }
+            Self::UnreadReplies => undivided(
+                "this connection has too many unread answers; this request had no effect; read \
+                 them, then ask again",
+            ),
+            Self::TooManyLargeBodies => {
+                full("this node holds too many large bodies", NOT_DONE, "try again later")
+            }
+            Self::HintsFull { bytes } => full(
+                format!(
+                    "no replica of the key is reachable, and this node's hints are full \
+                     ({bytes} bytes)"
+                ),
+                NOT_WRITTEN,
+                "try another node",
+            ),
+            Self::DiskReadTimedOut => full(
+                "this node's disk did not deliver the values in time",
+                NOT_CHANGED_BY_READ,
+                "try again, or try another node",
+            ),
+
+            Self::DiskFailed { cause } => full(
+                format!("this node is read-only until a restart, because its disk failed: {cause}"),
+                NOT_WRITTEN,
+                "write through another node",
+            ),
+            Self::DiskFull { cause } => full(
+                format!(
+                    "this node is read-only, because its disk has no room for the log: {cause}"
+                ),
+                NOT_WRITTEN,
+                "free some space, or write through another node",
+            ),
+            Self::KeyMemoryFull { keys, limit_bytes } => {
+                let mib = *limit_bytes as f64 / f64::from(1 << 20);
+                let problem = format!(
+                    "{KEY_MEMORY_PREFIX}, because its {keys} keys fill the {mib:.1} MiB of memory \
+                     for them"
+                );
+                let separate_remedy = Some(KEY_MEMORY_REMEDY);
+                Wording { separate_remedy, ..without_remedy(problem, NOT_WRITTEN) }
+            }
+            Self::CorruptValue { dot } => undivided(format!(
+                "value {dot} cannot be read from this node's disk, and no replica that answered \
+                 has it; see the node's log"
+            )),
+            Self::CorruptHint => {
+                undivided("a hint for the key cannot be read from this node's disk")
+            }
+
+            Self::NoRing => full(
+                "this node has no ring yet",
+                NOT_DONE,
+                "try another node, or see `ringdove status`",
+            ),
+            Self::NoRingToShow { waiting_for } => {
+                undivided(format!("there is no ring yet: {waiting_for}"))
+            }
+            Self::LeftCluster => {
+                full("this node has left the cluster", NOT_DONE, "ask another node")
+            }
+            Self::NotAReplica => full(
+                "this node has no replica of the key any more, because data is rebalancing",
+                NOT_DONE,
+                "try again",
+            ),
+            Self::NotAReplicaAfterRead => undivided(
+                "this node has no replica of the key any more, because data is rebalancing; the \
+                 TTL is unchanged; try again",
+            ),
+            Self::ReplicaReset => full(
+                "this node's copy is out of date and is catching up",
+                NOT_CHANGED_BY_READ,
+                "try again",
+            ),
+            Self::ContextFromNewerRing => undivided(ContextError::Ahead.to_string()),
+            Self::Stopping => undivided("the node is stopping; ask another"),
+            Self::Stopped => without_remedy("this node is stopping", NOT_DONE),
+            Self::ControlTimedOut => {
+                undivided("this node's control thread did not answer; try again")
+            }
+            Self::ShardsTimedOut => undivided(
+                "some shards of this node did not answer in time; try again, or check its log",
+            ),
+
+            Self::Other(other) => {
+                Wording { separate_remedy: Some(&other.remedy), ..undivided(&other.problem) }
+            }
+        }
+    }
+}
+
+impl Denial {
+    fn wording(&self) -> Wording<'_> {
+        match self {
+            Denial::NoToken => full(
+                "this node needs a token",
+                NOT_DONE,
+                "`ringdove token new --role write` makes one",
+            ),
+            Denial::TokenExpired => undivided("the token has expired; ask for a new one"),
+            Denial::MissingRole { needed, granted, token } => undivided(format!(
+                "this needs the role {needed}, and token {token:08x} has {granted}"
+            )),
+            Denial::BucketNotCovered { needed, bucket, token, granted_buckets } => {
+                let scope = match bucket {
+                    Some(bucket) => format!("bucket {bucket}"),
+                    None => "all buckets".to_owned(),
+                };
+                undivided(format!(
+                    "this needs the role {needed} for {scope}, and token {token:08x} has it for \
+                     {granted_buckets}"
+                ))
+            }
+            Denial::Other { problem } => undivided(problem),
+        }
+    }
+}
+
+/// For example `level all needs 3 replicas; 2 are reachable`.
+fn too_few_reachable(level: Level, needed: usize, reachable: usize) -> String {
+    let replicas = if needed == 1 { "replica" } else { "replicas" };
+    let reachable = match reachable {
+        0 => "none is".to_owned(),
+        1 => "1 is".to_owned(),
+        some => format!("{some} are"),
+    };
+    format!("level {level} needs {needed} {replicas}; {reachable} reachable")
+}
+
+impl fmt::Display for Wording<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.problem)?;
+        let mut rest = self.effect.into_iter().chain(self.remedy.as_deref());
+        rest.try_for_each(|part| write!(f, "; {part}"))
+    }
+}
+
+/// The whole message, as in [`Failure::message`](super::Failure::message).
+impl fmt::Display for FailureReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            FailureReason::Other(other) => f.write_str(&other.message),
+            known => known.wording().fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for FailureReason {}
+
+impl fmt::Display for Denial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.wording().fmt(f)
+    }
+}
