@@ -175,6 +175,7 @@ impl Succession {
         self.predecessor.tick(core);
         if core.is_successor() && self.pending(core) == Some(Pending::Nothing) {
             self.refresh_past(core, leadership);
+            // The predecessor may still run, so this node must neither vote nor ask to join.
             if self.is_held() {
                 return;
             }
@@ -218,6 +219,8 @@ impl Succession {
         self.calls_for_founding = founders.is_some();
         self.refresh_past(core, leadership);
         let Some(mine) = core.me.past.clone() else { return };
+        // A call from a node with an older ring is ignored, because that node cannot found the next
+        // one.
         let called = |heard: &RecentNode| {
             heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(&mine)
         };
@@ -324,6 +327,8 @@ impl Succession {
     /// Handles another successor's request for a vote.
     pub(super) fn on_vote_request(&mut self, core: &mut Core, ring: Ring) {
         let Some(former) = &core.me.state.former else { return };
+        // An ID votes only once, and not after it has said that it is ready to join, because a ring
+        // may then name it.
         let free = former.vote.is_none() && !former.offered && !self.is_held();
         let at = |ring: &Ring| (ring.lineage, ring.epoch);
         // A ring that is not newer than the one remembered here would forget decisions.
@@ -403,6 +408,8 @@ impl Succession {
             return;
         }
         let asks = |heard: &RecentNode| {
+            // A member of a later lineage shows that the others have already gone on without this
+            // ID.
             let later = heard.member && heard.past.lineage > mine.lineage;
             later || heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(mine)
         };
@@ -416,6 +423,8 @@ impl Succession {
     /// voted for are remembered.
     fn give_up_id(&mut self, core: &mut Core) {
         let old = core.me.state.id;
+        // Copy the register's votes first, so that the new ID remembers any ring that they may have
+        // chosen.
         core.me.state.keep(core.register.kept());
         core.me.state.succeed_in_place(None, true, &mut core.random);
         core.register = Register::new(core.me.state.id, core.me.run_id, core.me.state.kept());
