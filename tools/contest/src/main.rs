@@ -75,20 +75,31 @@ enum Question {
 impl Question {
     fn heading(self) -> &'static str {
         match self {
-            Question::Idle | Question::Churn => {
-                "mean B/s per node | 99 of 100 node-seconds below | longest datagram"
+            Question::Idle | Question::Churn => "mean B/s per node | p99 B/s | largest datagram",
+            Question::Change => {
+                "packet loss | known to half | known to all | gossip intervals until known to all"
             }
-            Question::Change => "lost | half know | all know | gossip ticks to all",
-            Question::Crash => "lost | first suspects | all suspect | down for half | down for all",
-            Question::Mistakes => "lost | node-hours | false downs | an hour | suspected, an hour",
-            Question::Slow => "slow | node-hours | false downs | an hour | suspected, an hour",
-            Question::Pause => "held by it for down | alive again for all",
-            Question::Split => "one view again | mean B/s per node 30 s later",
-            Question::Restart => "one view after the last",
+            Question::Crash => {
+                "packet loss | first suspicion | suspected by all | down for half | down for all"
+            }
+            Question::Mistakes => {
+                "packet loss | node-hours | false downs | false downs per node-hour | \
+                 false suspicions per node-hour"
+            }
+            Question::Slow => {
+                "slow nodes | stalled for | node-hours | false downs | false downs per node-hour | \
+                 false suspicions per node-hour"
+            }
+            Question::Pause => {
+                "nodes that the paused node declared down | time until all see it alive again"
+            }
+            Question::Split => "time to converge | mean B/s per node 30 s later",
+            Question::Restart => "time to converge",
             Question::Brief => {
-                "lost | mean B/s per node | 99 of 100 node-seconds below | longest datagram | node-hours | false downs | \
-                 an hour | suspected, an hour | half know a restart | all know | first suspect a crash | all suspect | \
-                 down for half | down for all"
+                "packet loss | mean B/s per node | p99 B/s | largest datagram | node-hours | \
+                 false downs | false downs per node-hour | false suspicions per node-hour | \
+                 restart known to half | restart known to all | first suspicion | \
+                 suspected by all | down for half | down for all"
             }
         }
     }
@@ -97,7 +108,7 @@ impl Question {
 fn main() {
     let args = Args::parse();
     let heading = args.ask.heading();
-    line(&format!("| N | who | {heading} |"));
+    line(&format!("| nodes | library | {heading} |"));
     line(&format!("|{}", "---|".repeat(2 + heading.split('|').count())));
     for count in args.sizes.iter().copied() {
         run::<Ringdove>("ringdove", 0.1, count, &args);
@@ -123,32 +134,32 @@ fn run<C: Contestant>(name: &str, tick: f64, count: usize, args: &Args) {
                 let runs = seeds().map(|seed| measures::change(&mut warm(seed, loss)));
                 let runs = Vec::from_iter(runs);
                 let last = Vec::from_iter(runs.iter().map(|run| run[1].map(|it| it / tick)));
-                say(format!("{percent} % | {} | {}", columns(&runs), spread(last, 1, "")));
+                say(format!("{percent}% | {} | {}", columns(&runs), spread(last, 1, "")));
             }
         }
         Question::Crash => {
             for (percent, loss) in losses() {
                 let runs = seeds().map(|seed| measures::crash(&mut warm(seed, loss)));
-                say(format!("{percent} % | {}", columns(&Vec::from_iter(runs))));
+                say(format!("{percent}% | {}", columns(&Vec::from_iter(runs))));
             }
         }
         Question::Mistakes => {
             for (percent, loss) in losses() {
-                say(format!("{percent} % | {}", wrong::<C>(count, loss, (0, 0.0), args)));
+                say(format!("{percent}% | {}", wrong::<C>(count, loss, (0, 0.0), args)));
             }
         }
         Question::Slow => {
             for slow in [(1, 1.0), (1, 5.0), (8, 5.0), (8, 16.0)] {
                 let (many, block) = slow;
                 let told = wrong::<C>(count, 0.0, slow, args);
-                say(format!("{many}, {block} s of {} | {told}", block * 2.0));
+                say(format!("{many} | {block} s of every {} s | {told}", block * 2.0));
             }
         }
         Question::Pause => {
             let runs = seeds().map(|seed| measures::pause::<C>(count, seed, args.seconds));
             let (downs, back): (Vec<usize>, Vec<Moment>) = runs.unzip();
             let most = downs.iter().max().copied().unwrap_or_default();
-            say(format!("at most {most} | {}", spread(back, 2, " s")));
+            say(format!("{most} | {}", spread(back, 2, " s")));
         }
         Question::Split => {
             let runs = seeds().map(|seed| measures::split::<C>(count, seed, args.seconds));
@@ -165,7 +176,7 @@ fn run<C: Contestant>(name: &str, tick: f64, count: usize, args: &Args) {
             for (percent, loss) in losses() {
                 let it = measures::brief(&mut network, loss, args.seconds);
                 let (idle, wrong, times) = (bytes(it.0), often(it.1), [[it.2, it.3].concat()]);
-                say(format!("{percent} % | {idle} | {wrong} | {}", columns(&times)));
+                say(format!("{percent}% | {idle} | {wrong} | {}", columns(&times)));
             }
             say(format!("churn | {}", bytes(measures::churn(&mut network))));
         }
