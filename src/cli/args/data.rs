@@ -226,9 +226,10 @@ Examples:
   ringdove put --lines words.tsv                    many: one key<TAB>value a line
   ringdove put --lines words.csv --format csv --skip-header
 
-Without --context or --blind, put replaces every value that was acknowledged before it. A write at
-the same time, or on the other side of a network split, is kept as a sibling. `get -o json` prints
-the context that --context takes.
+Without --context or --blind, put replaces the values on the replicas that it reaches. If all writes
+use --strict at quorum, that is every value that was acknowledged before it. A write at the same
+time, or on the other side of a network split, is kept as a sibling. `get -o json` prints the
+context that --context takes.
 
 --lines reads UTF-8 and UTF-16, with any line ends, and gzip. A file that looks like another format
 is refused before anything is written. Values keep their `expires_at` or `ttl`, and those that have
@@ -292,8 +293,9 @@ Examples:
   ringdove delete --lines old.txt           many: one key a line
   ringdove delete --prefix session/         counts the keys, and asks before it deletes them
 
-Without --context, delete removes every value that was acknowledged before it. A write on the other
-side of a network split survives, and is back when the split heals.
+Without --context, delete removes the values on the replicas that it reaches. If all writes use
+--strict at quorum, that is every value that was acknowledged before it. A write on the other side
+of a network split survives, and is back when the split heals.
 
 With --wait stable the key is deleted at its level first. Then the command waits for every replica,
 also for one that is down. If that takes longer than --wait-time, it names the replicas and exits

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`lost`] | an acknowledged write is there, or replaced by a write that had seen it |
 //! | [`resurrection`] | nothing is there that an acknowledged write had replaced |
-//! | [`overwrites`] | an acknowledged overwrite leaves nothing that was acknowledged before it began |
+//! | [`overwrites`] | a strict quorum overwrite replaces all earlier strict quorum writes |
 //! | [`phantom`] | every value shown was written, to that key, unchanged |
 //! | [`effect`] | a write reported as failed never has an effect |
 //! | [`convergence`] | replicas end equal, no other node keeps anything, every node reads the same |
